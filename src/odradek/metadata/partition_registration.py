@@ -8,6 +8,8 @@ same one) or changes the replicas; the partition epoch grows with every change (
 from __future__ import annotations
 
 from collections.abc import Sequence
+from inspect import signature
+from operator import attrgetter
 
 from odradek.base.identifiers import UNASSIGNED_DIRECTORY, Uuid
 from odradek.base.quick_dataclass import dataclass
@@ -18,6 +20,9 @@ LEADER_UNCHANGED = -2
 RECOVERY_STATE_UNCHANGED = -1
 RECOVERED = 0
 RECOVERING = 1
+
+# What a `PartitionChangeRecord` says beside its partition, in the order of its fields.
+change_of = attrgetter(*list(signature(PartitionChangeRecord).parameters)[1:])
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -6,8 +6,11 @@ Fields that the version lacks are dropped where the cluster cannot know them yet
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from odradek.base.errors import CorruptRecords, ProtocolViolation
 from odradek.metadata.feature_levels import record_version
+from odradek.metadata.partition_registration import change_of
 from odradek.protocol.internal_records import metadata as records
 from odradek.protocol.message import Message
 from odradek.wire.varint import read_unsigned_varint, write_unsigned_varint
@@ -47,6 +50,13 @@ RECORD_TYPES: tuple[type[Message], ...] = (
     records.ClearElrRecord,
 )
 _TYPE_BY_KEY: dict[int, type[Message]] = {record_type.API_KEY: record_type for record_type in RECORD_TYPES}
+# How a change of a partition begins, in each version. Its first field is the partition, of four bytes.
+_CHANGE_PREFIXES = tuple(
+    bytes([FRAME_VERSION, records.PartitionChangeRecord.API_KEY, version])
+    for version in range(records.PartitionChangeRecord.VERSION_MAX + 1)
+)
+_PARTITION_ID_BEGIN = 3
+_PARTITION_ID_END = 7
 
 
 def encode_metadata_record(record: MetadataRecord, metadata_version: int) -> bytes:
@@ -58,6 +68,30 @@ def encode_metadata_record(record: MetadataRecord, metadata_version: int) -> byt
     write_unsigned_varint(out, version)
     record.encode(out, version)
     return bytes(out)
+
+
+def decode_metadata_records(values: Iterable[bytes]) -> list[MetadataRecord]:
+    """As `decode_metadata_record`, for each. Records may share their lists, so nobody changes those.
+
+    A broker that goes or comes changes thousands of partitions in a few ways: what differs only in the partition is decoded once.
+    """
+    decoded: list[MetadataRecord] = []
+    changes: dict[bytes, records.PartitionChangeRecord] = {}
+    for value in values:
+        if not value.startswith(_CHANGE_PREFIXES):
+            decoded.append(decode_metadata_record(value))
+            continue
+        rest = value[:_PARTITION_ID_BEGIN] + value[_PARTITION_ID_END:]
+        alike = changes.get(rest)
+        if alike is None:
+            record = decode_metadata_record(value)
+            assert isinstance(record, records.PartitionChangeRecord)
+            changes[rest] = record
+        else:
+            partition_id = int.from_bytes(value[_PARTITION_ID_BEGIN:_PARTITION_ID_END], "big", signed=True)
+            record = records.PartitionChangeRecord(partition_id, *change_of(alike))
+        decoded.append(record)
+    return decoded
 
 
 def decode_metadata_record(data: bytes) -> MetadataRecord:

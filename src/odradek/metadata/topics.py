@@ -13,7 +13,7 @@ from dataclasses import field
 from odradek.base.errors import Misuse
 from odradek.base.identifiers import Uuid, uuid_to_text
 from odradek.base.quick_dataclass import dataclass
-from odradek.metadata.partition_registration import PartitionRegistration
+from odradek.metadata.partition_registration import PartitionRegistration, change_of
 from odradek.protocol.internal_records.metadata import (
     ClearElrRecord,
     PartitionChangeRecord,
@@ -58,7 +58,7 @@ NO_TOPICS = TopicsImage()
 class TopicDelta:
     """What happened to one topic: `before` is None for a new one; `changed_partitions` holds new and altered registrations."""
 
-    __slots__ = ("_last", "before", "changed_partitions", "id", "name")
+    __slots__ = ("_last", "_last_change", "before", "changed_partitions", "id", "name")
 
     def __init__(self, name: str, topic_id: Uuid, before: TopicImage | None) -> None:
         self.name = name
@@ -66,6 +66,8 @@ class TopicDelta:
         self.before = before
         self.changed_partitions: dict[int, PartitionRegistration] = {}
         self._last: PartitionRegistration | None = None
+        # Of which registration, and by what, a change has made `_last`.
+        self._last_change: tuple[PartitionRegistration, object] | None = None
 
     def partition(self, partition_index: int) -> PartitionRegistration | None:
         """The registration as of now, changed or not."""
@@ -79,13 +81,18 @@ class TopicDelta:
         return None if self.before is None else self.before.partitions.get(partition_index)
 
     def replay_partition(self, record: PartitionRecord) -> None:
+        self._last_change = None
         self.changed_partitions[record.partition_id] = self._shared(PartitionRegistration.from_record(record))
 
     def replay_partition_change(self, record: PartitionChangeRecord) -> None:
         registration = self.partition(record.partition_id)
         if registration is None:
             raise Misuse(f"the metadata log changes partition {record.partition_id} of topic {self.name}, which it never created")
-        self.changed_partitions[record.partition_id] = self._shared(registration.changed_by(record))
+        change = (registration, change_of(record))
+        if self._last is None or change != self._last_change:
+            self._last_change = change
+            self._last = self._shared(registration.changed_by(record))
+        self.changed_partitions[record.partition_id] = self._last
 
     def _shared(self, registration: PartitionRegistration) -> PartitionRegistration:
         """The registration of the partition before where that is equal, as it is for most of thousands: they need the memory once."""

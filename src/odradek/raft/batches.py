@@ -7,13 +7,16 @@ they mean is known to `metadata`, a room beside this one.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
 
 from odradek.base.errors import CorruptRecords
 from odradek.base.quick_dataclass import dataclass
 from odradek.raft.events import ProposedBatch
-from odradek.records.batch import check_crc, decode_records, iterate_batches
+from odradek.records.batch import batch_body, check_crc, decode_records, iterate_batches
 from odradek.records.builder import encode_batch
 from odradek.records.control import ControlRecord, control_type_of
+from odradek.records.header import CURRENT_MAGIC, BatchHeader
+from odradek.records.key_values import NotPlain, values_in
 from odradek.records.record import Record
 
 # Kafka's limit for one batch of the metadata log: followers fetch that much at once (`KafkaRaftClient.MAX_BATCH_SIZE_BYTES`).
@@ -60,7 +63,6 @@ def read_batches(data: bytes, *, is_control_only: bool = False) -> Iterator[Read
         if is_control_only and not header.is_control():
             continue
         check_crc(data, position, header)
-        records = decode_records(data, position)
         is_control = header.is_control()
         yield ReadBatch(
             base_offset=header.base_offset,
@@ -68,9 +70,21 @@ def read_batches(data: bytes, *, is_control_only: bool = False) -> Iterator[Read
             epoch=header.partition_leader_epoch,
             max_timestamp_ms=header.max_timestamp,
             size=header.size,
-            values=() if is_control else [_value_of(record) for record in records],
-            control_records=[ControlRecord(control_type_of(record.key), _value_of(record)) for record in records] if is_control else (),
+            values=() if is_control else _values(data, position, header),
+            control_records=_control_records(data, position) if is_control else (),
         )
+
+
+def _values(data: bytes, position: int, header: BatchHeader) -> list[bytes]:
+    """A start reads tens of thousands, so records become objects only where one is unusual, or wrong."""
+    if header.magic == CURRENT_MAGIC and header.record_count > 0:
+        with suppress(NotPlain):
+            return values_in(batch_body(data, position, header), header.record_count)
+    return [_value_of(record) for record in decode_records(data, position)]
+
+
+def _control_records(data: bytes, position: int) -> list[ControlRecord]:
+    return [ControlRecord(control_type_of(record.key), _value_of(record)) for record in decode_records(data, position)]
 
 
 def _batch(values: Sequence[bytes], timestamp_ms: int) -> ProposedBatch:

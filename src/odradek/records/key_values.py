@@ -24,6 +24,22 @@ class NotPlain(Exception):
     """The batch holds something that is not read here."""
 
 
+def values_in(body: bytes, record_count: i64) -> list[bytes]:
+    """The values of the uncompressed records in `body`.
+
+    Raises:
+        NotPlain: as `RecordCursor.advance`, or a record has no value.
+    """
+    cursor = RecordCursor(body, 0, len(body), record_count, 0)
+    values: list[bytes] = []
+    while cursor.advance():
+        value = cursor.value()
+        if value is None:
+            raise NotPlain
+        values.append(value)
+    return values
+
+
 @final
 class RecordCursor:
     """Goes through the `record_count` uncompressed records that lie between `begin` and `end` of `data`, and makes no objects of them.

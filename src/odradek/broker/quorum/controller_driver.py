@@ -39,7 +39,7 @@ from odradek.controller.brokers import look_interval_ms
 from odradek.controller.controller import Controller, MetadataUpdate, Situation
 from odradek.controller.features import raises_kraft_version
 from odradek.metadata.delta import MetadataDelta
-from odradek.metadata.record_codec import MetadataRecord, decode_metadata_record, encode_metadata_record
+from odradek.metadata.record_codec import MetadataRecord, decode_metadata_records, encode_metadata_record
 from odradek.protocol.internal_records.metadata import NoOpRecord
 from odradek.protocol.message import Message
 from odradek.protocol.messages.add_raft_voter import AddRaftVoterRequest
@@ -279,7 +279,7 @@ class ControllerDriver:
 
     def _replay(self, batch: ReadBatch) -> MetadataUpdate:
         return self._controller.replay(
-            [decode_metadata_record(value) for value in batch.values],
+            decode_metadata_records(batch.values),
             base_offset=batch.base_offset,
             epoch=batch.epoch,
             append_time_ms=batch.max_timestamp_ms,
@@ -432,7 +432,7 @@ class ControllerDriver:
         if loaded is not None:
             snapshot_id, snapshot = loaded
             from_offset = snapshot_id.end_offset
-            records = [decode_metadata_record(value) for value in snapshot.values]
+            records = decode_metadata_records(snapshot.values)
             self._controller.load_snapshot(
                 records,
                 end_offset=snapshot_id.end_offset,
