@@ -17,7 +17,7 @@ from odradek.records.header import parse_header
 from odradek.storage.errors import NoRoom
 from odradek.storage.files.delayed_deletions import DelayedDeletions
 from odradek.storage.files.open_files import OPEN_FILES_MAX, OpenFiles
-from odradek.storage.log.location import LogLocation
+from odradek.storage.log.location import DiskListener, LogLocation
 from odradek.storage.log.log import Log
 from odradek.storage.producers.entry import CACHED_BATCHES_MAX, ProducerEntry
 from tests.simulator.machine.disk import CrashKind, SimulatedDisk
@@ -103,8 +103,9 @@ def open_log(
         releases.append(accept_again)
         return True
 
+    listener = DiskListener(on_shortage=refuse)
     place = LogLocation(
-        OpenFiles(filesystem, files_max), LOG_PATH, PARTITION, clock, random.Random(1), DelayedDeletions(filesystem), on_shortage=refuse
+        OpenFiles(filesystem, files_max), LOG_PATH, PARTITION, clock, random.Random(1), DelayedDeletions(filesystem), disk=listener
     )
     return Log.load(place, configuration), releases
 

@@ -258,7 +258,7 @@ class LogCleaner:
             self._postpone(held)
         elif isinstance(error, OSError):
             log.error("log could not be compacted because its disk has failed", extra=extra)
-            held.location.on_failure(error)
+            held.location.disk.on_failure(error)
         else:
             self._set_aside(held, error)
 

@@ -13,6 +13,7 @@ from __future__ import annotations
 import logging
 import random
 from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 
 from odradek.base.clock import Clock
 from odradek.base.errors import StorageFailure
@@ -38,7 +39,7 @@ from odradek.storage.files.names import (
 )
 from odradek.storage.files.open_files import OPEN_FILES_MAX, OpenFiles
 from odradek.storage.log.creation import make_log
-from odradek.storage.log.location import LogLocation
+from odradek.storage.log.location import DiskListener, LogLocation
 from odradek.storage.log.log import Log
 from odradek.storage.producers.states import PRODUCER_ID_EXPIRATION_MS_DEFAULT
 from odradek.storage.recovery.closed_logs import line_of, read_closed_logs, write_closed_logs
@@ -58,6 +59,7 @@ class LogDirectories:
         "_directory_of",
         "_filesystem",
         "_is_in_use",
+        "_listeners",
         "_logs",
         "_open_files",
         "_rng",
@@ -95,6 +97,7 @@ class LogDirectories:
         self._unopened = UnopenedLogs()
         self.cluster_id = opened.cluster_id
         self.directories = DirectorySet(opened, clock)
+        self._listeners = {directory: self._listener_of(directory) for directory in self.directories}
         self.checkpoints = Checkpoints(self.directories, self.logs_in, self._fail)
         self.deletions = DelayedDeletions(filesystem)
         self.producer_id_expiration_ms = PRODUCER_ID_EXPIRATION_MS_DEFAULT
@@ -106,7 +109,7 @@ class LogDirectories:
         self.was_topic_deleted: Callable[[Uuid], bool] = _nothing_deleted
         # Hears when a directory goes offline, its logs already being so.
         self.on_directory_failure: Callable[[LogDirectory], None] = _ignore
-        # Hears of every write that did not fit (`LogLocation.on_shortage`).
+        # Hears of every write that did not fit (`DiskListener.on_shortage`).
         self.on_shortage: Callable[[Callable[[], None]], bool] = _never_refuse
 
     @property
@@ -363,7 +366,7 @@ class LogDirectories:
         left_behind = held.directory
         held.release_files()
         held.moved_to(path)
-        held.location.settle_in(self._location(directory, log_directory_name(partition), partition))
+        held.location.disk = self._listeners[directory]
         if flush is not None:
             held.end_flush(flush)
         self._directory_of[partition] = directory
@@ -530,18 +533,18 @@ class LogDirectories:
         self.checkpoints.note_gone(partition)
 
     def _location(self, directory: LogDirectory, name: str, partition: TopicPartition) -> LogLocation:
+        path = f"{directory.path}/{name}"
+        listener = self._listeners[directory]
         return LogLocation(
-            self._open_files,
-            f"{directory.path}/{name}",
-            partition,
-            self._clock,
-            self._rng,
-            self.deletions,
-            self.producer_id_expiration_ms,
-            lambda error: self._fail(directory, error),
-            lambda error, accept_again: self._write_did_not_fit(directory, error, accept_again),
-            directory.note_write,
-            self._write_points_in_logs,
+            self._open_files, path, partition, self._clock, self._rng, self.deletions, self.producer_id_expiration_ms, listener
+        )
+
+    def _listener_of(self, directory: LogDirectory) -> DiskListener:
+        return DiskListener(
+            on_failure=partial(self._fail, directory),
+            on_shortage=partial(self._write_did_not_fit, directory),
+            on_room=directory.note_write,
+            on_flushed_cut=self._write_points_in_logs,
         )
 
     def _write_points_in_logs(self) -> None:

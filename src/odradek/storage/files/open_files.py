@@ -73,14 +73,25 @@ class OpenFiles:
 class FileHandle:
     """A path whose file is opened when needed. Renaming and removing go through it, so that the name it knows is the right one."""
 
-    __slots__ = ("_file", "_is_counted", "_open_files", "is_touched", "path")
+    __slots__ = ("_file", "_is_counted", "_open_files", "_stem", "_suffix", "is_touched")
 
-    def __init__(self, open_files: OpenFiles, path: str) -> None:
+    def __init__(self, open_files: OpenFiles, stem: str, suffix: str = "") -> None:
+        """The path is `stem` and `suffix`: the four files of a segment share the first, which is most of what they need of memory."""
         self._open_files = open_files
         self._file: File | None = None
         self._is_counted = False
         self.is_touched = False
-        self.path = path
+        self._stem = stem
+        self._suffix = suffix
+
+    @property
+    def path(self) -> str:
+        return self._stem + self._suffix
+
+    @path.setter
+    def path(self, path: str) -> None:
+        self._stem = path
+        self._suffix = ""
 
     @property
     def is_open(self) -> bool:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable
+from dataclasses import field
 
 from odradek.base.clock import Clock
 from odradek.base.identifiers import TopicPartition
@@ -28,9 +29,9 @@ def _nothing() -> None:
     return
 
 
-@dataclass(slots=True)
-class LogLocation:
-    """The surroundings of one log. `directory` changes when the log is renamed.
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DiskListener:
+    """Who is responsible for the disk under a log; one for all logs of a directory.
 
     `on_failure` hears of the first error of the disk that is no shortage, `on_shortage` of every write that did not fit, and `on_room` of
     the first that does again. Where responses may have been prepared that count on what did not fit, `on_shortage` says True, and the log
@@ -39,6 +40,16 @@ class LogLocation:
     before would not look at it.
     """
 
+    on_failure: Callable[[OSError], None] = _ignore_failure
+    on_shortage: Callable[[OSError, Callable[[], None]], bool] = _refuse_nothing_more
+    on_room: Callable[[], None] = _nothing
+    on_flushed_cut: Callable[[], None] = _nothing
+
+
+@dataclass(slots=True)
+class LogLocation:
+    """The surroundings of one log. `directory` changes when the log is renamed, and `disk` too when it moves to another log directory."""
+
     open_files: OpenFiles
     directory: str
     topic_partition: TopicPartition
@@ -46,19 +57,11 @@ class LogLocation:
     rng: random.Random
     deletions: DelayedDeletions
     producer_id_expiration_ms: int = PRODUCER_ID_EXPIRATION_MS_DEFAULT
-    on_failure: Callable[[OSError], None] = _ignore_failure
-    on_shortage: Callable[[OSError, Callable[[], None]], bool] = _refuse_nothing_more
-    on_room: Callable[[], None] = _nothing
-    on_flushed_cut: Callable[[], None] = _nothing
+    disk: DiskListener = field(default_factory=DiskListener)
 
     @property
     def filesystem(self) -> FileSystem:
         return self.open_files.filesystem
-
-    def settle_in(self, other: LogLocation) -> None:
-        """The log lies on the disk of `other` from now on: whoever is responsible for that one hears of its errors."""
-        self.on_failure, self.on_shortage, self.on_room = other.on_failure, other.on_shortage, other.on_room
-        self.on_flushed_cut = other.on_flushed_cut
 
     def new_segment(self, base_offset: int, configuration: LogConfiguration) -> Segment:
         """A segment that does not exist yet; what lies under its name is removed."""

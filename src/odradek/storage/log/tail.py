@@ -231,7 +231,8 @@ class LogTail:
         self.last_write_offset: i64 = -1
         self.last_write_position: i64 = -1
         self.staged_parts: list[bytes | memoryview] = []
-        self.staged_small = BytesWriter()
+        # None while nothing is copied: a writer takes 300 bytes, and most logs rest.
+        self.staged_small: BytesWriter | None = None
         self.staged_bytes: i64 = 0
         # Written by a thread, while others are staged behind it.
         self._begun: BegunWrite | None = None
@@ -274,7 +275,7 @@ class LogTail:
         if self.is_log_append_time:
             append_time_ms = now_ms
             max_timestamp = now_ms
-        if self.end.is_roll_due(last_offset, max_timestamp, size, self.segment_bytes, self.segment_ms, now_ms):
+        if self.is_roll_due(header, now_ms):
             self.owner.roll_at(base_offset)
         if leader_epoch != self.leader_epoch:
             self.owner.note_leader_epoch(leader_epoch, base_offset)
@@ -296,6 +297,12 @@ class LogTail:
         self.appended_records += header.last_offset_delta + 1
         self.appended_bytes += size
         return StagedAppend(base_offset, last_offset, append_time_ms, ACCEPTED, False, self.log_start_offset)
+
+    def is_roll_due(self, header: BatchHeader, now_ms: i64) -> bool:
+        """Whether a batch with `header` would begin a segment if it were staged now."""
+        last_offset = self.staged_end_offset + header.last_offset_delta
+        max_timestamp = now_ms if self.is_log_append_time else header.max_timestamp
+        return self.end.is_roll_due(last_offset, max_timestamp, header.size, self.segment_bytes, self.segment_ms, now_ms)
 
     def stage_as_is(self, frame: bytes, start: i64, header: BatchHeader) -> None:
         """Take a batch that has its offsets and leader epoch (from the leader, or made by this node's quorum) for the next write.
@@ -397,7 +404,7 @@ class LogTail:
         """Forget what is not written. Producers and epochs are the owner's to take back."""
         self._begun = None
         self.staged_parts = []
-        self.staged_small = BytesWriter()
+        self.staged_small = None
         self.staged_bytes = 0
         self.staged_end_offset = self.log_end_offset
         self.end.take_back_staged()
@@ -439,17 +446,20 @@ class LogTail:
     def _write(self) -> None:
         file = self.file_handle.file()
         parts = self.staged_parts
-        if not parts:
-            file.append(self.staged_small.getvalue())
+        small = self.staged_small
+        if not parts and small is not None:
+            file.append(small.getvalue())
         else:
             self._close_small()
             file.append_gathered(parts)
             self.staged_parts = []
-        self.staged_small = BytesWriter()
+        self.staged_small = None
         self.staged_bytes = 0
 
     def _keep_bytes(self, frame: bytes, start: i64, size: i64, base_offset: i64, leader_epoch: i64, append_time_ms: i64) -> None:
         small = self.staged_small
+        if small is None:
+            small = self.staged_small = BytesWriter()
         body_start = start + STAMPED_SIZE
         if append_time_ms >= 0:
             small.write(append_time_header(frame, start, size, base_offset, leader_epoch, append_time_ms))
@@ -465,9 +475,10 @@ class LogTail:
 
     def _close_small(self) -> None:
         """Put the copied bytes among the parts, so that what follows them does."""
-        if len(self.staged_small):
-            self.staged_parts.append(self.staged_small.getvalue())
-            self.staged_small = BytesWriter()
+        small = self.staged_small
+        if small is not None:
+            self.staged_parts.append(small.getvalue())
+            self.staged_small = None
 
     def _remember(self, entry: ProducerEntry | None, header: BatchHeader, base_offset: i64, max_timestamp: i64) -> None:
         if entry is None:

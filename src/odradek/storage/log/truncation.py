@@ -84,7 +84,7 @@ class LogTruncation:
         """Before anything is cut: a recovery between the two looks at more than it has to, not at less."""
         if offset < self._tail.recovery_point:
             self._tail.recovery_point = offset
-            self._location.on_flushed_cut()
+            self._location.disk.on_flushed_cut()
 
     def begin_behind_remote(
         self, offset: int, log_start_offset: int, leader_epochs: Sequence[EpochStart], producers: Sequence[ProducerEntry]

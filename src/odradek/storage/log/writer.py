@@ -311,7 +311,7 @@ class LogWriter:
         """A write has ended well; these transactions are over with it."""
         if self._was_short:
             self._was_short = False
-            self._location.on_room()
+            self._location.disk.on_room()
         try:
             for transaction in completed:
                 aborted = self._producers.complete(transaction)
@@ -341,7 +341,7 @@ class LogWriter:
             if not is_shortage(cut_error):
                 return self.fail(cut_error)
         self._was_short = self.tail.is_owner_waiting = True
-        self.is_refusing = self._location.on_shortage(error, self.accept_again)
+        self.is_refusing = self._location.disk.on_shortage(error, self.accept_again)
         self.tail.is_ready = False
         return shortage(self._location.topic_partition, self._location.directory, error)
 
@@ -358,7 +358,7 @@ class LogWriter:
     def fail(self, error: OSError) -> StorageFailure:
         """The disk is broken; nothing more is taken, and nobody can say what of the unflushed is in the file. Returns what to raise."""
         self.go_offline()
-        self._location.on_failure(error)
+        self._location.disk.on_failure(error)
         return StorageFailure(f"the log of {self._location.topic_partition} in {self._location.directory} failed: {error}")
 
     def go_offline(self) -> None:

@@ -68,13 +68,13 @@ class Segment:
     def __init__(
         self, open_files: OpenFiles, directory: str, base_offset: int, size: int, *, created_ms: int, jitter_ms: int, is_new: bool
     ) -> None:
-        path = f"{directory}/{offset_name(base_offset)}"
+        stem = f"{directory}/{offset_name(base_offset)}"
         self.open_files = open_files
         self.base_offset = base_offset
-        self.log = FileHandle(open_files, path + LOG_SUFFIX)
-        self.offset_index = OffsetIndex(FileHandle(open_files, path + OFFSET_INDEX_SUFFIX), base_offset, is_new=is_new)
-        self.time_index = TimeIndex(FileHandle(open_files, path + TIME_INDEX_SUFFIX), base_offset, is_new=is_new)
-        self.transaction_index = TransactionIndex(FileHandle(open_files, path + TRANSACTION_INDEX_SUFFIX), base_offset, is_new=is_new)
+        self.log = FileHandle(open_files, stem, LOG_SUFFIX)
+        self.offset_index = OffsetIndex(FileHandle(open_files, stem, OFFSET_INDEX_SUFFIX), base_offset, is_new=is_new)
+        self.time_index = TimeIndex(FileHandle(open_files, stem, TIME_INDEX_SUFFIX), base_offset, is_new=is_new)
+        self.transaction_index = TransactionIndex(FileHandle(open_files, stem, TRANSACTION_INDEX_SUFFIX), base_offset, is_new=is_new)
         self.end = SegmentEnd(base_offset, size, self.offset_index, self.time_index, created_ms, jitter_ms)
         self._is_end_loaded = is_new
         self._remembered: dict[int, int] = {}
