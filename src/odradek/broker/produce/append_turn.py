@@ -3,7 +3,8 @@ must wait for more than that are taken back until it has come.
 
 While the disk is busy, a large write is left to a thread (`large_writes`). What is staged in that log until it is over is written next, and
 what is written is shown in the turn that hears of it. Logs of coordinators are written here whatever their size: a coordinator looks behind
-the writes of its turn whether they have failed.
+the writes of its turn whether they have failed. A segment cannot end before all of it is written, so a request that would begin the next
+one waits for that (`would_wait`), and the loop does not.
 
 Whatever rests on records is looked at here, behind the writes of the turn in which it was decided, and goes on if they are safe. If not, it
 waits in the purgatory for the partition to move: after an fsync that serves all who want one (`group_commit`), with the replicas, or with
@@ -17,20 +18,23 @@ anybody else.
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Hashable
 from functools import partial
 from typing import final
+
+from mypy_extensions import i64
 
 from odradek.base.clock import Clock
 from odradek.base.errors import StorageFailure
 from odradek.broker.logs.group_commit import GroupCommit, Outcome
-from odradek.broker.produce.queued_response import leave_or_wait
+from odradek.broker.produce.queued_response import DISK_WAIT_MS, leave_or_wait
 from odradek.broker.produce.request import ProduceFrame
 from odradek.broker.replicas.large_writes import LargeWrite, LargeWrites
 from odradek.broker.replicas.partition import Partition
 from odradek.broker.requests.purgatory import Purgatory
 from odradek.net.frame_connection import FrameConnection
 from odradek.net.turn import Turn
+from odradek.records.header import BatchHeader
 from odradek.storage.errors import NoRoom
 
 log = logging.getLogger("odradek.broker.append_turn")
@@ -95,6 +99,19 @@ class AppendTurn:
     def add_response(self, connection: FrameConnection, frame: ProduceFrame, response: bytes) -> None:
         """`response` is queued in `connection` and depends on this turn's writes. It is empty, and not queued, with acks=0."""
         self._responses.append((connection, frame, response))
+
+    def would_wait(self, partition: Partition, header: BatchHeader, now_ms: i64) -> bool:
+        """Whether to stage this batch would have the loop wait for a busy disk: it begins a segment, behind what is a thread's to write."""
+        tail = partition.log.tail
+        if not tail.has_unwritten or not tail.is_roll_due(header, now_ms) or not partition.is_leader:
+            return False
+        return partition in self._under_way or (partition in self._dirty and self._is_for_thread(partition))
+
+    def when_written(self, partition: Partition, then: Callable[[], None]) -> None:
+        """Call `then` between two turns, when all that is staged in the log of `partition` is written or never will be."""
+        deadline_ms = self._clock.monotonic_ms() + DISK_WAIT_MS
+        # A connection has one request in process, and one that expired at once would only come again.
+        self._purgatory.park(_WaitForWrites(partition, partial(self.after_responses, then)), (partition,), deadline_ms, is_limited=False)
 
     def request_end(self) -> None:
         """There is something to write though nobody waits for a response, or something for a follower to look at."""
@@ -224,12 +241,19 @@ class AppendTurn:
             StorageFailure: as `LogTail.write_staged`.
         """
         large_writes = self._large_writes
-        tail = partition.log.tail
-        if large_writes is None or tail.staged_bytes < large_writes.bytes_min or partition.is_internal or not large_writes.is_disk_busy():
+        if large_writes is None or not self._is_for_thread(partition):
             return False
+        tail = partition.log.tail
         tail.end_write()
         self._under_way[partition] = large_writes.begin(tail.begin_write(), partial(self._on_written, partition))
         return True
+
+    def _is_for_thread(self, partition: Partition) -> bool:
+        """Whether the loop does not write what is staged now."""
+        large_writes = self._large_writes
+        if large_writes is None or partition.log.tail.staged_bytes < large_writes.bytes_min:
+            return False
+        return not partition.is_internal and large_writes.is_disk_busy()
 
     def _show(self, partition: Partition) -> None:
         """Let everybody who waits for the partition see how far it has come."""
@@ -238,6 +262,26 @@ class AppendTurn:
         except Exception:
             # The records are in the log; a waiting request that failed is no reason to deny it.
             log.exception("waiting requests could not be completed", extra={"partition": str(partition.topic_partition)})
+
+
+@final
+class _WaitForWrites:
+    """Parked under a partition until its log has nothing left to write."""
+
+    __slots__ = ("_partition", "_then")
+
+    def __init__(self, partition: Partition, then: Callable[[], None]) -> None:
+        self._partition = partition
+        self._then = then
+
+    def try_complete(self, key: Hashable) -> bool:
+        if self._partition.is_leader and self._partition.log.tail.has_unwritten:
+            return False
+        self._then()
+        return True
+
+    def expire(self) -> None:
+        self._then()
 
 
 def _flushed(partitions: list[Partition]) -> Callable[[Outcome], None]:

@@ -6,10 +6,7 @@ and nobody else on the loop may feel it. The codecs let other threads run meanwh
 The usual batch of a producer takes a twentieth of a millisecond, and the way to a thread and back several times as long. So the loop itself
 converts some of those in each turn; what else comes in that turn goes to the threads.
 
-The connection waits for its request, as in Kafka, so the batches of a producer keep their order. Those of other connections do not wait,
-to the same partition neither. Nothing of the request is staged before all of its batches are ready, and what holds for the partition then
-decides: who leads it, which sequence the producer has reached, whether its transaction is still open. A request whose connection or node
-ends meanwhile was never acknowledged, and is forgotten.
+Nothing of a request is staged before all of its batches are ready (`held_request`).
 
 The pool's threads are few, so that the loop keeps a core: work that finds none free waits in order.
 """
@@ -17,17 +14,17 @@ The pool's threads are few, so that the loop keeps a core: work that finds none 
 from __future__ import annotations
 
 import asyncio
-import logging
 import os
 import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import Executor, ThreadPoolExecutor
+from functools import partial
 from typing import TYPE_CHECKING, Final, final
 
 from odradek.base.error_codes import ErrorCode
+from odradek.broker.produce.held_request import HeldRequest
 from odradek.broker.produce.request import ProducedPart, ProduceFrame
 from odradek.net.frame_connection import FrameConnection
-from odradek.net.output import HeldResponse
 from odradek.records.compression import LEVEL_DEFAULT, Codec
 from odradek.records.header import BatchHeader
 from odradek.records.produce_rules import KEEPS_CODEC, ProduceRules
@@ -35,8 +32,6 @@ from odradek.records.validation import OPENED_BYTES_MAX, RECORD_OVERHEAD_BYTES, 
 
 if TYPE_CHECKING:
     from odradek.broker.produce.path import ProducePath
-
-log = logging.getLogger("odradek.broker.conversions")
 
 # More would only take the cores from whoever else works on the machine.
 THREADS_MAX: Final = 4
@@ -103,8 +98,8 @@ class Conversions:
                 works.append(work)
         if not works:
             return True
-        conversion = _Conversion(connection, frame, data, produce)
-        self._loop.run_in_executor(self._threads, _run_all, works, self._pause).add_done_callback(conversion.end)
+        request = HeldRequest(connection, frame, data, produce)
+        self._loop.run_in_executor(self._threads, _run_all, works, self._pause).add_done_callback(partial(_go_on, request))
         return False
 
     def _is_quickly_done(self, work: Work, header: BatchHeader, rules: ProduceRules, now_ms: int) -> bool:
@@ -173,43 +168,12 @@ def _run_all(works: Sequence[Work], pause: Callable[[], None]) -> None:
         work.run(pause)
 
 
-@final
-class _Conversion:
-    """One request in process."""
-
-    __slots__ = ("_connection", "_data", "_frame", "_held", "_is_over", "_produce")
-
-    def __init__(self, connection: FrameConnection, frame: ProduceFrame, data: bytes, produce: ProducePath) -> None:
-        self._connection = connection
-        self._frame = frame
-        self._data = data
-        self._produce = produce
-        self._is_over = False
-        # Keeps the connection open for the response, and a node that stops from leaving before it.
-        self._held: HeldResponse = connection.hold()
-        connection.is_blocked = True
-        connection.waiting_request = self
-
-    def cancel(self) -> None:
-        """The connection is gone."""
-        self._is_over = True
-
-    def hurry(self) -> None:
-        """Nothing to do: it waits for a processor, and for nothing else."""
-
-    def end(self, finished: asyncio.Future[None]) -> None:
-        """Go on with the request as if it had come now."""
-        if self._is_over or finished.cancelled():
-            return
-        connection = self._connection
-        connection.waiting_request = None
-        try:
-            finished.result()
-            self._held.fulfil([])
-            connection.is_blocked = False
-            self._produce.take_converted(connection, self._frame, self._data)
-        except Exception:  # a mistake of ours, or a codec that is not installed: it costs this connection, and nobody else anything
-            log.exception("a produce request could not be converted")
-            connection.close("a produce request could not be converted")
-        finally:
-            connection.request_flush()
+def _go_on(request: HeldRequest, finished: asyncio.Future[None]) -> None:
+    if finished.cancelled():
+        return
+    error = finished.exception()
+    if error is None:
+        request.go_on()
+    else:
+        # A mistake of ours, or a codec that is not installed.
+        request.give_up("a produce request could not be converted", error)

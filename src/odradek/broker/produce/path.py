@@ -6,7 +6,8 @@ turn of the loop ends and the logs have been written (`append_turn`). Only a res
 and why, who leads instead) is made with the generated codec.
 
 Where the records of a batch have to be looked into or compressed anew, that comes first (`conversions`), for all partitions of the request
-together: what is staged in one turn is written or refused in that turn, and no response may rest on more than one.
+together: what is staged in one turn is written or refused in that turn, and no response may rest on more than one. A request
+whose batch begins a segment waits in the same way while threads write the end of the one before.
 
 Version 5: the response has the log start offset.
 Version 8: the response says which record of a batch was refused, and why.
@@ -40,6 +41,7 @@ from odradek.base.error_numbers import (
 from odradek.base.errors import StorageFailure
 from odradek.broker.produce.append_turn import AppendTurn
 from odradek.broker.produce.conversions import Conversions
+from odradek.broker.produce.held_request import HeldRequest
 from odradek.broker.produce.request import NOT_CHECKED, SOME_PARTS, ProducedPart, ProduceFrame, has_transactional_batch, read_frame
 from odradek.broker.produce.response import encode_response_frame
 from odradek.broker.produce.transaction_gate import TransactionGate
@@ -108,6 +110,11 @@ class ProducePath(FramePath):
 
     def take_converted(self, connection: FrameConnection, frame: ProduceFrame, data: bytes) -> None:
         """As `take`, for a frame whose batches were looked into where that was necessary."""
+        for part in frame.parts:
+            header = part.header
+            if header is not None and self._appends.would_wait(part.partition, header, self._time_of_turn()):
+                self._appends.when_written(part.partition, HeldRequest(connection, frame, data, self).go_on)
+                return
         if frame.transactional_id is None:
             # Who writes to a transaction has to say to which, or the whole request is refused (`KafkaApis.handleProduceRequest`).
             if has_transactional_batch(frame, data):
