@@ -6,6 +6,7 @@ import asyncio
 import errno
 import os
 import socket
+import sys
 from pathlib import Path
 
 import pytest
@@ -13,7 +14,7 @@ import pytest
 from odradek.net.frame_connection import FrameConnection, FrameHandler
 from odradek.net.output import FileRange
 from odradek.net.readiness import Callback
-from odradek.net.socket_transport import BUFFER_LOCK, HAS_BUFFER_LOCK, MSG_MORE, RECEIVE_SIZE, SocketTransport
+from odradek.net.socket_transport import BUFFER_LOCK, CORK, HAS_BUFFER_LOCK, MSG_MORE, RECEIVE_SIZE, SocketTransport
 from odradek.net.turn import Turn
 from odradek.net.unsent_responses import UnsentResponses
 from odradek.storage.tiered.reading.read_only_file import HeldRange
@@ -92,6 +93,32 @@ def test_file_ranges_arrive_between_bytes_however_they_are_sent(
 
     assert asyncio.run(scenario()) == b"head" + content[100:] + b"middle" + content[:10] + b"tail"
     file.close()
+
+
+@pytest.mark.skipif(not CORK, reason="only Linux has this option")
+def test_small_ranges_of_many_partitions_arrive_at_once_in_one_packet(tmp_path: Path) -> None:
+    (tmp_path / "segment").write_bytes(b"r" * 100)
+    file = DiskFile(tmp_path / "segment", has_descriptor=True)
+    with socket.create_server(("127.0.0.1", 0)) as server, socket.create_connection(server.getsockname()) as peer:
+        ours, _ = server.accept()
+        ours.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        turn = Turn(lambda callback: None)
+        transport = SocketTransport(HandReadiness(), ours, turn, bytearray(RECEIVE_SIZE), lambda transport: None)
+        connection = started(transport, lambda connection, data, start, end: None)
+
+        connection.send_pieces([*(piece for _ in range(5) for piece in (b"head", FileRange(file, 0, 100))), b"tail"])
+        turn.end()
+
+        assert ours.getsockopt(socket.IPPROTO_TCP, CORK) == 0
+        assert peer.recv(5 * 104 + 4, socket.MSG_WAITALL) == (b"head" + b"r" * 100) * 5 + b"tail"
+        assert data_packets_sent(ours) == 1
+        transport.abort("")
+    file.close()
+
+
+def data_packets_sent(connected: socket.socket) -> int:
+    """`tcpi_data_segs_out` of Linux' `struct tcp_info`."""
+    return int.from_bytes(connected.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 160)[156:160], sys.byteorder)
 
 
 def test_responses_keep_the_order_of_the_requests_when_one_takes_longer() -> None:

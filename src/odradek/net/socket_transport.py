@@ -1,7 +1,7 @@
 """A `FrameConnection` on a non-blocking socket: `recv_into` a shared buffer, `send` once per turn, `sendfile` for ranges of files.
 
 Raw sockets on readiness callbacks, not asyncio transports: one receive takes in dozens of small requests, and `sendfile`
-can be called on the same socket at once. Only Linux has MSG_MORE; elsewhere the header of a fetch goes out in a packet of its own.
+can be called on the same socket at once. Only Linux has MSG_MORE and TCP_CORK; elsewhere each piece of a fetch is a packet of its own.
 
 Everything is sent in `flush`, and that is called at the end of a turn (`turn`): what is queued before may not be true yet. A peer that ends
 its side is still given what it is owed; what would have waited for more gets what there is.
@@ -39,6 +39,9 @@ ALONE_SIZE_MIN: Final = 64 << 10
 # and as little that the processor still has it when the socket copies it in its turn.
 COPY_SIZE_MAX: Final = 256 << 10
 MSG_MORE: Final[int] = getattr(socket, "MSG_MORE", 0)
+CORK: Final[int] = getattr(socket, "TCP_CORK", 0)
+# A larger range of a file is many packets anyway, and fills the socket: each time the cork would have to be taken out and put in again.
+CORKED_SIZE_MAX: Final = 128 << 10
 # Whether a socket's buffers keep the size that was asked for (SO_BUF_LOCK of Linux, socket(7)); Python has no name for it.
 BUFFER_LOCK: Final = 72
 HAS_BUFFER_LOCK: Final[bool] = sys.platform == "linux"
@@ -56,11 +59,13 @@ class SocketTransport:
         "_begun_size",
         "_descriptor",
         "_frames_before_stop",
+        "_has_cork",
         "_has_ended_sending",
         "_has_fixed_buffers",
         "_has_peer_ended",
         "_has_thrown_away",
         "_is_closed",
+        "_is_corked",
         "_is_leaving",
         "_is_reading",
         "_is_roomy",
@@ -99,6 +104,8 @@ class SocketTransport:
         self._is_closed = False
         self._is_leaving = False
         self._is_roomy = False
+        self._has_cork = CORK != 0
+        self._is_corked = False
         self._has_ended_sending = False
         self._has_peer_ended = False
         self._has_thrown_away = False
@@ -199,6 +206,8 @@ class SocketTransport:
         connection.is_flush_due = False
         try:
             is_all_sent = self._send_ready(connection)
+            if self._is_corked:
+                self._cork(False)
         except OSError as error:
             self._end("" if self._has_peer_ended else f"sending failed: {error.strerror or error}")
             return
@@ -227,6 +236,8 @@ class SocketTransport:
                     return False
             elif isinstance(first, FileRange):
                 is_more_behind = len(outgoing) > 1 and isinstance(outgoing[1], bytes)
+                if is_more_behind and first.size <= CORKED_SIZE_MAX and self._has_cork and self.uses_sendfile and not self._is_corked:
+                    self._cork(True)
                 if not self._send_file_range(first, self._msg_more if is_more_behind else 0):
                     return False
                 del outgoing[0]
@@ -239,6 +250,21 @@ class SocketTransport:
                 outgoing[0:1] = first.pieces
                 connection.outgoing_size += sum([piece.size if isinstance(piece, FileRange) else len(piece) for piece in first.pieces])
         return True
+
+    def _cork(self, is_corked: bool) -> None:
+        """Have the socket send only full packets, or what it has kept.
+
+        `sendfile` has no MSG_MORE: the records of each partition would end a packet, and the last bytes of a response be one of their own.
+        Each wakes the peer, which costs more than all else in a small fetch.
+        """
+        try:
+            self._socket.setsockopt(socket.IPPROTO_TCP, CORK, int(is_corked))
+        except OSError:
+            if not is_corked:
+                raise
+            self._has_cork = False
+        else:
+            self._is_corked = is_corked
 
     def _send_bytes(self, connection: FrameConnection) -> bool:
         """Send the bytes at the front in one call; False when the socket is full."""
