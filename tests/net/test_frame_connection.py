@@ -181,6 +181,20 @@ def test_large_frame_waits_unread_when_the_budget_is_spent() -> None:
     assert budget.used == 0
 
 
+def test_buffers_are_dropped_when_no_frame_had_their_size_between_two_looks() -> None:
+    budget = ReceiveBudget()
+    large, usual = budget.buffer_of(1_000_000), budget.buffer_of(16_000)
+    budget.take_back(large)
+    budget.take_back(usual)
+    assert budget.drop_unused() == 0
+
+    budget.take_back(budget.buffer_of(16_000))
+
+    assert budget.drop_unused() == 1_000_000
+    assert budget.buffer_of(16_000) is usual
+    assert budget.buffer_of(1_000_000) is not large
+
+
 def test_frame_larger_than_the_budget_gets_in_when_it_is_alone() -> None:
     budget = ReceiveBudget(1000)
     collector = Collector(budget)

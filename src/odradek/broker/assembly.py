@@ -49,6 +49,7 @@ from odradek.broker.replicas.replication_throttle import rate_of
 from odradek.broker.requests.frame_path import FramePath
 from odradek.broker.requests.purgatory import Purgatory
 from odradek.broker.server import Server
+from odradek.broker.spare_memory import SpareMemory
 from odradek.broker.tables.keeper_process import KeeperProcess
 from odradek.broker.tiering.missing_store import tell_of_missing_store
 from odradek.broker.transactions.coordinator import TransactionCoordinator
@@ -107,8 +108,9 @@ class NodeRun:
         tiered storage uses the one that is set, and `store_pool` waits for it.
 
         Metrics are to be had at `metrics`, or not at all. The process may have `descriptors_max` files and sockets open. Where `on_loaded`
-        is given, what requests can need is loaded once there are many clients, and `on_loaded` called at the end of that. `before_dispatch`
-        can put something in front of what serves the broker's clients. The loop does not wait for writes of `large_write_bytes` to a log.
+        is given, the process is the node's own: it gives back spare memory, loads what requests can need once there are many clients, and
+        calls `on_loaded` at the end of that. `before_dispatch` can put something in front of what serves the broker's clients. The loop
+        does not wait for writes of `large_write_bytes` to a log.
         """
         self._settings = settings
         self._filesystem = filesystem
@@ -312,17 +314,17 @@ class NodeRun:
         tables = KeeperProcess(self._settings, node.node_id, own_address(self._settings, foundation.ports), tasks, login)
         self._publisher.add(tables)
         ready(report)
-        loading = None
+        of_process = []
         if self._on_loaded is not None:
             late = partial(load_late, self._server.when_clients, lambda: self._turn.turns_count, self._on_loaded)
-            loading = tasks.keep(late, name="handlers")
+            of_process = [tasks.keep(late, name="handlers"), tasks.keep(SpareMemory(self._server).run, name="spare memory")]
         await stop.wait()
         if node.tiered is not None:
             node.tiered.close()
         await self._leave(foundation)
         tables.close()
-        if loading is not None:
-            loading.cancel()
+        for task in of_process:
+            task.cancel()
         await upkeep.close()
 
     async def _close(self, foundation: Foundation) -> None:

@@ -70,6 +70,7 @@ TASKS: Final[Mapping[str, Failure]] = {
     "response": Failure(GIVEN_UP, "one request has no response"),
     "transaction": Failure(GIVEN_UP, "one step of a transaction, which its client or its timeout takes again"),
     "metrics": Failure(GIVEN_UP, "one look at the metrics"),
+    "spare memory": Failure(AGAIN, "memory that no client needs any more goes back to the system later"),
     "handlers": Failure(GIVEN_UP, "the first request of a kind loads its handler itself"),
 }
 

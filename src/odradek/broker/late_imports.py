@@ -24,6 +24,7 @@ BUSY_STEPS_MAX: Final = 10
 
 # Beside handlers and messages: what functions of the node import when they are called.
 OTHERS: Final = (
+    "ctypes",
     "odradek.broker.coordinators.driver",
     "odradek.broker.coordinators.shard_runner",
     "odradek.broker.handlers.delegation_tokens",
@@ -78,9 +79,9 @@ async def load_late(
 
 
 def load(name: str) -> None:
-    """Import `name` if there is such a module: not every API has a handler, nor every machine each codec."""
+    """Import `name` if there is such a module: not every API has a handler, nor every machine each codec or `_ctypes`."""
     try:
         importlib.import_module(name)
     except ModuleNotFoundError as error:
-        if error.name != name:
+        if error.name not in (name, f"_{name}"):
             raise

@@ -85,7 +85,7 @@ class Server:
         controller_names = settings[CONTROLLER_LISTENER_NAMES]
         receive_buffer = bytearray(RECEIVE_SIZE)
         connection_ids = itertools.count(1)
-        budget = ReceiveBudget(settings[QUEUED_MAX_REQUEST_BYTES])
+        self._budget = ReceiveBudget(settings[QUEUED_MAX_REQUEST_BYTES])
         unsent = UnsentResponses(settings[UNSENT_RESPONSES_MAX_BYTES])
         self._listeners = [
             Listener(
@@ -97,7 +97,7 @@ class Server:
                 network=network,
                 readiness=readiness,
                 receive_buffer=receive_buffer,
-                budget=budget,
+                budget=self._budget,
                 unsent=unsent,
                 connection_ids=connection_ids,
                 tls=None if tls_of is None else tls_of(endpoint),
@@ -230,6 +230,10 @@ class Server:
         """End every connection and every listener."""
         for listener in self._listeners:
             listener.close()
+
+    def drop_unused_buffers(self) -> int:
+        """As `ReceiveBudget.drop_unused`."""
+        return self._budget.drop_unused()
 
     def connections_by_listener(self) -> dict[str, int]:
         """Connections open now, by the name of their listener."""

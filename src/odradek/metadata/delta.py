@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import replace
+from functools import partial
 
 from odradek.base.errors import Misuse
 from odradek.metadata.acls import AclsDelta
@@ -64,7 +65,8 @@ class MetadataDelta:
             "TopicRecord": self.topics.replay_topic,
             "PartitionRecord": self.topics.replay_partition,
             "PartitionChangeRecord": self.topics.replay_partition_change,
-            "RemoveTopicRecord": self._replay_remove_topic,
+            # No method of this delta: holding itself, it would keep the image before it until a collection, and a start has none.
+            "RemoveTopicRecord": partial(_replay_remove_topic, self.topics, self.configs),
             "ClearElrRecord": self.topics.replay_clear_elr,
             "ConfigRecord": self.configs.replay_config,
             "ClientQuotaRecord": self.client_quotas.replay_client_quota,
@@ -120,8 +122,9 @@ class MetadataDelta:
             delegation_tokens=self.delegation_tokens.apply(),
         )
 
-    def _replay_remove_topic(self, record: RemoveTopicRecord) -> None:
-        self.configs.remove_topic(self.topics.replay_remove_topic(record))
+
+def _replay_remove_topic(topics: TopicsDelta, configs: ConfigsDelta, record: RemoveTopicRecord) -> None:
+    configs.remove_topic(topics.replay_remove_topic(record))
 
 
 def _ignore(record: MetadataRecord) -> None:

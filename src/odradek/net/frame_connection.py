@@ -324,9 +324,16 @@ class FrameConnection:
             self.waiting_request.hurry()
 
     def closed(self) -> None:
-        """The transport is gone: whoever waits for this connection is notified."""
+        """The transport is gone: whoever waits for this connection is notified.
+
+        It lets go of all that refers back to it, so that its memory, and the files that it was to send, need not wait for a collection.
+        """
         if self.close_reason is None:
             self.close_reason = ""
+        self.on_output = _nothing_to_send
+        self.handler = _nothing_to_decide
+        # A response of this turn may still be looked for by its bytes (`broker.produce.queued_response`).
+        self.outgoing = [piece for piece in self.outgoing if isinstance(piece, bytes)]
         if self._own_buffer is not None:
             self._budget.give_back(self._own_size)
             self._own_buffer = None
@@ -334,3 +341,11 @@ class FrameConnection:
         if self.waiting_request is not None:
             waiting, self.waiting_request = self.waiting_request, None
             waiting.cancel()
+
+
+def _nothing_to_send() -> None:
+    return
+
+
+def _nothing_to_decide(connection: FrameConnection, data: bytes, start: int, end: int) -> None:
+    return

@@ -30,7 +30,7 @@ SPARE_BYTES_MAX: Final = 6 << 20
 class ReceiveBudget:
     """Counts the bytes of the frames under way, and keeps their buffers. One per node."""
 
-    __slots__ = ("_spare", "_spare_bytes", "_waiting", "size_max", "used")
+    __slots__ = ("_spare", "_spare_bytes", "_used_classes", "_waiting", "size_max", "used")
 
     def __init__(self, size_max: int = UNLIMITED) -> None:
         self.size_max = size_max
@@ -38,6 +38,8 @@ class ReceiveBudget:
         self._waiting: deque[Callable[[], None]] = deque()
         self._spare: dict[int, deque[BytesIO]] = {}
         self._spare_bytes = 0
+        # The sizes that were given back since `drop_unused`.
+        self._used_classes: set[int] = set()
 
     def take(self, size: int) -> bool:
         """Take `size` bytes; False when they are not to be had now."""
@@ -72,6 +74,8 @@ class ReceiveBudget:
     def take_back(self, buffer: BytesIO) -> None:
         """Keep a buffer that nobody looks into any more for the next frame, unless enough are kept."""
         length = buffer.seek(0, SEEK_END)
+        size_class = _size_class(length)
+        self._used_classes.add(size_class)
         if self._spare_bytes + length > SPARE_BYTES_MAX:
             return
         try:
@@ -80,7 +84,16 @@ class ReceiveBudget:
             # Somebody has a view of it after all, and would see the next frame in it.
             return
         self._spare_bytes += length
-        self._spare.setdefault(_size_class(length), deque()).append(buffer)
+        self._spare.setdefault(size_class, deque()).append(buffer)
+
+    def drop_unused(self) -> int:
+        """Let go of the buffers of sizes that no frame has had since the last call; how many bytes they were."""
+        dropped_bytes = 0
+        for size_class in [size_class for size_class in self._spare if size_class not in self._used_classes]:
+            dropped_bytes += sum([buffer.seek(0, SEEK_END) for buffer in self._spare.pop(size_class)])
+        self._spare_bytes -= dropped_bytes
+        self._used_classes.clear()
+        return dropped_bytes
 
     def wait(self, try_again: Callable[[], None]) -> None:
         """Call `try_again` once, when bytes were given back."""

@@ -61,6 +61,7 @@ from odradek.net.frame_connection import FrameConnection
 from odradek.net.output import FileRange, HeldResponse
 from odradek.protocol.field_versions import FETCH_NODE_ENDPOINTS_SINCE, FETCH_PREFERRED_READ_REPLICA_SINCE, FETCH_TOPIC_ID_SINCE
 from odradek.protocol.headers import decode_request_header
+from odradek.storage.files.page_cache import ColdPages
 
 if TYPE_CHECKING:
     # A node without a remote store does not load what reads from it.
@@ -175,6 +176,73 @@ class FetchParts:
 
 
 @final
+class _LaterResponse:
+    """The response to a fetch that has to wait: for records, for pages, for the remote store.
+
+    What it waits for holds it, and not the other way round for longer than it takes: both go with the response, without a collection.
+    """
+
+    __slots__ = ("_encode", "_fetches", "_found_now", "_parameters", "_parts", "_remote", "_reply", "_warming", "_warmings_left")
+
+    def __init__(
+        self,
+        parts: FetchParts,
+        parameters: FetchParameters,
+        fetches: list[PartitionFetch],
+        encode: Callable[[list[PartitionResult]], list[bytes | FileRange]],
+        reply: Reply,
+    ) -> None:
+        self._parts = parts
+        self._parameters = parameters
+        self._fetches = fetches
+        self._encode = encode
+        self._reply = reply
+        self._remote: RemoteFetch | None = None
+        self._found_now: list[PartitionResult] | None = None
+        self._warming: Warming | None = None
+        self._warmings_left = WARMINGS_MAX
+
+    def after_warming(self, missing: list[ColdPages]) -> Warming:
+        """Finish when these pages are in memory."""
+        self._warmings_left -= 1
+        return self._parts.cold_reads.warm(missing, self.finish)
+
+    def after_remote(self, remote_fetches: RemoteFetches, results: list[PartitionResult]) -> Warming | RemoteFetch | None:
+        """Finish when the store has given what `results` lack; returns what waits, if anything does."""
+        remote = self._remote = remote_fetches.make(self._parameters, self.finish)
+        # What was read ahead is here at once, and then nothing has changed since the others were looked at.
+        self._found_now = results
+        remote.begin(results, self._parts.purgatory)
+        self._found_now = None
+        return self.take_warming() if remote.is_over else remote
+
+    def take_warming(self) -> Warming | None:
+        """What `finish` has begun to wait for, if it was called at once and found pages missing."""
+        warming, self._warming = self._warming, None
+        return warming
+
+    def finish(self) -> None:
+        """After a wait: what was found before it may be deleted, cut off or another node's by now."""
+        pieces: list[bytes | FileRange] = []
+        try:
+            self._parameters.never_waits = self._warmings_left > 0
+            results, self._found_now = self._found_now, None
+            if results is None:
+                results = read_all(self._fetches, self._parameters, self._parts.partitions, self._parts.metadata.image)
+            if self._remote is not None:
+                results = self._remote.fill(results)
+            missing = [result.cold for result in results if result.cold is not None]
+            if missing:
+                self._warming = self.after_warming(missing)
+                return
+            pieces = self._encode(results)
+        except Exception:
+            log.exception("waiting fetch failed")
+        self._remote = self._warming = None
+        self._reply(pieces)
+
+
+@final
 class FetchPath(FramePath):
     """Decides the Fetch requests of one node."""
 
@@ -250,10 +318,6 @@ class FetchPath(FramePath):
             unknown += held_back
             is_held_back = bool(held_back)
         results = read_all(known, parameters, parts.partitions, image)
-        remote: RemoteFetch | None = None
-        found_now: list[PartitionResult] | None = None
-        warming: Warming | None = None
-        warmings_left = WARMINGS_MAX
         is_enough = (
             (not results and not is_held_back) or is_redirected or parameters.wait_max_ms <= 0 or _is_enough(results, parameters.bytes_min)
         )
@@ -263,43 +327,17 @@ class FetchPath(FramePath):
         if is_enough and not cold and not is_remote:
             reply(self._response(context, session, [*results, *unknown], replica_id >= 0))
             return None
-
-        def finish() -> None:
-            """After a wait: what was found before it may be deleted, cut off or another node's by now."""
-            nonlocal found_now, warming, warmings_left
-            pieces: list[bytes | FileRange] = []
-            try:
-                parameters.never_waits = warmings_left > 0
-                final_results = found_now
-                if final_results is None:
-                    final_results = read_all(known, parameters, parts.partitions, parts.metadata.image)
-                found_now = None
-                if remote is not None:
-                    final_results = remote.fill(final_results)
-                missing = [result.cold for result in final_results if result.cold is not None]
-                if missing:
-                    warmings_left -= 1
-                    warming = parts.cold_reads.warm(missing, finish)
-                    return
-                pieces = self._response(context, session, [*final_results, *unknown], replica_id >= 0)
-            except Exception:
-                log.exception("waiting fetch failed")
-            reply(pieces)
-
+        later = _LaterResponse(
+            parts, parameters, known, lambda found: self._response(context, session, [*found, *unknown], replica_id >= 0), reply
+        )
         if remote_fetches is not None and is_remote:
             if cold:
                 # In the meantime, so that the response finds them.
                 parts.cold_reads.warm(cold, _do_nothing)
-            remote = remote_fetches.make(parameters, finish)
-            # What was read ahead is here at once, and then nothing has changed since the others were looked at.
-            found_now = results
-            remote.begin(results, parts.purgatory)
-            found_now = None
-            return warming if remote.is_over else remote
+            return later.after_remote(remote_fetches, results)
         if is_enough:
-            warmings_left -= 1
-            return parts.cold_reads.warm(cold, finish)
-        return self._park(finish, parameters, known, results) or warming
+            return later.after_warming(cold)
+        return self._park(later.finish, parameters, known, results) or later.take_warming()
 
     def _park(
         self, finish: Callable[[], None], parameters: FetchParameters, fetches: list[PartitionFetch], results: list[PartitionResult]

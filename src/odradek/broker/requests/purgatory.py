@@ -45,14 +45,19 @@ class Cancellable(Protocol):
 class Parking:
     """One operation, as long as it is in the purgatory."""
 
-    __slots__ = ("_purgatory", "_timer", "is_over", "keys", "operation")
+    __slots__ = ("_purgatory", "_timer", "keys", "operation")
 
     def __init__(self, purgatory: Purgatory, operation: ParkedOperation, keys: tuple[Hashable, ...]) -> None:
         self._purgatory = purgatory
         self._timer: Timer | None = None
-        self.operation = operation
+        # None once it is over: an operation knows its parking too, and two that hold each other stay until a collection.
+        self.operation: ParkedOperation | None = operation
         self.keys = keys
-        self.is_over = False
+
+    @property
+    def is_over(self) -> bool:
+        """Whether it has left the purgatory."""
+        return self.operation is None
 
     def cancel(self) -> None:
         """Leave without a response, because nobody waits for it any more. Does nothing when the operation is done."""
@@ -102,7 +107,7 @@ class Purgatory:
         """
         parking = Parking(self, operation, tuple(dict.fromkeys(keys)))
         if is_limited and len(self._wheel) >= self._parked_max:
-            parking.is_over = True
+            parking.operation = None
             self._expired_count += 1
             operation.expire()
             return parking
@@ -124,10 +129,11 @@ class Purgatory:
         completed_count = 0
         # A copy, because a response may end its connection, which cancels other parkings, or park the next request.
         for parking in list(watchers):
-            if parking.is_over:
+            operation = parking.operation
+            if operation is None:
                 continue
             try:
-                is_done = parking.operation.try_complete(key)
+                is_done = operation.try_complete(key)
             except Exception as error:  # as in `expire_due`; it is not asked again
                 log.error("waiting request failed", exc_info=error)
                 is_done = True
@@ -143,12 +149,13 @@ class Purgatory:
         for timer in self._wheel.advance(self._clock.monotonic_ms()):
             parking = timer.payload
             assert isinstance(parking, Parking)
-            if parking.is_over:
+            operation = parking.operation
+            if operation is None:
                 continue
             self._leave(parking)
             self._expired_count += 1
             try:
-                parking.operation.expire()
+                operation.expire()
             except Exception as error:  # one broken operation must not keep the others from expiring
                 log.error("waiting request failed", exc_info=error)
         if self._handle is None:
@@ -174,7 +181,7 @@ class Purgatory:
     def _leave(self, parking: Parking) -> None:
         if parking.is_over:
             return
-        parking.is_over = True
+        parking.operation = None
         for key in parking.keys:
             watchers = self._watchers[key]
             del watchers[parking]
@@ -182,6 +189,7 @@ class Purgatory:
                 del self._watchers[key]
         assert parking._timer is not None
         self._wheel.cancel(parking._timer)
+        parking._timer = None
 
     def _arm(self, deadline_ms: int) -> None:
         if self._handle is not None:
