@@ -30,7 +30,7 @@ Settle = Callable[[Iterable[Broker]], None]
 
 def measure_rows(rows: Sequence[Row], sessions: Sequence[Session], runs: int, settle: Settle = settle) -> list[RowResult]:
     """All rows on all sessions; `settle` is called with all brokers that run before each measurement."""
-    return [_measure_row(row, sessions, min(runs, row.runs_max or runs), settle) for row in rows]
+    return [_measure_row(row, sessions, runs, settle) for row in rows]
 
 
 def _measure_row(row: Row, sessions: Sequence[Session], runs: int, settle: Settle) -> RowResult:

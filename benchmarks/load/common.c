@@ -95,13 +95,25 @@ struct frame *read_frames(const char *file, int *count) {
     return frames;
 }
 
-int connected_socket(const char *host, const char *port) {
+/* Many clients are on many machines, and a broker limits the connections of one address. Linux has all of 127.0.0.0/8 on its loopback. */
+static void bind_to_own_address(int handle, const struct addrinfo *peer, int client) {
+    enum { CLIENTS_PER_ADDRESS = 1000, LOOPBACK_NETWORK = 127 };
+    if (client < CLIENTS_PER_ADDRESS || peer->ai_family != AF_INET ||
+        ntohl(((const struct sockaddr_in *)peer->ai_addr)->sin_addr.s_addr) >> 24 != LOOPBACK_NETWORK)
+        return;
+    struct sockaddr_in own = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK + (uint32_t)(client / CLIENTS_PER_ADDRESS))};
+    if (bind(handle, (const struct sockaddr *)&own, sizeof own) != 0)
+        fail("no address for client %d: %s", client, strerror(errno));
+}
+
+int connected_socket(const char *host, const char *port, int client) {
     struct addrinfo wanted = {.ai_family = AF_INET, .ai_socktype = SOCK_STREAM}, *addresses;
     if (getaddrinfo(host, port, &wanted, &addresses) != 0)
         fail("the host %s is not known", host);
     int handle = socket(addresses->ai_family, SOCK_STREAM | SOCK_CLOEXEC, 0), one = 1;
     if (handle < 0)
         fail("no socket: %s", strerror(errno));
+    bind_to_own_address(handle, addresses, client);
     if (connect(handle, addresses->ai_addr, addresses->ai_addrlen) != 0)
         fail("no connection to %s:%s: %s", host, port, strerror(errno));
     freeaddrinfo(addresses);

@@ -36,8 +36,8 @@ size_t receive_bytes(int handle, uint8_t *into, size_t room);
 const uint8_t *mapped_file(const char *file, uint64_t *size);
 struct frame *read_frames(const char *file, int *count);
 
-/* A connection that sends at once, and blocks. */
-int connected_socket(const char *host, const char *port);
+/* A connection that sends at once, and blocks. `client` counts those of this load. */
+int connected_socket(const char *host, const char *port, int client);
 
 /* Wait for sockets, and no longer than to `until_ns`; how many are ready. */
 struct epoll_event;

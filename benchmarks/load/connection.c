@@ -21,7 +21,7 @@ static uint8_t received[RECEIVE_BYTES];
 void connection_open(struct load *load, int index) {
     struct connection *connection = &load->connections[index];
     const struct plan *plan = &load->plan;
-    connection->socket = connected_socket(plan->host, plan->port);
+    connection->socket = connected_socket(plan->host, plan->port, index);
     connection->out = malloc(OUT_BYTES);
     if (connection->out == NULL)
         fail("out of memory");

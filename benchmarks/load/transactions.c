@@ -268,7 +268,7 @@ static void open_producer(int poll, int index, const struct frame *frames) {
         memcpy(producer->steps[step].bytes, frame->bytes, frame->size);
     }
     prepare(producer, NULL);
-    producer->socket = connected_socket(plan.host, plan.port);
+    producer->socket = connected_socket(plan.host, plan.port, index);
     struct epoll_event event = {.events = EPOLLIN, .data.u32 = (uint32_t)index};
     if (epoll_ctl(poll, EPOLL_CTL_ADD, producer->socket, &event) != 0)
         fail("epoll: %s", strerror(errno));

@@ -24,8 +24,7 @@ GIGABYTE: Final = 1_000_000_000
 class Row:
     """`measure` gives one figure for each metric it could measure, and raises NotMeasurable where it could not measure anything.
 
-    `load` says which program drives it and how. `runs_max` bounds the runs of what takes minutes. A row that `starts` brokers of its own
-    is left out for a broker that somebody else started.
+    `load` says which program drives it and how. A row that `starts` brokers of its own is left out for a broker that somebody else started.
     """
 
     name: str
@@ -33,5 +32,4 @@ class Row:
     load: str
     metrics: Sequence[Metric]
     measure: Callable[[Session], Mapping[str, float]]
-    runs_max: int | None = None
     starts: bool = False

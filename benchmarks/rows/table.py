@@ -25,8 +25,7 @@ from benchmarks.rows.row import Row
 
 ROWS: Final[Sequence[Row]] = (
     replace(recovery.row(5, 1_000_000, 4), name="killed-5gb"),
-    # One run takes Apache Kafka minutes; `python -m benchmarks.partitions --runs 3` makes more of them.
-    replace(partitions.row(10_000, 10), name="partitions-10000", runs_max=1),
+    partitions.row(10_000, 10),
     *rows_node.ROWS,
     *rows_produce.ROWS,
     *rows_fetch.ROWS,

@@ -18,8 +18,8 @@ from benchmarks.rows.row import Row
 Measure = Callable[[Session], Mapping[str, float]]
 
 
-def row_that(measure: Measure, *, name: str = "row", starts: bool = False, runs_max: int | None = None) -> Row:
-    return Row(name=name, title="Row", load="none", metrics=(more("speed", "m/s"),), measure=measure, starts=starts, runs_max=runs_max)
+def row_that(measure: Measure, *, name: str = "row", starts: bool = False) -> Row:
+    return Row(name=name, title="Row", load="none", metrics=(more("speed", "m/s"),), measure=measure, starts=starts)
 
 
 @pytest.fixture
@@ -43,16 +43,16 @@ def test_every_other_run_begins_with_the_other_broker(sessions: list[Session]) -
 
         return take_turn
 
-    first, second = measured([row_that(measure("a"), name="a"), row_that(measure("b"), name="b", runs_max=1)], sessions, 3)
+    first, second = measured([row_that(measure("a"), name="a"), row_that(measure("b"), name="b")], sessions, 3)
 
     ours, theirs = "ours", "theirs:9092"
     in_turns = [ours, theirs, theirs, ours, ours, theirs]
-    assert turns == [*(("a", name) for name in in_turns), ("b", ours), ("b", theirs)]
+    assert turns == [(row, name) for row in "ab" for name in in_turns]
     assert first.figures == {
         ours: [{"speed": 1.0}, {"speed": 4.0}, {"speed": 5.0}],
         theirs: [{"speed": 2.0}, {"speed": 3.0}, {"speed": 6.0}],
     }
-    assert second.figures == {ours: [{"speed": 7.0}], theirs: [{"speed": 8.0}]}
+    assert second.figures[ours] == [{"speed": 7.0}, {"speed": 10.0}, {"speed": 11.0}]
 
 
 def test_failed_run_stays_empty_and_the_other_runs_stay_paired(sessions: list[Session]) -> None:
