@@ -116,6 +116,28 @@ def test_small_ranges_of_many_partitions_arrive_at_once_in_one_packet(tmp_path: 
     file.close()
 
 
+@pytest.mark.skipif(not HAS_BUFFER_LOCK, reason="only Linux has this option")
+@pytest.mark.parametrize(("size", "uses_sendfile", "may_grow"), [(1 << 20, True, True), (64 << 10, True, False), (1 << 20, False, False)])
+def test_buffers_of_the_system_may_grow_for_large_ranges_that_it_need_not_copy(
+    tmp_path: Path, size: int, uses_sendfile: bool, may_grow: bool
+) -> None:
+    (tmp_path / "segment").write_bytes(bytes(size))
+    file = DiskFile(tmp_path / "segment", has_descriptor=True)
+    with socket.create_server(("127.0.0.1", 0)) as server, socket.create_connection(server.getsockname()):
+        ours, _ = server.accept()
+        ours.setblocking(False)
+        ours.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 100 << 10)
+        turn = Turn(lambda callback: None)
+        transport = SocketTransport(HandReadiness(), ours, turn, bytearray(1), lambda transport: None, uses_sendfile=uses_sendfile)
+
+        started(transport, lambda connection, data, start, end: None).send_pieces([b"head", FileRange(file, 0, size)])
+        turn.end()
+
+        assert (ours.getsockopt(socket.SOL_SOCKET, BUFFER_LOCK) == 0) == may_grow
+        transport.abort("")
+    file.close()
+
+
 def data_packets_sent(connected: socket.socket) -> int:
     """`tcpi_data_segs_out` of Linux' `struct tcp_info`."""
     return int.from_bytes(connected.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 160)[156:160], sys.byteorder)

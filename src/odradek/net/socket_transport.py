@@ -164,7 +164,7 @@ class SocketTransport:
     def _let_buffers_grow(self) -> None:
         """Leave the size of the socket's buffers to the system from now on, which makes them as large as what the peer has under way.
 
-        Through a hundred kilobytes a large frame comes in ten pieces, and for each the loop, the kernel and the peer have to wake. Large
+        Through a hundred kilobytes a large frame goes in ten pieces, and for each the loop, the kernel and the peer have to wake. Large
         buffers for all connections would slow small requests down: more memory passes through the processor's caches.
         """
         self._has_fixed_buffers = False
@@ -317,6 +317,9 @@ class SocketTransport:
         """Send a range of a file as far as the socket takes it; False when the socket is full. `more` are the flags of its last piece."""
         descriptor = part.file.fileno()
         is_by_kernel = descriptor is not None and self.uses_sendfile
+        if is_by_kernel and self._has_fixed_buffers and part.size >= RECEIVE_SIZE:
+            # What waits there then is pages of the file, and no copy.
+            self._let_buffers_grow()
         view = part.view
         while part.size > 0:
             asked = part.size

@@ -62,7 +62,7 @@ SECURITY_INTER_BROKER_PROTOCOL = string(
 SOCKET_SEND_BUFFER_BYTES = integer(
     "socket.send.buffer.bytes",
     102_400,
-    "The send buffer the operating system gives each connection; -1 leaves it to the system.",
+    "The send buffer the operating system gives each connection until it is sent many records at once; -1 leaves it to the system.",
     importance=HIGH,
 )
 
