@@ -22,7 +22,7 @@ from benchmarks.brokers.odradek_install import InstalledOdradek, NotMeasurable
 from benchmarks.brokers.session import Effort, Session
 from benchmarks.measuring import measure_rows
 from benchmarks.report import machine
-from benchmarks.report.comparison import BoundResult, Report
+from benchmarks.report.comparison import COMMIT, BoundResult, Report
 from benchmarks.report.file import report_as_json
 from benchmarks.report.table import result_counts, text_table
 from benchmarks.rows.node import import_times
@@ -174,7 +174,7 @@ def _others(text: str, kafka: Callable[[int | None], Candidate], processor: int 
 def _versions(odradek: InstalledOdradek, others: Sequence[Candidate]) -> Mapping[str, str]:
     versions = {
         "Odradek": machine.first_line([str(odradek.command), "version"]).removeprefix("odradek ").split()[0].rstrip(","),
-        "at commit": odradek.commit,
+        COMMIT: odradek.commit,
         "on Python": machine.first_line([str(odradek.python), "-V"]).removeprefix("Python "),
     }
     if any(other.name == KAFKA_NAME for other in others):

@@ -11,6 +11,12 @@ import statistics
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import Enum
+from typing import Final
+
+from benchmarks.report.machine import UNKNOWN
+
+# Among the versions of a report.
+COMMIT: Final = "at commit"
 
 
 class Better(Enum):
@@ -95,9 +101,21 @@ def _meets(metric: Metric, ratio: float, bound: float) -> bool:
     return ratio >= bound if metric.better is Better.MORE else ratio <= bound
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Origin:
+    """When and where a row was measured, and from which commit Odradek was built."""
+
+    date: str
+    machine: str
+    commit: str
+
+
 @dataclass(slots=True)
 class RowResult:
-    """All runs of one row: for each broker, by name of the metric, one figure a run. `failures` says what could not be measured."""
+    """All runs of one row: for each broker, by name of the metric, one figure a run. `failures` says what could not be measured.
+
+    `origin` is None for a row of the call that its report describes.
+    """
 
     row: str
     title: str
@@ -105,6 +123,7 @@ class RowResult:
     metrics: Sequence[Metric]
     figures: dict[str, list[Mapping[str, float]]] = field(default_factory=dict)
     failures: list[str] = field(default_factory=list)
+    origin: Origin | None = None
 
     def runs_of(self, candidate: str, metric: Metric) -> list[float]:
         """One figure per run that has one."""
@@ -139,3 +158,6 @@ class Report:
     connect: str = ""
     # That of `benchmarks.command_line`.
     command_line: str = ""
+
+    def origin_of(self, row: RowResult) -> Origin:
+        return row.origin or Origin(date=self.date, machine=self.machine, commit=self.versions.get(COMMIT, UNKNOWN))

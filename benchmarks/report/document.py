@@ -6,7 +6,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from benchmarks.report.comparison import BoundResult, Report
+from benchmarks.report.comparison import COMMIT, BoundResult, Origin, Report
 from benchmarks.report.diagram import svg
 from benchmarks.report.file import report_as_json, report_from_json
 from benchmarks.report.table import markdown_table, result_counts
@@ -46,11 +46,24 @@ def document(report: Report) -> str:
 
 
 def _made_with(report: Report) -> str:
-    versions = ", ".join(f"{name} {version}" for name, version in report.versions.items())
+    versions = ", ".join(f"{name} {version}" for name, version in report.versions.items() if name != COMMIT)
     return (
-        f"Measured on {report.date}: {report.machine}. {versions}.\n\n"
+        f"{versions}.\n\n{_origins(report)}\n"
         f"`python -m benchmarks.compare --write-docs` writes this page, and [{NAME}.json]({NAME}.json) with every run.\n"
     )
+
+
+def _origins(report: Report) -> str:
+    """Which rows were measured when and where; those that most of them share are not listed."""
+    names_by_origin: dict[Origin, list[str]] = {}
+    for row in report.rows:
+        names_by_origin.setdefault(report.origin_of(row), []).append(f"`{row.row}`")
+    usual = max(names_by_origin, key=lambda origin: len(names_by_origin[origin]), default=None)
+    lines = ["| Rows | Measured on | Commit | Machine |", "|---|---|---|---|"]
+    for origin, names in sorted(names_by_origin.items(), key=lambda entry: entry[0] == usual):
+        rows = ", ".join(names) if origin != usual else "all others" if len(names_by_origin) > 1 else "all"
+        lines.append(f"| {rows} | {origin.date} | {origin.commit} | {origin.machine} |")
+    return "\n".join([*lines, ""])
 
 
 def _summary(report: Report, against: str) -> str:

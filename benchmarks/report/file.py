@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
-from dataclasses import replace
+from dataclasses import asdict, replace
 from typing import Any
 
-from benchmarks.report.comparison import Better, Metric, Report, RowResult
+from benchmarks.report.comparison import Better, Metric, Origin, Report, RowResult
 
 
 def report_as_json(report: Report) -> str:
@@ -45,7 +45,8 @@ def _row_as_data(report: Report, row: RowResult) -> dict[str, object]:
         for metric in row.metrics
     ]
     figures = {name: [dict(run) for run in runs] for name, runs in row.figures.items()}
-    return {"row": row.row, "title": row.title, "load": row.load, "metrics": metrics, "figures": figures, "failures": row.failures}
+    data = {"row": row.row, "title": row.title, "load": row.load, "metrics": metrics, "figures": figures, "failures": row.failures}
+    return {**data, "origin": None if row.origin is None else asdict(row.origin)}
 
 
 def report_from_json(text: str) -> Report:
@@ -72,25 +73,20 @@ def report_from_json(text: str) -> Report:
 
 
 def with_rows_again(report: Report, later: Report) -> Report:
-    """`report` with the rows that `later` has measured again instead of its own. Its head names the versions and commands of both."""
+    """`report` with the rows that `later` has measured again instead of its own. The head is that of `later`; rows that stay say theirs."""
     again = {row.row: row for row in later.rows}
     known = {row.row for row in report.rows}
-    versions = {name: _both(report.versions.get(name, text), text) for name, text in later.versions.items()}
+    rows = [again.get(row.row) or replace(row, origin=report.origin_of(row)) for row in report.rows]
     return replace(
         report,
-        machine=_both(report.machine, later.machine),
-        date=_both(report.date, later.date),
-        command=f"{report.command}; then {later.command}",
+        machine=later.machine,
+        date=later.date,
+        command=later.command,
         runs=max(report.runs, later.runs),
-        versions={**report.versions, **versions},
-        rows=[again.get(row.row, row) for row in report.rows] + [row for row in later.rows if row.row not in known],
+        versions={**report.versions, **later.versions},
+        rows=rows + [row for row in later.rows if row.row not in known],
         import_times=later.import_times or report.import_times,
     )
-
-
-def _both(earlier: str, later: str) -> str:
-    """Both, each once."""
-    return earlier if later in earlier.split(" and ") else f"{earlier} and {later}"
 
 
 def _row_from_data(data: Mapping[str, Any]) -> RowResult:
@@ -98,4 +94,5 @@ def _row_from_data(data: Mapping[str, Any]) -> RowResult:
         Metric(name=metric["name"], unit=metric["unit"], better=Better(metric["better"]), floor=metric["floor"], goal=metric["goal"])
         for metric in data["metrics"]
     ]
-    return RowResult(data["row"], data["title"], data["load"], metrics, data["figures"], data["failures"])
+    origin = Origin(**data["origin"]) if data.get("origin") else None
+    return RowResult(data["row"], data["title"], data["load"], metrics, data["figures"], data["failures"], origin)

@@ -9,7 +9,7 @@ from xml.etree import ElementTree
 import pytest
 
 from benchmarks.brokers.odradek_install import CHECKOUT, NotMeasurable
-from benchmarks.report.comparison import BoundResult, Report, RowResult, less, more
+from benchmarks.report.comparison import COMMIT, BoundResult, Report, RowResult, less, more
 from benchmarks.report.diagram import bars, svg
 from benchmarks.report.document import document
 from benchmarks.report.file import report_as_json, report_from_json, with_rows_again
@@ -103,8 +103,8 @@ def test_page_has_figures_with_a_floor_what_limits_them_and_failures(report: Rep
     assert "- Lost: Odradek, run 1: it fell" in page
 
 
-def test_every_limit_is_that_of_a_row() -> None:
-    assert set(LIMITS) <= {row.name for row in (*ROWS, *CLUSTER_ROWS, *ENCRYPTED_ROWS)}
+def test_every_row_says_what_limits_it() -> None:
+    assert set(LIMITS) == {row.name for row in (*ROWS, *CLUSTER_ROWS, *ENCRYPTED_ROWS)}
 
 
 def test_performance_page_and_chart_are_generated_from_the_stored_figures() -> None:
@@ -157,22 +157,24 @@ def test_report_is_the_same_after_writing_and_reading(report: Report) -> None:
     assert report_as_json(again) == report_as_json(report)
 
 
-def test_rows_measured_again_replace_earlier_ones_and_both_commands_are_named(report: Report) -> None:
+def test_rows_measured_again_replace_earlier_ones_and_the_others_keep_their_origin(report: Report) -> None:
     again = RowResult("fast", "Produce & fetch", "our load", (THROUGHPUT,), {"Odradek": [{"throughput": 900.0}]})
     new = RowResult("new", "New", "none", (MEMORY,))
     later = replace(
-        report, date="2027-01-01", command="compare --rows fast,new", runs=5, versions={"Odradek": "2"}, rows=[again, new], import_times=[]
+        report, date="2027-01-01", command="compare --rows fast,new", runs=5, versions={COMMIT: "abc"}, rows=[again, new], import_times=[]
     )
 
     both = with_rows_again(report, later)
 
     assert [row.row for row in both.rows] == ["fast", "small", "lost", "new"]
     assert both.rows[0] is again
-    assert (both.command, both.versions) == ("compare; then compare --rows fast,new", {"Odradek": "1 and 2"})
-    assert both.date == f"{report.date} and 2027-01-01"
+    assert [both.origin_of(row).date for row in both.rows] == ["2027-01-01", report.date, report.date, "2027-01-01"]
+    assert [both.origin_of(row).commit for row in both.rows] == ["abc", "unknown", "unknown", "abc"]
+    assert report_from_json(report_as_json(both)).rows[1].origin == report.origin_of(report.rows[1])
+    assert f"| `small`, `lost` | {report.date} | unknown | a machine |\n| all others | 2027-01-01 | abc | a machine |" in document(both)
     assert both.runs == 5, "the most that any row has"
     assert both.import_times == report.import_times
-    assert with_rows_again(both, later).versions == {"Odradek": "1 and 2"}, "each version is named once"
+    assert "| Machine |\n|---|---|---|---|\n| all | " in document(report)
 
 
 def test_rows_are_chosen_by_name_and_by_beginning_in_the_order_of_the_table() -> None:
