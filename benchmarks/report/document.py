@@ -58,11 +58,13 @@ def _origins(report: Report) -> str:
     names_by_origin: dict[Origin, list[str]] = {}
     for row in report.rows:
         names_by_origin.setdefault(report.origin_of(row), []).append(f"`{row.row}`")
-    usual = max(names_by_origin, key=lambda origin: len(names_by_origin[origin]), default=None)
+    rows_by_origin = {origin: ", ".join(names) for origin, names in names_by_origin.items()}
+    if rows_by_origin:
+        usual = max(names_by_origin, key=lambda origin: len(names_by_origin[origin]))
+        del rows_by_origin[usual]
+        rows_by_origin[usual] = "all others" if rows_by_origin else "all"
     lines = ["| Rows | Measured on | Commit | Machine |", "|---|---|---|---|"]
-    for origin, names in sorted(names_by_origin.items(), key=lambda entry: entry[0] == usual):
-        rows = ", ".join(names) if origin != usual else "all others" if len(names_by_origin) > 1 else "all"
-        lines.append(f"| {rows} | {origin.date} | {origin.commit} | {origin.machine} |")
+    lines += [f"| {rows} | {origin.date} | {origin.commit} | {origin.machine} |" for origin, rows in rows_by_origin.items()]
     return "\n".join([*lines, ""])
 
 
