@@ -18,6 +18,7 @@ from typing import Final
 from aiokafka import AIOKafkaProducer  # type: ignore[import-untyped]
 from confluent_kafka import KafkaException, Producer
 
+from odradek.client.admin.admin import Admin
 from tests.support.tool_server import ToolServer
 from tests.system.conformance.clients import toolchain
 from tests.system.conformance.clients.client import Client, Message, Refused
@@ -222,6 +223,23 @@ def _committer(command: Callable[[], list[str]]) -> Activity:
     return commit
 
 
+def _commit_with_kafkajs(around: Failover) -> None:
+    """It asks for the end of a transaction only once, so it waits until a coordinator has loaded the transaction."""
+
+    async def await_coordinator() -> None:
+        async with Admin(around.bootstrap) as admin:
+            (await admin.describe_transactions([around.topic])).all()
+
+    client = JsonLinesProcess([*toolchain.kafkajs_command(), around.bootstrap])
+    try:
+        client.ask("write_open", transactional_id=around.topic, topic=around.topic, values=[BEFORE, AFTER])
+        around.live_through()
+        asyncio.run(await_coordinator())
+        client.ask("commit_open")
+    finally:
+        client.close()
+
+
 def _commit_with_java(around: Failover) -> None:
     """Apache Kafka's copier has a transaction for what is there when it begins, so there is one before the death and one after it."""
     arguments = {
@@ -281,6 +299,6 @@ FAILOVER_CLIENTS: Final[Mapping[str, FailoverClient]] = {
     "sarama": FailoverClient(
         toolchain.missing_sarama, _write_with_sarama, _reader("sarama"), _committer(lambda: [str(toolchain.sarama_program())])
     ),
-    "kafkajs": FailoverClient(toolchain.missing_kafkajs, _writer("kafkajs"), _reader("kafkajs"), _committer(toolchain.kafkajs_command)),
+    "kafkajs": FailoverClient(toolchain.missing_kafkajs, _writer("kafkajs"), _reader("kafkajs"), _commit_with_kafkajs),
     "java": FailoverClient(toolchain.missing_java_tools, _writer("java-tools"), _reader("java-consumer"), _commit_with_java),
 }

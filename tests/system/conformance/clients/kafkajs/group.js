@@ -15,6 +15,8 @@ const TRANSACTION_RETRY = { retries: 20, initialRetryTime: 50, maxRetryTime: 500
 
 // What kafkajs says between an error and its next start, although it is running.
 const NO_GROUP_YET = 'Consumer group was not initialized, consumer#run must be called first'
+// And of a commit to a coordinator that has died: it looks for the next one only when it starts again.
+const COORDINATOR_GONE = /^Broker \d+ not found in the cached metadata$/
 
 const pause = ms => new Promise(resolve => setTimeout(resolve, ms))
 const after = offset => (BigInt(offset) + 1n).toString()
@@ -82,7 +84,7 @@ function operationsOf(kafka) {
       do {
         if (member.crash !== null) throw member.crash
         await consumer.commitOffsets(offsets).catch(refusal => {
-          if (refusal.message !== NO_GROUP_YET) throw refusal
+          if (refusal.message !== NO_GROUP_YET && !COORDINATOR_GONE.test(refusal.message)) throw refusal
         })
         if (!isCommitted) await pause(POLL_MS)
       } while (!isCommitted)
