@@ -84,6 +84,42 @@ def test_objects_behave_as_those_of_the_standard_library(options: dict[str, bool
     assert [len(str(signature).split(",")) for signature in signatures] == [5 if options.get("kw_only") else 4] * 2
 
 
+CALLS: list[tuple[tuple[object, ...], dict[str, object]]] = [
+    ((1,), {}),
+    ((1, 7, ["a"], 8), {}),
+    ((), {"x": 1, "tags": ["a"]}),
+    ((), {}),
+    ((), {"y": 1}),
+    ((1,), {"x": 1}),
+    ((1, 2, [], 3, 4), {}),
+    ((), {"x": 1, "made": 2}),
+    ((), {"x": 1, "unknown": 2}),
+]
+
+
+@pytest.mark.parametrize("options", OPTIONS, ids=str)
+@pytest.mark.parametrize("is_compiled", [False, True])
+def test_first_and_later_objects_take_and_refuse_the_same_arguments(options: dict[str, bool], is_compiled: bool) -> None:
+    def made(cls: Any, arguments: tuple[object, ...], keywords: dict[str, object]) -> object:
+        assert not is_compiled or inspect.isfunction(cls.__init__)
+        return outcome(lambda: dataclasses.astuple(cls(*arguments, **keywords)))
+
+    for call in CALLS:
+        quick, usual = both(point(options))
+        assert made(quick, *call) == made(usual, *call), call
+
+
+@pytest.mark.parametrize("options", OPTIONS[2:], ids=str)
+def test_ordinary_class_that_extends_a_frozen_one_has_attributes_of_its_own(options: dict[str, bool]) -> None:
+    child = type("Child", (point(options)(quick_dataclass.dataclass),), {})(x=1)
+
+    child.own = 2
+
+    assert child.own == 2
+    with pytest.raises(dataclasses.FrozenInstanceError):
+        child.x = 2
+
+
 @quick_dataclass.dataclass(frozen=True, slots=True)
 class Kept:
     """A class that `pickle` can find."""
@@ -140,7 +176,7 @@ def test_what_is_seldom_used_is_left_to_the_standard_library() -> None:
     assert (Derived(1, 2), Other(1, 2).y, Doubled(2).y, Ordered(1) < Ordered(2)) == (Derived(1, y=2), 2, 4, True)
 
 
-def test_nothing_is_compiled_before_there_is_an_object() -> None:
+def test_nothing_is_compiled_before_there_are_many_objects() -> None:
     compiled: list[str] = []
 
     def on_event(event: str, arguments: tuple[object, ...]) -> None:
@@ -151,8 +187,8 @@ def test_nothing_is_compiled_before_there_is_an_object() -> None:
     sys.addaudithook(on_event)
     is_listening = True
     cls = point({"frozen": True, "slots": True})(quick_dataclass.dataclass)
+    few = [cls(number) for number in range(quick_dataclass.OBJECTS_UNCOMPILED_MAX)]
     assert compiled == []
-    cls(1)
-    cls(2)
+    assert [cls(number) for number in range(len(few))] == few
     is_listening = False
     assert len(compiled) == 1

@@ -1,9 +1,10 @@
-"""`dataclass` of the standard library, without compiling methods that nobody may call.
+"""`dataclass` of the standard library, without the work for what nobody may use.
 
-For each class the standard library writes the source of up to six methods and has Python compile them, which was a third of the time that a
-node takes to start. Here comparing, hashing and showing are ordinary functions, and `__init__` is compiled when the first object is made.
-Everything else, fields and slots too, is done by the standard library: `fields`, `replace`, `asdict` and `match` work as ever, and type
-checkers see its decorator. What is seldom used, such as a dataclass that extends another, is left to it altogether.
+For each class the standard library describes every field, writes the source of up to six methods and has Python compile them: nearly half
+of the time that a node would take to start. Here comparing, hashing and showing are ordinary functions, `__init__` is compiled for a class
+of which there are many objects, and the standard library describes the fields when somebody asks for them. `fields`, `replace`, `asdict`
+and `match` work as ever, and type checkers see its decorator. What is seldom used, such as a dataclass that extends another, is left to it
+altogether.
 """
 
 from __future__ import annotations
@@ -11,6 +12,8 @@ from __future__ import annotations
 import dataclasses
 import sys
 from collections.abc import Callable
+from dataclasses import MISSING, Field
+from functools import partial
 from inspect import get_annotations
 from operator import attrgetter
 from reprlib import recursive_repr
@@ -27,36 +30,87 @@ else:
 
 __all__ = ("dataclass",)
 
+# Compiling an `__init__` takes as long as making so many objects without one.
+OBJECTS_UNCOMPILED_MAX: Final = 12
 # With any other option, or another value of these, the standard library does it all.
 _OPTIONS: Final = frozenset({"frozen", "slots", "kw_only", "eq"})
-_METHODS: Final = ("__init__", "__repr__", "__eq__", "__hash__", "__setattr__", "__delattr__", "__getstate__", "__setstate__")
+_OWN_NAMES: Final = frozenset(
+    {"__init__", "__repr__", "__eq__", "__hash__", "__setattr__", "__delattr__", "__getstate__", "__setstate__", "__slots__"}
+    | {"__match_args__", "__replace__"}
+)
+_REQUIRED: Final[Any] = dataclasses.field()
+
+# What is said of each field, by its name. Those without a default share one.
+_Fields = dict[str, Any]
 
 
 def _made(cls: type, options: dict[str, bool]) -> type:
-    is_usual = options.keys() <= _OPTIONS and options.get("eq", True)
-    extends = any(dataclasses.is_dataclass(base) for base in cls.__mro__[1:])
-    has_pseudo_fields = any("InitVar" in str(kind) for kind in get_annotations(cls).values())
-    if not is_usual or extends or has_pseudo_fields or any(name in cls.__dict__ for name in _METHODS):
+    is_usual = options.keys() <= _OPTIONS and options.get("eq", True) and _OWN_NAMES.isdisjoint(cls.__dict__)
+    fields = _fields_of(cls) if is_usual and cls.__bases__ == (object,) else None
+    if fields is None:
         return dataclasses.dataclass(**options)(cls)
-    is_frozen = options.get("frozen", False)
-    documentation = cls.__doc__
-    # Without one the standard library writes the signature there, and loads what it needs for that.
-    cls.__doc__ = documentation or cls.__name__
-    made: type = dataclasses.dataclass(
-        init=False, repr=False, eq=False, slots=options.get("slots", False), kw_only=options.get("kw_only", False)
-    )(cls)
-    made.__doc__ = documentation
-    # Where a dataclass of the standard library extends this one it looks here whether that is frozen. Type checkers do not know it.
-    parameters = made.__dataclass_params__  # type: ignore[attr-defined]
-    parameters.init = parameters.repr = parameters.eq = True
-    parameters.frozen = is_frozen
-    fields = dataclasses.fields(made)
-    compared = _values_of([field.name for field in fields if field.compare])
-    _add_common(made, [field.name for field in fields if field.repr], compared)
-    if is_frozen:
-        hashed = _values_of([field.name for field in fields if (field.compare if field.hash is None else field.hash)])
-        _add_frozen(made, [field.name for field in fields], hashed)
-    return made
+    added = _methods(fields, options)
+    declared = {name: cls.__dict__[name] for name in get_annotations(cls) if name in cls.__dict__}
+    for name in ("__dataclass_fields__", "__dataclass_params__"):
+        added[name] = _LaterDescription(declared, options)
+    if options.get("slots", False):
+        kept = {name: value for name, value in cls.__dict__.items() if name not in fields and name not in ("__dict__", "__weakref__")}
+        return type(cls)(cls.__name__, cls.__bases__, {**kept, **added, "__slots__": tuple(fields), "__qualname__": cls.__qualname__})
+    for name, value in added.items():
+        setattr(cls, name, value)
+        if isinstance(value, _Later):
+            value.__set_name__(cls, name)
+    for name, value in declared.items():
+        if isinstance(value, Field) and value.default is MISSING:
+            delattr(cls, name)
+        elif isinstance(value, Field):
+            setattr(cls, name, value.default)
+    return cls
+
+
+def _fields_of(cls: type) -> _Fields | None:
+    """None where one is out of the ordinary, or a mistake that the standard library has words for."""
+    fields: _Fields = {}
+    for name, kind in get_annotations(cls).items():
+        text = str(kind)
+        if "InitVar" in text or "KW_ONLY" in text:
+            return None
+        if text.startswith(("ClassVar", "typing.ClassVar")):
+            continue
+        declared = cls.__dict__.get(name, _REQUIRED)
+        fields[name] = declared if isinstance(declared, Field) else dataclasses.field(default=declared)
+        if type(fields[name].default).__hash__ is None or fields[name].kw_only is not MISSING:
+            return None
+    return fields
+
+
+def _methods(fields: _Fields, options: dict[str, bool]) -> dict[str, object]:
+    shown = [name for name, field in fields.items() if field.repr]
+    compared = _values_of([name for name, field in fields.items() if field.compare])
+    positional = () if options.get("kw_only", False) else tuple(name for name, field in fields.items() if field.init)
+
+    def __repr__(self: object) -> str:
+        return f"{type(self).__qualname__}({', '.join([f'{name}={getattr(self, name)!r}' for name in shown])})"
+
+    def __eq__(self: object, other: object) -> bool:
+        return compared(self) == compared(other) if other.__class__ is self.__class__ else NotImplemented
+
+    methods: dict[str, object] = {
+        "__init__": _LaterInit(fields, positional, options),
+        "__repr__": recursive_repr()(__repr__),
+        "__eq__": __eq__,
+        "__hash__": None,
+        "__match_args__": positional,
+        # For `copy.replace` of Python 3.13.
+        "__replace__": dataclasses.replace,
+    }
+    if options.get("frozen", False):
+        hashed = _values_of([name for name, field in fields.items() if (field.compare if field.hash is None else field.hash)])
+        methods |= {"__hash__": lambda self: hash(hashed(self)), "__setattr__": _set_unless_frozen, "__delattr__": _delete_unless_frozen}
+        if options.get("slots", False):
+            # For `copy` and `pickle`, which could not set anything.
+            methods |= {"__getstate__": _state_of, "__setstate__": _set_state}
+    return methods
 
 
 def _values_of(names: list[str]) -> Callable[[object], object]:
@@ -66,96 +120,136 @@ def _values_of(names: list[str]) -> Callable[[object], object]:
     return lambda self: tuple([getattr(self, name) for name in names])
 
 
-def _add_common(cls: Any, shown: list[str], compared: Callable[[object], object]) -> None:
-    @recursive_repr()
-    def __repr__(self: object) -> str:
-        return f"{type(self).__qualname__}({', '.join([f'{name}={getattr(self, name)!r}' for name in shown])})"
-
-    def __eq__(self: object, other: object) -> bool:
-        return compared(self) == compared(other) if other.__class__ is self.__class__ else NotImplemented
-
-    cls.__init__ = _LaterInit()
-    cls.__repr__ = __repr__
-    cls.__eq__ = __eq__
-    cls.__hash__ = None
+def _is_frozen(instance: Any, name: str) -> bool:
+    """An ordinary class that extends a frozen one may have attributes of its own."""
+    return "__dataclass_fields__" in type(instance).__dict__ or name in instance.__dataclass_fields__
 
 
-def _add_frozen(cls: Any, names: list[str], hashed: Callable[[object], object]) -> None:
-    known = frozenset(names)
-
-    def __hash__(self: object) -> int:
-        return hash(hashed(self))
-
-    def __setattr__(self: object, name: str, value: object) -> None:
-        if type(self) is cls or name in known:
-            raise dataclasses.FrozenInstanceError(f"cannot assign to field {name!r}")
-        super(cls, self).__setattr__(name, value)
-
-    def __delattr__(self: object, name: str) -> None:
-        if type(self) is cls or name in known:
-            raise dataclasses.FrozenInstanceError(f"cannot delete field {name!r}")
-        super(cls, self).__delattr__(name)
-
-    def __setstate__(self: object, state: list[object]) -> None:
-        for name, value in zip(names, state, strict=True):
-            object.__setattr__(self, name, value)
-
-    cls.__hash__ = __hash__
-    cls.__setattr__ = __setattr__
-    cls.__delattr__ = __delattr__
-    if "__slots__" in cls.__dict__:
-        # For `copy` and `pickle`, which could not set anything.
-        cls.__getstate__ = lambda self: [getattr(self, name) for name in names]
-        cls.__setstate__ = __setstate__
+def _set_unless_frozen(self: object, name: str, value: object) -> None:
+    if _is_frozen(self, name):
+        raise dataclasses.FrozenInstanceError(f"cannot assign to field {name!r}")
+    object.__setattr__(self, name, value)
 
 
-class _LaterInit:
-    """The `__init__` of a class of which there is no object yet. Whoever looks for it gets the real one, which takes its place."""
-
-    __slots__ = ()
-
-    def __get__(self, instance: object, owner: type | None = None) -> object:
-        cls: Any = next(base for base in (owner or type(instance)).__mro__ if base.__dict__.get("__init__") is self)
-        init = _compiled_init(cls)
-        cls.__init__ = init
-        return init if instance is None else init.__get__(instance, owner)
+def _delete_unless_frozen(self: object, name: str) -> None:
+    if _is_frozen(self, name):
+        raise dataclasses.FrozenInstanceError(f"cannot delete field {name!r}")
+    object.__delattr__(self, name)
 
 
-def _compiled_init(cls: Any) -> Any:
-    fields = dataclasses.fields(cls)
-    is_slotted, is_frozen = "__slots__" in cls.__dict__, cls.__dataclass_params__.frozen
-    known: dict[str, object] = {"_missing": dataclasses.MISSING, "_set": object.__setattr__}
-    parameters: dict[bool, list[str]] = {False: [], True: []}
+def _state_of(self: Any) -> list[object]:
+    return [getattr(self, field.name) for field in dataclasses.fields(self)]
+
+
+def _set_state(self: Any, state: list[object]) -> None:
+    for field, value in zip(dataclasses.fields(self), state, strict=True):
+        object.__setattr__(self, field.name, value)
+
+
+class _Later:
+    """An attribute of a class that is replaced when it is needed. Two threads may both do that."""
+
+    __slots__ = ("_cls", "_name")
+
+    def __set_name__(self, cls: Any, name: str) -> None:
+        self._cls = cls
+        self._name = name
+
+
+class _LaterDescription(_Later):
+    """What the standard library keeps about a dataclass. Whoever looks for it gets what it makes of a twin, which takes this place."""
+
+    __slots__ = ("_declared", "_options")
+
+    def __init__(self, declared: dict[str, object], options: dict[str, bool]) -> None:
+        self._declared = declared
+        self._options = options
+
+    def __get__(self, instance: object, owner: type) -> object:
+        cls = self._cls
+        # Without a documentation the standard library writes the signature there, and loads what it needs for that.
+        namespace = {**self._declared, "__annotations__": get_annotations(cls), "__module__": cls.__module__, "__doc__": cls.__name__}
+        describe = dataclasses.dataclass(init=False, repr=False, eq=False, kw_only=self._options.get("kw_only", False))
+        twin: Any = describe(type(cls.__name__, (), namespace))
+        parameters = twin.__dataclass_params__
+        parameters.init = parameters.repr = parameters.eq = True
+        parameters.frozen = self._options.get("frozen", False)
+        cls.__dataclass_fields__, cls.__dataclass_params__ = twin.__dataclass_fields__, parameters
+        return getattr(twin, self._name)
+
+
+class _LaterInit(_Later):
+    """The `__init__` of a class with few objects. Then, or when somebody looks at it, a compiled one takes its place."""
+
+    __slots__ = ("_accepted", "_fields", "_objects_count", "_options", "_positional", "_required")
+
+    def __init__(self, fields: _Fields, positional: tuple[str, ...], options: dict[str, bool]) -> None:
+        self._fields = fields
+        self._positional = positional
+        self._options = options
+        self._objects_count = 0
+
+    def __get__(self, instance: object, owner: type) -> object:
+        if self._objects_count == 0:
+            self._accepted = {name for name, field in self._fields.items() if field.init}
+            self._required = {
+                name for name in self._accepted if self._fields[name].default is self._fields[name].default_factory is MISSING
+            }
+        self._objects_count += 1
+        if instance is not None and self._objects_count <= OBJECTS_UNCOMPILED_MAX:
+            return partial(self._fill, instance)
+        return self._compiled().__get__(instance, owner)
+
+    def _fill(self, instance: Any, /, *arguments: object, **keywords: object) -> None:
+        given = dict(zip(self._positional, arguments, strict=False), **keywords)
+        if len(given) != len(arguments) + len(keywords) or not self._required <= given.keys() <= self._accepted:
+            # Python says what is wrong with the call.
+            self._compiled()(instance, *arguments, **keywords)
+            return
+        for name, field in self._fields.items():
+            value = given.get(name, MISSING)
+            if value is MISSING:
+                value = field.default if field.default_factory is MISSING else field.default_factory()
+            if value is not MISSING:
+                object.__setattr__(instance, name, value)
+        if hasattr(self._cls, "__post_init__"):
+            instance.__post_init__()
+
+    def _compiled(self) -> Any:
+        self._cls.__init__ = init = _compiled_init(self._cls, self._fields, self._options)
+        return init
+
+
+def _compiled_init(cls: type, fields: _Fields, options: dict[str, bool]) -> Any:
+    known: dict[str, object] = {"_missing": MISSING, "_set": object.__setattr__}
+    parameters: list[str] = []
     lines: list[str] = []
-    for field in fields:
-        name, value = field.name, field.name
-        if field.default_factory is not dataclasses.MISSING:
+    for name, field in fields.items():
+        if field.default_factory is not MISSING:
             known[f"_new_{name}"] = field.default_factory
             value = f"_new_{name}() if {name} is _missing else {name}" if field.init else f"_new_{name}()"
             default = "=_missing"
-        elif field.default is not dataclasses.MISSING:
+        elif field.default is not MISSING:
             known[f"_default_{name}"] = field.default
+            value = name if field.init else f"_default_{name}"
             default = f"=_default_{name}"
-            if not field.init:
-                value = f"_default_{name}" if is_slotted else ""
         else:
-            default = ""
             value = name if field.init else ""
+            default = ""
         if field.init:
-            parameters[bool(field.kw_only)].append(name + default)
+            parameters.append(name + default)
         if value:
-            lines.append(f"_set(self, {name!r}, {value})" if is_frozen else f"self.{name} = {value}")
+            lines.append(f"_set(self, {name!r}, {value})" if options.get("frozen", False) else f"self.{name} = {value}")
     if hasattr(cls, "__post_init__"):
         lines.append("self.__post_init__()")
-    keywords = ["*", *parameters[True]] if parameters[True] else []
+    head = ["self", "*"] if parameters and options.get("kw_only", False) else ["self"]
     body = "\n  ".join(lines or ["pass"])
-    source = (
-        f"def make({', '.join(known)}):\n def __init__({', '.join(['self', *parameters[False], *keywords])}):\n  {body}\n return __init__"
-    )
+    source = f"def make({', '.join(known)}):\n def __init__({', '.join([*head, *parameters])}):\n  {body}\n return __init__"
     found: dict[str, Any] = {}
     # Names in the annotations are those of the module, for whoever resolves them.
     exec(source, vars(sys.modules[cls.__module__]), found)
     init = found["make"](**known)
     init.__qualname__ = f"{cls.__qualname__}.__init__"
-    init.__annotations__ = {**{field.name: field.type for field in fields if field.init}, "return": None}
+    annotations = get_annotations(cls)
+    init.__annotations__ = {**{name: annotations[name] for name, field in fields.items() if field.init}, "return": None}
     return init
