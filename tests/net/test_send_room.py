@@ -47,7 +47,7 @@ def responding(unsent: UnsentResponses) -> tuple[SocketTransport, SmallSocket]:
     """A transport that has sent what it can of a response from memory."""
     small = SmallSocket()
     turn = Turn(lambda callback: None)
-    transport = SocketTransport(HandReadiness(), small, turn, bytearray(RECEIVE_SIZE), lambda transport: None)
+    transport = SocketTransport(HandReadiness(), small, turn, memoryview(bytearray(RECEIVE_SIZE)), lambda transport: None)
     transport.unsent = unsent
     connection = started(transport, lambda connection, data, start, end: None)
     held = HeldRange([memoryview(bytes(RESPONSE_BYTES))])

@@ -50,7 +50,7 @@ class Pair:
         self.closed: list[SocketTransport] = []
         self.turn = Turn(loop.call_soon)
         self.transport = SocketTransport(
-            loop, ours, self.turn, bytearray(RECEIVE_SIZE), self.closed.append, uses_sendfile=uses_sendfile, msg_more=msg_more
+            loop, ours, self.turn, memoryview(bytearray(RECEIVE_SIZE)), self.closed.append, uses_sendfile=uses_sendfile, msg_more=msg_more
         )
         self.connection = started(self.transport, on_frame)
 
@@ -103,7 +103,7 @@ def test_small_ranges_of_many_partitions_arrive_at_once_in_one_packet(tmp_path: 
         ours, _ = server.accept()
         ours.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         turn = Turn(lambda callback: None)
-        transport = SocketTransport(HandReadiness(), ours, turn, bytearray(RECEIVE_SIZE), lambda transport: None)
+        transport = SocketTransport(HandReadiness(), ours, turn, memoryview(bytearray(RECEIVE_SIZE)), lambda transport: None)
         connection = started(transport, lambda connection, data, start, end: None)
 
         connection.send_pieces([*(piece for _ in range(5) for piece in (b"head", FileRange(file, 0, 100))), b"tail"])
@@ -128,7 +128,9 @@ def test_buffers_of_the_system_may_grow_for_large_ranges_that_it_need_not_copy(
         ours.setblocking(False)
         ours.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 100 << 10)
         turn = Turn(lambda callback: None)
-        transport = SocketTransport(HandReadiness(), ours, turn, bytearray(1), lambda transport: None, uses_sendfile=uses_sendfile)
+        transport = SocketTransport(
+            HandReadiness(), ours, turn, memoryview(bytearray(1)), lambda transport: None, uses_sendfile=uses_sendfile
+        )
 
         started(transport, lambda connection, data, start, end: None).send_pieces([b"head", FileRange(file, 0, size)])
         turn.end()
@@ -288,7 +290,7 @@ class HandPair:
         self.number = ours.fileno()
         self.readiness = HandReadiness()
         self.turn = Turn(lambda callback: None)
-        self.transport = SocketTransport(self.readiness, ours, self.turn, bytearray(RECEIVE_SIZE), lambda transport: None)
+        self.transport = SocketTransport(self.readiness, ours, self.turn, memoryview(bytearray(RECEIVE_SIZE)), lambda transport: None)
         self.connection = started(self.transport, on_frame)
 
     def ask(self, body: bytes) -> None:
@@ -368,7 +370,7 @@ def test_large_response_to_a_slow_peer_is_never_copied() -> None:
     """Each copy of the rest would cost as much as the response is large, and there is one for each piece that the socket takes."""
     response = os.urandom(1 << 20)
     readiness, turn, slow = HandReadiness(), Turn(lambda callback: None), SlowSocket(100_000)
-    transport = SocketTransport(readiness, slow, turn, bytearray(RECEIVE_SIZE), lambda transport: None)
+    transport = SocketTransport(readiness, slow, turn, memoryview(bytearray(RECEIVE_SIZE)), lambda transport: None)
     connection = started(transport, lambda connection, data, start, end: connection.send_pieces([b"head", b"er", response, b"tail"]))
 
     readiness.readers[5]()
@@ -387,7 +389,7 @@ def test_range_in_memory_is_sent_from_where_it_lies() -> None:
     chunks = [os.urandom(size) for size in (300_000, 5, 450_000)]
     held = HeldRange([memoryview(chunk) for chunk in chunks])
     readiness, turn, slow = HandReadiness(), Turn(lambda callback: None), SlowSocket(100_000)
-    transport = SocketTransport(readiness, slow, turn, bytearray(RECEIVE_SIZE), lambda transport: None)
+    transport = SocketTransport(readiness, slow, turn, memoryview(bytearray(RECEIVE_SIZE)), lambda transport: None)
     connection = started(
         transport, lambda connection, data, start, end: connection.send_pieces([b"head", FileRange(held, 10, 749_990, held.view), b"tail"])
     )
@@ -554,7 +556,7 @@ def test_buffers_of_the_system_may_grow_with_the_first_large_frame(sizes: list[i
     upload = UploadSocket(b"".join(framed(bytes(size)) for size in sizes), refuses=refuses)
     received: list[int] = []
     readiness = HandReadiness()
-    transport = SocketTransport(readiness, upload, Turn(lambda callback: None), bytearray(RECEIVE_SIZE), lambda transport: None)
+    transport = SocketTransport(readiness, upload, Turn(lambda callback: None), memoryview(bytearray(RECEIVE_SIZE)), lambda transport: None)
     started(transport, lambda connection, data, start, end: received.append(end - start))
     while upload.stream:
         readiness.readers[upload.fileno()]()

@@ -29,7 +29,7 @@ class Dialler:
         self._network = network
         self._readiness = readiness
         self._turn = turn
-        self._receive_buffer = bytearray(RECEIVE_BYTES)
+        self._receive_buffer = memoryview(bytearray(RECEIVE_BYTES))
 
     async def dial(self, host: str, port: int, handler: FrameHandler, on_closed: Callable[[], None]) -> SocketTransport:
         """A connection whose frames go to `handler`; `on_closed` is called once, whoever ends it.

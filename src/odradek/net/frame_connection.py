@@ -41,6 +41,8 @@ FOREIGN_GREETINGS: Final = (
     (b"HEAD", "HTTP"),
     (b"SSH-", "SSH"),
 )
+# A view takes 300 bytes, and most connections never need one. This one is never released.
+_NO_ROOM: Final = memoryview(b"")
 
 FrameHandler = Callable[["FrameConnection", bytes, int, int], None]
 
@@ -129,7 +131,7 @@ class FrameConnection:
         self._position = 0
         # The frame of `_own_size` bytes that is being received by itself, and the memory of its buffer, which may still have to grow.
         self._own_buffer: BytesIO | None = None
-        self._own_room = memoryview(b"")
+        self._own_room = _NO_ROOM
         self._own_size = 0
         self._own_filled = 0
 

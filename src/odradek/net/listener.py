@@ -12,6 +12,7 @@ import itertools
 import logging
 import socket
 import ssl
+import sys
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from typing import Protocol
@@ -124,7 +125,7 @@ class Listener:
         self._network = network
         self._readiness = readiness
         self._handler: FrameHandler | None = None
-        self._receive_buffer = receive_buffer
+        self._receive_buffer = memoryview(receive_buffer)
         self._budget = budget
         self._unsent = unsent
         self._tls = tls
@@ -375,8 +376,8 @@ def _identify(connection: FrameConnection, principal_of: Callable[[bytes], str],
 
 
 def _plain_host(host: str) -> str:
-    """An IPv4 address that came in on a dual-stack socket, as IPv4."""
-    return host.removeprefix("::ffff:") if "." in host else host
+    """An IPv4 address that came in on a dual-stack socket, as IPv4. Thousands of connections share a few of them."""
+    return sys.intern(host.removeprefix("::ffff:") if "." in host else host)
 
 
 def _reason(error: OSError) -> str:

@@ -87,7 +87,7 @@ class SocketTransport:
         readiness: Readiness,
         sock: Socket,
         turn: Turn,
-        receive_buffer: bytearray,
+        receive_buffer: memoryview,
         on_closed: Callable[[SocketTransport], None],
         *,
         uses_sendfile: bool = HAS_SENDFILE,
@@ -97,7 +97,7 @@ class SocketTransport:
         self._socket = sock
         self._descriptor = sock.fileno()
         self._turn = turn
-        self._receive_buffer = memoryview(receive_buffer)
+        self._receive_buffer = receive_buffer
         self._on_closed = on_closed
         self._is_reading = False
         self._is_writing = False

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from odradek.base.identifiers import Uuid
 from odradek.broker.fetch.cold_reads import Warming
-from odradek.broker.fetch.path import ParkedFetch
+from odradek.broker.fetch.parked import ParkedFetch
 from odradek.broker.fetch.remote_fetch import RemoteFetch
 from odradek.net.output import FileRange
 from odradek.protocol.messages.fetch import (

@@ -1,7 +1,7 @@
 """Fetch (key 1), from the frame to the pieces of its response, which leaves now or when there is enough for it.
 
 The request is decoded, its session says which partitions to look at (`sessions`), each is read within the limits (`plan`), and if that
-is less than `min_bytes` and no partition has an error, the request waits in the purgatory under each of its partitions. A partition that
+is less than `min_bytes` and no partition has an error, the request waits under each of its partitions (`parked`). A partition that
 grows is read alone; only when the sum is enough, all are read again and the response is written (`response`). Reading committed and
 uncommitted, by name and by id, for consumers and for followers: one path (`KafkaApis.handleFetchRequest`, `DelayedFetch`).
 
@@ -23,7 +23,7 @@ Version 16: the response names the leader to a client that came to the wrong nod
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Hashable, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, final
 
@@ -36,16 +36,8 @@ from odradek.broker.cluster_view.client_endpoints import ClientEndpoints
 from odradek.broker.cluster_view.leader_hints import leader_hint
 from odradek.broker.fetch.cold_reads import ColdReads, Warming
 from odradek.broker.fetch.gate import FetchGate
-from odradek.broker.fetch.plan import (
-    FetchParameters,
-    PartitionFetch,
-    PartitionResult,
-    find,
-    has_remote,
-    locate,
-    read_all,
-    read_one,
-)
+from odradek.broker.fetch.parked import AwaitedPartition, ParkedFetch
+from odradek.broker.fetch.plan import FetchParameters, PartitionFetch, PartitionResult, find, has_remote, locate, read_all
 from odradek.broker.fetch.request import FetchFrame, read_fetch
 from odradek.broker.fetch.response import NodeEndpoint, ResponseWriter
 from odradek.broker.fetch.sessions import FetchContext, FetchSessionCache
@@ -56,7 +48,7 @@ from odradek.broker.replicas.registry import PartitionRegistry
 from odradek.broker.replicas.replication_throttle import ReplicationThrottle
 from odradek.broker.requests.context import RequestContext, context_of
 from odradek.broker.requests.frame_path import FramePath
-from odradek.broker.requests.purgatory import Parking, Purgatory
+from odradek.broker.requests.purgatory import Purgatory
 from odradek.net.frame_connection import FrameConnection
 from odradek.net.output import FileRange, HeldResponse
 from odradek.protocol.field_versions import FETCH_NODE_ENDPOINTS_SINCE, FETCH_PREFERRED_READ_REPLICA_SINCE, FETCH_TOPIC_ID_SINCE
@@ -74,84 +66,12 @@ Reply = Callable[[list[bytes | FileRange]], None]
 
 # Before version 6 no client knew KAFKA_STORAGE_ERROR; they get the error that makes them look for another leader.
 STORAGE_ERROR_VERSION_MIN: Final = 6
-BYTES_ALL: Final = 2**31 - 1
 # Where memory is so short that pages go before they can be sent, a fetch waits for the disk itself in the end.
 WARMINGS_MAX: Final = 5
 
 
 def _do_nothing() -> None:
     return
-
-
-@final
-class ParkedFetch:
-    """A fetch that waits. `cancel` when its connection is gone."""
-
-    __slots__ = ("_fetches", "_finish", "_is_over", "_parameters", "_parking", "_size", "_size_by_partition")
-
-    def __init__(
-        self,
-        finish: Callable[[], None],
-        parameters: FetchParameters,
-        fetches: dict[Partition, PartitionFetch],
-        size_by_partition: dict[Partition, int],
-    ) -> None:
-        self._finish = finish
-        self._parameters = parameters
-        self._fetches = fetches
-        self._size_by_partition = size_by_partition
-        self._size = sum(size_by_partition.values())
-        self._parking: Parking | None = None
-        self._is_over = False
-
-    @property
-    def is_over(self) -> bool:
-        """Whether the response was sent, or is not wanted any more."""
-        return self._is_over
-
-    def park(self, purgatory: Purgatory, deadline_ms: int) -> None:
-        """Begin to wait; finishes at once when too many wait already."""
-        self._parking = purgatory.park(self, self._fetches, deadline_ms)
-
-    def cancel(self) -> None:
-        """Nobody waits for the response any more."""
-        if not self._is_over and self._parking is not None:
-            self._is_over = True
-            self._parking.cancel()
-
-    def hurry(self) -> None:
-        """Finish now, with what there is."""
-        if not self._is_over and self._parking is not None:
-            self._parking.cancel()
-            self.expire()
-
-    def try_complete(self, key: Hashable) -> bool:
-        """`key`, one of the partitions, has changed: count what it has now."""
-        assert isinstance(key, Partition)
-        # What a follower asks for says how far it is. That may move a high watermark, which wakes whoever waits: this fetch too, in the
-        # middle of being looked at or of having its response made.
-        if self._is_over:
-            return True
-        fetch = self._fetches[key]
-        result = read_one(key, fetch, self._parameters, BYTES_ALL, True)
-        if self._is_over:
-            return True
-        # Who deletes records waits until every follower knows it.
-        is_to_delete = 0 <= fetch.log_start_offset < result.log_start_offset
-        if result.error == 0 and result.diverging_epoch < 0 and not is_to_delete:
-            size = min(result.size, fetch.bytes_max)
-            self._size += size - self._size_by_partition.get(key, 0)
-            self._size_by_partition[key] = size
-            if self._size < self._parameters.bytes_min:
-                return False
-        self._is_over = True
-        self._finish()
-        return True
-
-    def expire(self) -> None:
-        """The deadline has come: respond with what there is."""
-        self._is_over = True
-        self._finish()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -343,14 +263,12 @@ class FetchPath(FramePath):
         self, finish: Callable[[], None], parameters: FetchParameters, fetches: list[PartitionFetch], results: list[PartitionResult]
     ) -> ParkedFetch | None:
         """Wait for the partitions to grow; None if too many wait already, and the response was sent."""
-        waiting: dict[Partition, PartitionFetch] = {}
-        size_by_partition: dict[Partition, int] = {}
+        awaited: dict[Partition, AwaitedPartition] = {}
         for fetch, result in zip(fetches, results, strict=True):
             partition = locate(fetch, self._parts.partitions)
             assert partition is not None
-            waiting[partition] = fetch
-            size_by_partition[partition] = result.size
-        parked = ParkedFetch(finish, parameters, waiting, size_by_partition)
+            awaited[partition] = AwaitedPartition(fetch, result.size)
+        parked = ParkedFetch(finish, parameters, awaited)
         parked.park(self._parts.purgatory, self._parts.clock.monotonic_ms() + parameters.wait_max_ms)
         return None if parked.is_over else parked
 

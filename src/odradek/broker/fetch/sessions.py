@@ -83,10 +83,10 @@ class Sessionless:
     __slots__ = ("_fetches",)
 
     def __init__(self, fetches: dict[PartitionKey, PartitionFetch]) -> None:
-        self._fetches = fetches
+        self._fetches = list(fetches.values())
 
     def fetches(self) -> Sequence[PartitionFetch]:
-        return list(self._fetches.values())
+        return self._fetches
 
     def select(self, results: list[PartitionResult]) -> tuple[ErrorCode, int, list[PartitionResult]]:
         return NO_ERROR, NO_SESSION, results
