@@ -103,9 +103,10 @@ class AppendTurn:
     def would_wait(self, partition: Partition, header: BatchHeader, now_ms: i64) -> bool:
         """Whether to stage this batch would have the loop wait for a busy disk: it begins a segment, behind what is a thread's to write."""
         tail = partition.log.tail
-        if not tail.has_unwritten or not tail.is_roll_due(header, now_ms) or not partition.is_leader:
+        if not tail.has_unwritten:
             return False
-        return partition in self._under_way or (partition in self._dirty and self._is_for_thread(partition))
+        is_of_thread = partition in self._under_way or (self._is_for_thread(partition) and partition in self._dirty)
+        return is_of_thread and partition.is_leader and tail.is_roll_due(header, now_ms)
 
     def when_written(self, partition: Partition, then: Callable[[], None]) -> None:
         """Call `then` between two turns, when all that is staged in the log of `partition` is written or never will be."""
