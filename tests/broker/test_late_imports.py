@@ -110,6 +110,32 @@ def test_everything_that_a_request_can_need_is_loaded_ahead() -> None:
     assert (wanted | handlers | messages) - loaded == set()
 
 
+def test_large_libraries_wait_for_their_first_use_which_needs_no_free_descriptor() -> None:
+    program = """
+import asyncio, os, resource, sys
+from contextlib import suppress
+from odradek.broker import late_imports
+from odradek.records.compression import Codec, compress, decompress
+late_imports.STEP_S = 0
+asyncio.run(late_imports.load_late(lambda _, then: then(), lambda: 0, lambda: None))
+assert not {"re2", "cramjam"} & sys.modules.keys()
+resource.setrlimit(resource.RLIMIT_NOFILE, (64, 64))
+def take_all():
+    with suppress(OSError):
+        while True:
+            os.open(os.devnull, os.O_RDONLY)
+take_all()
+from odradek.coordinator.group.consumer.topic_regex import complaint_about, matching
+assert matching("a.*", ["ab", "b", "aé"]) == {"ab", "aé"} and complaint_about("(") is not None
+take_all()
+assert decompress(Codec.SNAPPY, compress(Codec.SNAPPY, b"hello"), 5) == b"hello"
+"""
+    environment = {**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)}
+    done = subprocess.run([sys.executable, "-c", program], env=environment, check=False, capture_output=True, text=True)
+
+    assert (done.returncode, done.stderr) == (0, "")
+
+
 def test_modules_are_loaded_one_at_a_time_and_in_rests(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(late_imports, "STEP_S", 0)
     loaded: list[str] = []

@@ -3,7 +3,8 @@
 A node is up in a second because handlers, coordinators and codecs are imported by the first request that needs them, and one that few
 clients use stays small. Where there are many, the first member of a group would hold up all others for as long as that takes. Besides, an
 import opens files, and a node whose clients hold all of its file descriptors could not serve the request. So from `CLIENTS_COUNT`
-connections on everything is loaded ahead, a module at a time. A request that is faster than this loads its own.
+connections on everything is loaded ahead, a module at a time. A request that is faster than this loads its own. Only RE2
+and snappy, which would be half of it all, wait for their first use (`base.large_library`).
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ import importlib
 from collections.abc import Callable, Iterator
 from typing import Final
 
+from odradek.base.large_library import keep_descriptors
 from odradek.protocol import apis
 
 # More than the other nodes of a usual cluster and somebody who tries something have together.
@@ -68,6 +70,7 @@ async def load_late(
     are_many = asyncio.Event()
     when_clients(CLIENTS_COUNT, are_many.set)
     await are_many.wait()
+    keep_descriptors()
     for name in late_modules():
         for _ in range(BUSY_STEPS_MAX):
             before = turns_count()

@@ -6,11 +6,15 @@ reading also takes data without the header for one raw block, and a header again
 
 from __future__ import annotations
 
-from typing import Final
-
-import cramjam
+from typing import TYPE_CHECKING, Final
 
 from odradek.base.errors import CorruptRecords, TooMuchToOpen
+from odradek.base.large_library import LargeLibrary
+
+if TYPE_CHECKING:
+    import cramjam
+else:
+    cramjam = LargeLibrary("cramjam")
 
 _MAGIC: Final = b"\x82SNAPPY\x00"
 # Both the version of the format and the oldest that can read it are 1.

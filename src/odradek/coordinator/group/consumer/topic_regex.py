@@ -8,11 +8,16 @@ for a set of one expression, which captures nothing; a match that tells its grou
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Set
-from typing import Final, final
+from functools import cache
+from typing import TYPE_CHECKING, Final, final
 
-import re2
-
+from odradek.base.large_library import LargeLibrary
 from odradek.coordinator.group.consumer.re2j_syntax import NotAnExpression, for_re2
+
+if TYPE_CHECKING:
+    import re2
+else:
+    re2 = LargeLibrary("re2")
 
 # Of how many expressions the topics are remembered, and over how many changes of the topics.
 EXPRESSIONS_KEPT_MAX: Final = 256
@@ -21,18 +26,16 @@ CHANGES_KEPT_MAX: Final = 64
 UNICODE_BYTES_MAX: Final = 1 << 20
 
 
-def _options(encoding: re2.Options.Encoding) -> re2.Options:
+@cache
+def _options(*, is_latin1: bool) -> re2.Options:
+    """Names of topics are ASCII. Expressions for them are small and quickly made in Latin-1, whatever classes they name."""
     options = re2.Options()
     # What is wrong with an expression goes to the client that sent it, and not to the standard error of the node.
     options.log_errors = False
-    options.encoding = encoding
+    options.encoding = re2.Options.Encoding.LATIN1 if is_latin1 else re2.Options.Encoding.UTF8
+    if not is_latin1:
+        options.max_mem = UNICODE_BYTES_MAX
     return options
-
-
-# Names of topics are ASCII. Expressions for them are small and quickly made in Latin-1, whatever classes they name.
-_LATIN1: Final = _options(re2.Options.Encoding.LATIN1)
-_UTF8: Final = _options(re2.Options.Encoding.UTF8)
-_UTF8.max_mem = UNICODE_BYTES_MAX
 
 
 def complaint_about(expression: str) -> str | None:
@@ -59,14 +62,14 @@ def _compiled(expression: str, *, is_ascii: bool) -> re2.Set:
     text = for_re2(expression)
     if is_ascii:
         try:
-            return _set_of(text.encode("latin-1"), _LATIN1)
+            return _set_of(text.encode("latin-1"), _options(is_latin1=True))
         except (re2.error, UnicodeEncodeError):
             # It may speak of characters that Latin-1 does not have.
             pass
     try:
         # The client hears why not only here.
-        re2.compile(text, _UTF8)
-        return _set_of(text.encode(), _UTF8)
+        re2.compile(text, _options(is_latin1=False))
+        return _set_of(text.encode(), _options(is_latin1=False))
     except re2.error as error:
         (reason,) = error.args or ("it cannot be read",)
         raise NotAnExpression(reason.decode() if isinstance(reason, bytes) else str(reason)) from None
