@@ -51,9 +51,14 @@ from odradek.broker.requests.frame_path import FramePath
 from odradek.broker.requests.purgatory import Purgatory
 from odradek.net.frame_connection import FrameConnection
 from odradek.net.output import FileRange, HeldResponse
-from odradek.protocol.field_versions import FETCH_NODE_ENDPOINTS_SINCE, FETCH_PREFERRED_READ_REPLICA_SINCE, FETCH_TOPIC_ID_SINCE
-from odradek.protocol.headers import decode_request_header
+from odradek.protocol.field_versions import (
+    FETCH_FLEXIBLE_SINCE,
+    FETCH_NODE_ENDPOINTS_SINCE,
+    FETCH_PREFERRED_READ_REPLICA_SINCE,
+    FETCH_TOPIC_ID_SINCE,
+)
 from odradek.storage.files.page_cache import ColdPages
+from odradek.wire.frame_cursor import FrameCursor
 
 if TYPE_CHECKING:
     # A node without a remote store does not load what reads from it.
@@ -181,10 +186,11 @@ class FetchPath(FramePath):
         Raises:
             ProtocolViolation: the frame is no fetch request of its version.
         """
-        # A fetch that waits keeps its frame: it must not keep what else the socket gave.
         frame = data[start:end]
-        header, position = decode_request_header(frame, 0)
-        context = context_of(connection, header.api_key, header.api_version, header.correlation_id, header.client_id)
+        cursor = FrameCursor(frame, 0, end - start)
+        context = context_of(connection, cursor.i16(), cursor.i16(), cursor.i32(), cursor.client_id())
+        if context.api_version >= FETCH_FLEXIBLE_SINCE:
+            cursor.skip_tagged_fields()
         is_sent = False
         held: HeldResponse | None = None
 
@@ -200,7 +206,7 @@ class FetchPath(FramePath):
                 connection.close("a fetch failed without a response")
             held.fulfil(pieces)
 
-        waiting = self.fetch(context, frame, position, reply)
+        waiting = self.fetch(context, frame, cursor.position, reply)
         if not is_sent and waiting is not None:
             held = connection.hold()
             connection.is_blocked = True

@@ -82,8 +82,9 @@ class Sessionless:
 
     __slots__ = ("_fetches",)
 
-    def __init__(self, fetches: dict[PartitionKey, PartitionFetch]) -> None:
-        self._fetches = list(fetches.values())
+    def __init__(self, fetches: Sequence[PartitionFetch]) -> None:
+        """Of a partition that is named twice the last counts, in the place of the first."""
+        self._fetches = fetches if len(fetches) < 2 else list({fetch.key: fetch for fetch in fetches}.values())
 
     def fetches(self) -> Sequence[PartitionFetch]:
         return self._fetches
@@ -185,9 +186,9 @@ class FetchSessionCache:
         if session_epoch in (INITIAL_EPOCH, FINAL_EPOCH):
             if session_id != NO_SESSION:
                 self._sessions.pop(session_id, None)
-            by_key = {fetch.key: fetch for fetch in fetches}
             if session_epoch == FINAL_EPOCH:
-                return Sessionless(by_key)
+                return Sessionless(fetches)
+            by_key = {fetch.key: fetch for fetch in fetches}
             return Full(self, by_key, is_privileged=is_follower, uses_topic_ids=uses_topic_ids)
         session = self._sessions.get(session_id)
         if session is None:
@@ -200,7 +201,7 @@ class FetchSessionCache:
         if not session.partitions:
             # Nothing is left to follow: the session ends with this response.
             del self._sessions[session_id]
-            return Sessionless({fetch.key: fetch for fetch in fetches})
+            return Sessionless(fetches)
         session.epoch = next_epoch(session.epoch)
         session.last_used_ms = self._clock.monotonic_ms()
         self._sessions.move_to_end(session_id)

@@ -76,7 +76,7 @@ class ProducerStates:
 
     def first_unstable_offset(self, high_watermark: int) -> int | None:
         """The first offset of the oldest transaction whose marker is not below the high watermark yet."""
-        first_undecided = next(iter(self._ongoing), None)
+        first_undecided = next(iter(self._ongoing)) if self._ongoing else None
         self.forget_replicated(high_watermark)
         if not self._unreplicated:
             return first_undecided
