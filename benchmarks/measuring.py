@@ -12,9 +12,11 @@ import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final
 
+from benchmarks.brokers import processes
 from benchmarks.brokers.candidates import Broker
 from benchmarks.brokers.odradek_install import NotMeasurable
 from benchmarks.brokers.session import Session, settle
+from benchmarks.disturbance import Undisturbed
 from benchmarks.report.comparison import RowResult
 from benchmarks.rows.row import Row
 from odradek.base.errors import CorruptRecords, ProtocolViolation
@@ -28,12 +30,15 @@ _EXPECTED: Final = (NotMeasurable, ReferenceFailure, ProtocolViolation, CorruptR
 Settle = Callable[[Iterable[Broker]], None]
 
 
-def measure_rows(rows: Sequence[Row], sessions: Sequence[Session], runs: int, settle: Settle = settle) -> list[RowResult]:
+def measure_rows(
+    rows: Sequence[Row], sessions: Sequence[Session], runs: int, settle: Settle = settle, stolen_s: Callable[[], float] = processes.stolen_s
+) -> list[RowResult]:
     """All rows on all sessions; `settle` is called with all brokers that run before each measurement."""
-    return [_measure_row(row, sessions, runs, settle) for row in rows]
+    undisturbed = Undisturbed(stolen_s)
+    return [_measure_row(row, sessions, runs, settle, undisturbed) for row in rows]
 
 
-def _measure_row(row: Row, sessions: Sequence[Session], runs: int, settle: Settle) -> RowResult:
+def _measure_row(row: Row, sessions: Sequence[Session], runs: int, settle: Settle, undisturbed: Undisturbed) -> RowResult:
     result = RowResult(row.name, row.title, row.load, row.metrics)
     failures = dict.fromkeys((session.name for session in sessions), 0)
     for session in sessions:
@@ -44,7 +49,7 @@ def _measure_row(row: Row, sessions: Sequence[Session], runs: int, settle: Settl
             if failures[session.name] < FAILURES_MAX:
                 began = time.monotonic()
                 try:
-                    figures = _measured_once(row, session, sessions, settle)
+                    figures = _measured_once(row, session, sessions, settle, undisturbed)
                     _tell(row, run, session, figures, time.monotonic() - began)
                 except _EXPECTED as failure:
                     failures[session.name] += 1
@@ -54,11 +59,16 @@ def _measure_row(row: Row, sessions: Sequence[Session], runs: int, settle: Settl
     return result
 
 
-def _measured_once(row: Row, session: Session, sessions: Sequence[Session], settle: Settle) -> Mapping[str, float]:
+def _measured_once(
+    row: Row, session: Session, sessions: Sequence[Session], settle: Settle, undisturbed: Undisturbed
+) -> Mapping[str, float]:
     if row.starts and not session.candidate.is_startable:
         raise NotMeasurable("somebody else started this broker")
-    settle(broker for each in sessions for broker in each.brokers)
-    return row.measure(session)
+    return undisturbed.measured(
+        lambda: settle(broker for each in sessions for broker in each.brokers),
+        lambda: row.measure(session),
+        may_repeat=any(metric.floor is not None for metric in row.metrics),
+    )
 
 
 def _tell(row: Row, run: int, session: Session, figures: Mapping[str, float], elapsed_s: float) -> None:

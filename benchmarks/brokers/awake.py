@@ -6,22 +6,39 @@ a second that is most of what the slowest hundredth waits for, whatever server i
 
 from __future__ import annotations
 
+import os
 import subprocess
 import sys
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 
-# SCHED_IDLE gives way to everything else of this session at once.
-_SPIN = "import os\nos.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))\nwhile True:\n    pass"
+# SCHED_IDLE gives way to everything else of this session at once. It ends with a benchmark that was killed.
+_SPIN = """
+import os
+os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
+print(flush=True)
+while os.getppid() == {parent}:
+    for _ in range(100_000):
+        pass
+"""
 
 
 @contextmanager
 def awake(processors: Sequence[int]) -> Iterator[None]:
     """Keep these busy with nothing."""
-    spinning = [subprocess.Popen(["taskset", "-c", str(one), sys.executable, "-c", _SPIN]) for one in processors]
+    command = [sys.executable, "-c", _SPIN.format(parent=os.getpid())]
+    spinning = [subprocess.Popen(["taskset", "-c", str(one), *command], stdout=subprocess.PIPE) for one in processors]
     try:
+        for process in spinning:
+            assert process.stdout is not None
+            process.stdout.readline()
         yield
     finally:
         for process in spinning:
             process.kill()
-            process.wait()
+            process.communicate()
+
+
+def awake_at(rate: float) -> AbstractContextManager[None]:
+    """For a load with so many requests a second; one without a pace (0) lets nobody sleep."""
+    return awake(sorted(os.sched_getaffinity(0)) if rate > 0 else [])

@@ -7,6 +7,7 @@ milliseconds, create a topic, write one record with acks=all. The start whose mo
 from __future__ import annotations
 
 import re
+import statistics
 import subprocess
 import time
 from collections.abc import Mapping, Sequence
@@ -25,6 +26,8 @@ from odradek.protocol.messages.create_topics import CreatableTopic, CreateTopics
 from odradek.protocol.messages.produce import PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData
 
 TRY_INTERVAL_S: Final = 0.002
+# Of one run. A single start of a third of a second says what the processor's neighbour did in that moment.
+STARTS_COUNT: Final = 5
 IDLE_MEASURED_S: Final = 8.0
 # A node that has just started still compiles, elects and cleans up; a quarter of a minute later it is idle.
 IDLE_AFTER_S: Final = 15.0
@@ -68,7 +71,8 @@ def _started(session: Session) -> Mapping[str, float]:
     directory = session.directory / "start"
     # The first start formats, fills caches of bytecode and of files, and is not counted.
     session.prepared("start", lambda: started_once(session, directory, "first"))
-    return {"first acknowledged record": started_once(session, directory, session.fresh_name("start"))}
+    times_s = [started_once(session, directory, session.fresh_name("start")) for _ in range(session.effort.amount(STARTS_COUNT))]
+    return {"first acknowledged record": statistics.median(times_s)}
 
 
 def started_once(session: Session, directory: Path, topic: str) -> float:
@@ -125,7 +129,7 @@ ROWS: Final = (
     Row(
         name="start",
         title="Start of a formatted node",
-        load=f"{ONE_CONNECTION}: from exec to the first acknowledged record of a new topic",
+        load=f"{ONE_CONNECTION}: from exec to the first acknowledged record of a new topic, median of {STARTS_COUNT} starts",
         metrics=(less("first acknowledged record", "s", 0.1, 0.05),),
         measure=_started,
         starts=True,

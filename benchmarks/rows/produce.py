@@ -70,7 +70,8 @@ def produced(
             rate=rate,
             checked_positions=produce_error_positions(topic),
         )
-        with memory_at_hand(MEMORY_BYTES):
+        # At a pace little is written, and who looks after that memory would be in the way of the requests.
+        with memory_at_hand(MEMORY_BYTES if rate == 0 else 0):
             outcome = session.run_load(broker, plan)
         topics.check_record_count(broker, topic, PARTITIONS, outcome.responses_total * record_count)
     finally:

@@ -11,6 +11,7 @@ from benchmarks.brokers.candidates import OdradekCandidate, RunningCandidate
 from benchmarks.brokers.odradek_install import NotMeasurable
 from benchmarks.brokers.session import Effort, Session
 from benchmarks.command import without_places
+from benchmarks.disturbance import STOLEN
 from benchmarks.measuring import measure_rows
 from benchmarks.report.comparison import RowResult, more
 from benchmarks.rows.row import Row
@@ -30,7 +31,12 @@ def sessions(tmp_path: Path) -> list[Session]:
 
 
 def measured(rows: list[Row], sessions: list[Session], runs: int) -> list[RowResult]:
-    return measure_rows(rows, sessions, runs, settle=lambda brokers: None)
+    """On a host that takes nothing, which is left out of the figures."""
+    results = measure_rows(rows, sessions, runs, settle=lambda brokers: None, stolen_s=lambda: 0.0)
+    for result in results:
+        for name, figures in result.figures.items():
+            result.figures[name] = [{key: figure for key, figure in run.items() if key != STOLEN} for run in figures]
+    return results
 
 
 def test_every_other_run_begins_with_the_other_broker(sessions: list[Session]) -> None:

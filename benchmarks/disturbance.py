@@ -1,0 +1,46 @@
+"""Measurements during which the host of a virtual machine took its processors away are made again.
+
+Only what the host took decides, never the outcome, and the rule is the same for every broker: of the attempts the least disturbed counts.
+"""
+
+from __future__ import annotations
+
+import sys
+import time
+from collections.abc import Callable, Mapping
+from typing import Final, final
+
+# Among the figures of a run: the share of the time, in percent.
+STOLEN: Final = "stolen"
+STOLEN_PERCENT_MAX: Final = 1.5
+ATTEMPTS_MAX: Final = 3
+# What takes longer meets good and bad moments anyway.
+REPEATED_SECONDS_MAX: Final = 60.0
+# Of one call: on a host that is never quiet the benchmark comes to its end too.
+ALL_REPEATED_SECONDS_MAX: Final = 900.0
+
+
+@final
+class Undisturbed:
+    """The measurements of one call. `stolen_s` is `brokers.processes.stolen_s`."""
+
+    def __init__(self, stolen_s: Callable[[], float], now_s: Callable[[], float] = time.monotonic) -> None:
+        self._stolen_s = stolen_s
+        self._now_s = now_s
+        self._repeated_s = 0.0
+
+    def measured(self, prepare: Callable[[], None], measure: Callable[[], Mapping[str, float]], *, may_repeat: bool) -> dict[str, float]:
+        """The figures of `measure`, with what was stolen meanwhile; `prepare` comes before each attempt."""
+        attempts: list[dict[str, float]] = []
+        while True:
+            prepare()
+            began_s, stolen_before_s = self._now_s(), self._stolen_s()
+            figures = measure()
+            elapsed_s = self._now_s() - began_s
+            stolen = 100 * (self._stolen_s() - stolen_before_s) / elapsed_s if elapsed_s > 0 else 0.0
+            attempts.append({**figures, STOLEN: stolen})
+            has_time = elapsed_s <= REPEATED_SECONDS_MAX and self._repeated_s + elapsed_s <= ALL_REPEATED_SECONDS_MAX
+            if stolen <= STOLEN_PERCENT_MAX or not may_repeat or not has_time or len(attempts) == ATTEMPTS_MAX:
+                return min(attempts, key=lambda attempt: attempt[STOLEN])
+            self._repeated_s += elapsed_s
+            print(f"the host took {stolen:.1f} % of the time: once more", file=sys.stderr, flush=True)

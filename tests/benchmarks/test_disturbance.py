@@ -1,0 +1,51 @@
+"""Which attempt counts is decided by what the host took, and by nothing else."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+import pytest
+
+from benchmarks.disturbance import ALL_REPEATED_SECONDS_MAX, REPEATED_SECONDS_MAX, STOLEN, Undisturbed
+
+
+class Host:
+    """Takes the next of some shares from each attempt, whose figure is its number."""
+
+    def __init__(self, percents: Iterable[float], elapsed_s: float = 10.0) -> None:
+        self._percents = iter(percents)
+        self._elapsed_s = elapsed_s
+        self._now_s = self._stolen_s = 0.0
+        self.attempts_count = 0
+        self._undisturbed = Undisturbed(lambda: self._stolen_s, lambda: self._now_s)
+
+    def measured(self, *, may_repeat: bool = True) -> dict[str, float]:
+        return self._undisturbed.measured(lambda: None, self._attempt, may_repeat=may_repeat)
+
+    def _attempt(self) -> dict[str, float]:
+        self.attempts_count += 1
+        self._now_s += self._elapsed_s
+        self._stolen_s += self._elapsed_s * next(self._percents) / 100
+        return {"number": self.attempts_count}
+
+
+@pytest.mark.parametrize(("percents", "counted"), [([1.0], 1), ([5.0, 0.5], 2), ([5.0, 3.0, 4.0], 2), ([2.0, 9.0, 9.0], 1)])
+def test_first_quiet_attempt_counts_or_the_least_disturbed_of_three(percents: list[float], counted: int) -> None:
+    host = Host(percents)
+
+    assert host.measured() == {"number": counted, STOLEN: pytest.approx(percents[counted - 1])}
+    assert host.attempts_count == len(percents)
+
+
+def test_long_measurement_and_one_without_a_floor_are_made_once() -> None:
+    assert Host([9.0], REPEATED_SECONDS_MAX + 1).measured()["number"] == 1
+    assert Host([9.0]).measured(may_repeat=False)["number"] == 1
+
+
+def test_repeating_ends_on_a_host_that_is_never_quiet() -> None:
+    host = Host([9.0] * 1000, 10.0)
+
+    for _ in range(200):
+        host.measured()
+
+    assert host.attempts_count == 200 + ALL_REPEATED_SECONDS_MAX / 10.0
