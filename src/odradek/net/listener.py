@@ -12,9 +12,8 @@ import itertools
 import logging
 import socket
 import ssl
-import sys
 from collections.abc import Callable, Iterable, Iterator
-from functools import partial
+from functools import lru_cache, partial
 from typing import Protocol
 
 from odradek.base.clock import Clock
@@ -44,6 +43,7 @@ SWEEPS_PER_PERIOD = 10
 # Connections of addresses that open too many are held open for a while, but only so many, and no longer than Kafka holds them.
 TURNED_AWAY_MAX = 100
 TURNED_AWAY_S_MAX = 1.0
+SHARED_HOSTS_MAX = 256
 SWEEP_INTERVAL_MS_MIN = 20
 SWEEP_INTERVAL_MS_MAX = 30_000
 
@@ -375,9 +375,10 @@ def _identify(connection: FrameConnection, principal_of: Callable[[bytes], str],
         connection.identity = connection.identity.authenticated_as(principal_of(certificate))
 
 
+@lru_cache(maxsize=SHARED_HOSTS_MAX)
 def _plain_host(host: str) -> str:
-    """An IPv4 address that came in on a dual-stack socket, as IPv4. Thousands of connections share a few of them."""
-    return sys.intern(host.removeprefix("::ffff:") if "." in host else host)
+    """An IPv4 address that came in on a dual-stack socket, as IPv4. Connections from one address share its text."""
+    return host.removeprefix("::ffff:") if "." in host else host
 
 
 def _reason(error: OSError) -> str:
