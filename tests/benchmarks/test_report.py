@@ -97,7 +97,8 @@ def test_page_has_figures_with_a_floor_what_limits_them_and_failures(report: Rep
     page = document(replace(report, rows=[replace(report.rows[0], row="latency"), *report.rows[1:]]))
 
     assert (
-        "| Produce & fetch (`latency`) | throughput, MB/s | 400 | 100 | 4.00 (3.00–5.00) | ≥ 1.5, ≥ 3 | goal met | both processors" in page
+        f"| Produce & fetch (`latency`) | throughput, MB/s | 400 | 100 | 4.00 (3.00–5.00) | ≥ 1.5, ≥ 3 | goal met | {LIMITS['latency']} |"
+        in page
     )
     assert "| p99, ms |" not in page
     assert "- Lost: Odradek, run 1: it fell" in page
