@@ -10,8 +10,8 @@ import asyncio
 import subprocess
 import threading
 import time
-from collections.abc import Callable, Iterable, Mapping
-from contextlib import suppress
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from typing import Final
 
@@ -210,15 +210,22 @@ def _commit_with_kcat(around: Failover) -> None:
     insist(commit)
 
 
+@contextmanager
+def _open_through_death(command: list[str], around: Failover) -> Iterator[JsonLinesProcess]:
+    """A client whose transaction was open when the broker died."""
+    client = JsonLinesProcess([*command, around.bootstrap])
+    try:
+        client.ask("write_open", transactional_id=around.topic, topic=around.topic, values=[BEFORE, AFTER])
+        around.live_through()
+        yield client
+    finally:
+        client.close()
+
+
 def _committer(command: Callable[[], list[str]]) -> Activity:
     def commit(around: Failover) -> None:
-        client = JsonLinesProcess([*command(), around.bootstrap])
-        try:
-            client.ask("write_open", transactional_id=around.topic, topic=around.topic, values=[BEFORE, AFTER])
-            around.live_through()
+        with _open_through_death(command(), around) as client:
             insist(lambda: client.ask("commit_open"))
-        finally:
-            client.close()
 
     return commit
 
@@ -230,14 +237,9 @@ def _commit_with_kafkajs(around: Failover) -> None:
         async with Admin(around.bootstrap) as admin:
             (await admin.describe_transactions([around.topic])).all()
 
-    client = JsonLinesProcess([*toolchain.kafkajs_command(), around.bootstrap])
-    try:
-        client.ask("write_open", transactional_id=around.topic, topic=around.topic, values=[BEFORE, AFTER])
-        around.live_through()
+    with _open_through_death(toolchain.kafkajs_command(), around) as client:
         asyncio.run(await_coordinator())
         client.ask("commit_open")
-    finally:
-        client.close()
 
 
 def _commit_with_java(around: Failover) -> None:
