@@ -14,6 +14,8 @@ PRODUCER_SNAPSHOT_SUFFIX = ".snapshot"
 DELETED_SUFFIX = ".deleted"
 CLEANED_SUFFIX = ".cleaned"
 SWAP_SUFFIX = ".swap"
+# Our own (`recovery.repairs`).
+REPAIR_SUFFIX = ".repair" + DELETED_SUFFIX
 
 LEADER_EPOCH_CHECKPOINT = "leader-epoch-checkpoint"
 PARTITION_METADATA = "partition.metadata"

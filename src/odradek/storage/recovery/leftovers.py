@@ -8,6 +8,7 @@ from odradek.storage.files.names import (
     LOG_SUFFIX,
     OFFSET_INDEX_SUFFIX,
     PRODUCER_SNAPSHOT_SUFFIX,
+    REPAIR_SUFFIX,
     SWAP_SUFFIX,
     TIME_INDEX_SUFFIX,
     TRANSACTION_INDEX_SUFFIX,
@@ -21,25 +22,8 @@ _LEFTOVER_SUFFIXES = (DELETED_SUFFIX, CLEANED_SUFFIX, SWAP_SUFFIX)
 _LOG_EXTENSION = LOG_SUFFIX.removeprefix(".")
 INDEX_SUFFIXES = (OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, TRANSACTION_INDEX_SUFFIX)
 _INDEX_EXTENSIONS = frozenset(suffix.removeprefix(".") for suffix in INDEX_SUFFIXES)
-# Snapshots of the quorum's log keep their own way of going.
-_QUORUM_SNAPSHOT_DELETED_SUFFIX = ".checkpoint.deleted"
-
-
-def returned_segments(names: list[str]) -> set[int]:
-    """Segments that were on their way out when a power cut gave them their names back, but not all of their indexes.
-
-    Nothing else shows that an index of aborted transactions is lost, since most segments have none.
-    """
-    leaving = {name for name in names if name.endswith(DELETED_SUFFIX)}
-    if not leaving:
-        return set()
-    bases = {offset for name in leaving if (offset := offset_of(name)) is not None}
-    present = set(names)
-    return {
-        offset
-        for offset in bases
-        if offset_name(offset) + LOG_SUFFIX in present and offset_name(offset) + LOG_SUFFIX + DELETED_SUFFIX not in present
-    }
+# Snapshots of the quorum's log keep their own way of going, and so do the notes of repairs.
+_STAYING_SUFFIXES = (".checkpoint.deleted", REPAIR_SUFFIX)
 
 
 def _is_in_order(names: list[str]) -> bool:
@@ -62,6 +46,9 @@ def settle_leftovers(location: LogLocation, names: list[str]) -> list[str]:
     if _is_in_order(names):
         return names
     filesystem, directory = location.filesystem, location.directory
+    if any(name.endswith(TRANSACTION_INDEX_SUFFIX + DELETED_SUFFIX) for name in names):
+        # Its segment must not come back without it (`DelayedDeletions.remove`).
+        filesystem.fsync_directory(directory)
     cleaned_from = min(
         (offset for name in names if name.endswith(CLEANED_SUFFIX) and (offset := offset_of(name)) is not None), default=1 << 63
     )
@@ -70,9 +57,7 @@ def settle_leftovers(location: LogLocation, names: list[str]) -> list[str]:
     for name in names:
         if name.endswith(SWAP_SUFFIX) and (offset_of(name) or 0) < cleaned_from:
             swapped.append(name)
-        elif name.endswith((CLEANED_SUFFIX, SWAP_SUFFIX)) or (
-            name.endswith(DELETED_SUFFIX) and not name.endswith(_QUORUM_SNAPSHOT_DELETED_SUFFIX)
-        ):
+        elif name.endswith((CLEANED_SUFFIX, SWAP_SUFFIX)) or (name.endswith(DELETED_SUFFIX) and not name.endswith(_STAYING_SUFFIXES)):
             filesystem.unlink(f"{directory}/{name}")
         else:
             kept[name] = None

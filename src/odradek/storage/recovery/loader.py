@@ -30,8 +30,9 @@ from odradek.storage.log.leader_epochs import LeaderEpochs
 from odradek.storage.log.location import LogLocation
 from odradek.storage.log.partition_metadata import write_partition_metadata
 from odradek.storage.producers.states import ProducerStates
-from odradek.storage.recovery.leftovers import INDEX_SUFFIXES, returned_segments, settle_leftovers
+from odradek.storage.recovery.leftovers import INDEX_SUFFIXES, settle_leftovers
 from odradek.storage.recovery.rebuild import ScanListener, bring_producers, nobody_listens, rebuild_producers, recover_segment
+from odradek.storage.recovery.repairs import Repairs
 from odradek.storage.recovery.topic_identity import agreed_topic_id
 from odradek.storage.segment.segment import Segment
 from odradek.storage.segment.segments import Segments
@@ -76,10 +77,10 @@ def load_log(
         OSError: the disk failed.
     """
     filesystem = location.filesystem
-    returned: set[int] = set()
+    repairs = Repairs(location)
     try:
         found = filesystem.list_names(location.directory) if names is None else names
-        returned = returned_segments(found)
+        repairs.find(found)
         names = settle_leftovers(location, found)
         topic_id = agreed_topic_id(location, names, topic_id, was_ever_flushed=recovery_point > log_start_offset)
     except FileNotFoundError:
@@ -89,11 +90,12 @@ def load_log(
         filesystem.make_directories(location.directory)
         if topic_id is not None:
             write_partition_metadata(filesystem, location.directory, topic_id)
-    loading = _Loading(location, configuration, names, returned, on_scanned, is_whole=is_whole)
+    loading = _Loading(location, configuration, names, repairs, on_scanned, is_whole=is_whole)
     if was_clean:
         loading.repair_broken_segments()
     else:
         loading.recover(recovery_point, log_start_offset)
+    repairs.finish()
     return loading.finish(topic_id=topic_id, recovery_point=recovery_point, log_start_offset=log_start_offset, was_clean=was_clean)
 
 
@@ -112,6 +114,7 @@ class _Loading:
         "_location",
         "_on_scanned",
         "_producers",
+        "_repairs",
         "_replayed_to",
         "_segments",
     )
@@ -121,18 +124,19 @@ class _Loading:
         location: LogLocation,
         configuration: LogConfiguration,
         names: list[str],
-        returned: set[int],
+        repairs: Repairs,
         on_scanned: ScanListener,
         *,
         is_whole: bool,
     ) -> None:
         self._location = location
         self._configuration = configuration
+        self._repairs = repairs
         self._on_scanned = on_scanned
         self._is_whole = is_whole
         self._segments = Segments()
         # Segments that lack an index or may lack one, and segments that have nothing in any of their files.
-        self._incomplete = returned
+        self._incomplete = set(repairs.due)
         self._empty: set[int] = set()
         # Up to where a scan has brought the producers, -1 when none has.
         self._replayed_to = -1
@@ -170,7 +174,7 @@ class _Loading:
         """Scan only the segments whose indexes are missing, and the last one if its end cannot be read."""
         for segment in self._segments:
             if segment.base_offset in self._incomplete or (segment is self._segments.active and not _has_readable_end(segment)):
-                self._recover_from(segment)
+                self._repair(segment)
 
     def recover(self, recovery_point: int, log_start_offset: int) -> None:
         """Scan every segment that can hold something behind the recovery point, and those before it that lost an index."""
@@ -182,7 +186,7 @@ class _Loading:
             # what had been cut off there was gone for good.
             is_whole = end_offset < recovery_point or (_has_readable_end(segment) and segment.are_indexes_complete())
             if segment.base_offset in self._incomplete or not is_whole:
-                self._recover_from(segment)
+                self._repair(segment)
             if end_offset == recovery_point:
                 self._cut_at_following(segment)
         unflushed = self._segments.between(recovery_point, 1 << 62) if len(self._segments) else []
@@ -298,6 +302,11 @@ class _Loading:
                         found.append(EpochStart(epoch, max(log_start_offset, int(batch.header.base_offset))))
         if found:
             self._epochs.fill_in(found)
+
+    def _repair(self, segment: Segment) -> None:
+        """Scan a segment that counts as flushed."""
+        with self._repairs.of(segment):
+            self._recover_from(segment)
 
     def _recover_from(self, segment: Segment) -> int:
         """Scan one segment with the producers as they were at its beginning; how many bytes were cut off."""

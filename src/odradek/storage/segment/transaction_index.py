@@ -13,6 +13,7 @@ from struct import Struct
 
 from odradek.base.quick_dataclass import dataclass
 from odradek.storage.errors import CorruptIndex
+from odradek.storage.files.filesystem import File
 from odradek.storage.files.open_files import FileHandle
 from odradek.storage.files.page_cache import read_part
 
@@ -107,7 +108,7 @@ class TransactionIndex:
         if len(kept) < len(entries):
             written_count = len(entries) - self._waiting_count
             if len(kept) < written_count:
-                self.handle.file().truncate(len(kept) * ENTRY_SIZE)
+                _cut(self.handle.file(), len(kept))
             self._waiting_count = max(0, len(kept) - written_count)
             self._aborted = kept
 
@@ -129,7 +130,7 @@ class TransactionIndex:
             if content == _encoded(aborted):
                 self._waiting_count = 0
             elif content:
-                file.truncate(0)
+                _cut(file, 0)
         self.write_waiting()
 
     def _read(self, never_waits: bool) -> list[AbortedTransaction]:
@@ -149,6 +150,12 @@ class TransactionIndex:
                 )
             )
         return entries
+
+
+def _cut(file: File, entries_count: int) -> None:
+    """For good: no flush waits for an index without entries, and one that came back would hide what was committed in its place."""
+    file.truncate(entries_count * ENTRY_SIZE)
+    file.fsync()
 
 
 def _encoded(entries: Iterable[AbortedTransaction]) -> bytes:
