@@ -1,7 +1,8 @@
 """Processors that do not sleep while a latency is measured.
 
 A virtual processor that sleeps is given to others by its host, and can come back milliseconds after it was woken. At some thousand requests
-a second that is most of what the slowest hundredth waits for, whatever server is asked.
+a second that is most of what the slowest hundredth waits for, whatever server is asked. It is no way to compare a
+broker of many threads with one of a single thread: beside it the p99 of Apache Kafka is half as long again, and ours the same.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ import os
 import subprocess
 import sys
 from collections.abc import Iterator, Sequence
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import contextmanager
 
 # SCHED_IDLE gives way to everything else of this session at once. It ends with a benchmark that was killed.
 _SPIN = """
@@ -37,8 +38,3 @@ def awake(processors: Sequence[int]) -> Iterator[None]:
         for process in spinning:
             process.kill()
             process.communicate()
-
-
-def awake_at(rate: float) -> AbstractContextManager[None]:
-    """For a load with so many requests a second; one without a pace (0) lets nobody sleep."""
-    return awake(sorted(os.sched_getaffinity(0)) if rate > 0 else [])

@@ -21,7 +21,6 @@ from typing import Final, TypeVar
 
 from benchmarks import topics
 from benchmarks.brokers import processes
-from benchmarks.brokers.awake import awake_at
 from benchmarks.brokers.candidates import Broker, Candidate
 from benchmarks.brokers.odradek_install import NotMeasurable
 from benchmarks.load.generator import LoadOutcome, LoadPlan, OffsetWalk, run_load
@@ -128,8 +127,7 @@ class Session:
 
     def run_load(self, broker: Broker, plan: LoadPlan) -> LoadOutcome:
         """Raises NotMeasurable when a response is not as expected."""
-        with awake_at(plan.rate):
-            return run_load(broker, plan, processor=self.effort.load_processor)
+        return run_load(broker, plan, processor=self.effort.load_processor)
 
     def close(self) -> None:
         """Stop what runs, and remove its data; from a broker that goes on running, what was left there for the next run."""

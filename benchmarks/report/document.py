@@ -19,9 +19,8 @@ Both brokers run on one machine beside the load, one combined node each, with de
 {runs} times. **Only ratios are claims**: absolute figures of a shared machine move by half within minutes. A ratio is Odradek's figure
 divided by the other's in the same run, as median (minimum–maximum): above 1 is better for throughput and rates, below 1 for time, CPU and
 memory. A floor is met when every run meets it, a goal when the median does, by three digits of the ratio. CPU is the processor time of the
-broker, kernel included; where a load has a pace, the clock of a request starts when it is due, and the processors are kept awake. That
-may lengthen the p99 of Apache Kafka's many threads, so these ratios may be too good. A measurement during which the host of the machine
-took processors away is made again, on either broker. Rows from before commit 929c0a02 were measured without both.
+broker, kernel included; where a load has a pace, the clock of a request starts when it is due. A measurement during which the host of
+the machine took processors away is made again, on either broker.
 
 | Command | |
 |---|---|

@@ -10,7 +10,6 @@ from collections.abc import Mapping
 from typing import Final
 
 from benchmarks import topics
-from benchmarks.brokers.awake import awake_at
 from benchmarks.brokers.candidates import Broker
 from benchmarks.brokers.odradek_install import NotMeasurable
 from benchmarks.brokers.session import Session
@@ -81,8 +80,7 @@ def _committed(
         measured_s=measured_s,
         rate=rate,
     )
-    with awake_at(rate):
-        outcome = run_transactions(broker, plan, processor=session.effort.load_processor)
+    outcome = run_transactions(broker, plan, processor=session.effort.load_processor)
     _check_marked(broker, topic, outcome.committed_total * (RECORDS + 1))
     topics.delete_topics(broker, [topic])
     return outcome
