@@ -14,7 +14,7 @@ import pytest
 from odradek.net.frame_connection import FrameConnection, FrameHandler
 from odradek.net.output import FileRange
 from odradek.net.readiness import Callback
-from odradek.net.socket_transport import BUFFER_LOCK, CORK, HAS_BUFFER_LOCK, MSG_MORE, RECEIVE_SIZE, SocketTransport
+from odradek.net.socket_transport import BUFFER_LOCK, CORK, HAS_BUFFER_LOCK, MSG_MORE, READ_SIZE_MAX, RECEIVE_SIZE, SocketTransport
 from odradek.net.turn import Turn
 from odradek.net.unsent_responses import UnsentResponses
 from odradek.storage.tiered.reading.read_only_file import HeldRange
@@ -96,8 +96,9 @@ def test_file_ranges_arrive_between_bytes_however_they_are_sent(
 
 
 @pytest.mark.skipif(not CORK, reason="only Linux has this option")
-def test_small_ranges_of_many_partitions_arrive_at_once_in_one_packet(tmp_path: Path) -> None:
-    (tmp_path / "segment").write_bytes(b"r" * 100)
+@pytest.mark.parametrize(("count", "size"), [(5, 100), (3, READ_SIZE_MAX + 1)])
+def test_small_ranges_of_many_partitions_arrive_at_once_in_one_packet(tmp_path: Path, count: int, size: int) -> None:
+    (tmp_path / "segment").write_bytes(b"r" * size)
     file = DiskFile(tmp_path / "segment", has_descriptor=True)
     with socket.create_server(("127.0.0.1", 0)) as server, socket.create_connection(server.getsockname()) as peer:
         ours, _ = server.accept()
@@ -106,13 +107,34 @@ def test_small_ranges_of_many_partitions_arrive_at_once_in_one_packet(tmp_path: 
         transport = SocketTransport(HandReadiness(), ours, turn, memoryview(bytearray(RECEIVE_SIZE)), lambda transport: None)
         connection = started(transport, lambda connection, data, start, end: None)
 
-        connection.send_pieces([*(piece for _ in range(5) for piece in (b"head", FileRange(file, 0, 100))), b"tail"])
+        connection.send_pieces([*(piece for _ in range(count) for piece in (b"head", FileRange(file, 0, size))), b"tail"])
         turn.end()
 
         assert ours.getsockopt(socket.IPPROTO_TCP, CORK) == 0
-        assert peer.recv(5 * 104 + 4, socket.MSG_WAITALL) == (b"head" + b"r" * 100) * 5 + b"tail"
+        assert peer.recv(count * (4 + size) + 4, socket.MSG_WAITALL) == (b"head" + b"r" * size) * count + b"tail"
         assert data_packets_sent(ours) == 1
         transport.abort("")
+    file.close()
+
+
+def test_thousands_of_small_ranges_reach_a_slow_peer_in_order_and_few_of_them_wait_in_memory(tmp_path: Path) -> None:
+    content = os.urandom(4_000_000)
+    (tmp_path / "segment").write_bytes(content)
+    file = DiskFile(tmp_path / "segment", has_descriptor=True)
+    starts = range(0, len(content), 2_000)
+
+    async def scenario() -> bytes:
+        pair = Pair(asyncio.get_running_loop(), lambda connection, data, start, end: None)
+        pair.connection.send_pieces([piece for start in starts for piece in (b"head", FileRange(file, start, 2_000))])
+        received = b""
+        for _ in range(len(starts) // 10):
+            received += await read_exactly(pair.peer, min(20_040, len(starts) * 2_004 - len(received)))
+            assert sum(len(piece) for piece in pair.connection.outgoing if isinstance(piece, bytes)) < 100_000
+        pair.transport.abort("")
+        pair.peer.close()
+        return received
+
+    assert asyncio.run(scenario()) == b"".join(b"head" + content[start : start + 2_000] for start in starts)
     file.close()
 
 

@@ -1,7 +1,8 @@
 """What a connection sends: bytes, ranges of files, and slots for responses that are not there yet.
 
-A fetch response is a header in bytes and the log itself as a `FileRange`, which the transport hands to `sendfile`; the records
-never become Python objects. A `HeldResponse` keeps the order of the responses: what stands behind it waits until it is fulfilled.
+A fetch response is a header in bytes and the log itself as a `FileRange`, which the transport hands to `sendfile`; but for a few
+kilobytes, the records never become Python objects. A `HeldResponse` keeps the order of the responses: what stands behind it waits until
+it is fulfilled.
 """
 
 from __future__ import annotations

@@ -38,6 +38,8 @@ ALONE_SIZE_MIN: Final = 64 << 10
 # What is copied at once where there is no `sendfile` or no descriptor: about what a socket takes, because the rest would be copied again,
 # and as little that the processor still has it when the socket copies it in its turn.
 COPY_SIZE_MAX: Final = 256 << 10
+# A range of a file up to this size is read, and sent with the bytes around it: two system calls instead of five.
+READ_SIZE_MAX: Final = 8 << 10
 MSG_MORE: Final[int] = getattr(socket, "MSG_MORE", 0)
 CORK: Final[int] = getattr(socket, "TCP_CORK", 0)
 # A larger range of a file is many packets anyway, and fills the socket: each time the cork would have to be taken out and put in again.
@@ -273,6 +275,8 @@ class SocketTransport:
         size = 0
         more = 0
         for piece in outgoing:
+            if isinstance(piece, FileRange) and size < ALONE_SIZE_MIN and parts[0] is not self._begun:
+                piece = outgoing[len(parts)] = _read_if_small(piece)
             if not isinstance(piece, bytes):
                 # The header and the first records of a fetch leave in one packet.
                 more = self._msg_more if isinstance(piece, FileRange) and piece.size > 0 else 0
@@ -460,6 +464,14 @@ class SocketTransport:
             )
         connection.closed()
         self._on_closed(self)
+
+
+def _read_if_small(part: FileRange) -> bytes | FileRange:
+    """The bytes of a small range; any other as it is, and so one that the file does not have whole."""
+    if part.size > READ_SIZE_MAX or part.size == 0 or part.view is not None:
+        return part
+    data = part.file.pread(part.size, part.position)
+    return data if len(data) == part.size else part
 
 
 def _size_in_memory(piece: OutputPiece) -> int:
