@@ -13,6 +13,8 @@ from typing import Final, final
 # Among the figures of a run: the share of the time, in percent.
 STOLEN: Final = "stolen"
 STOLEN_PERCENT_MAX: Final = 1.5
+# Where the slowest hundredth counts: a hundredth of the time that the host takes would be all of it.
+STOLEN_OF_TAIL_PERCENT_MAX: Final = 0.3
 ATTEMPTS_MAX: Final = 3
 # What takes longer meets good and bad moments anyway.
 REPEATED_SECONDS_MAX: Final = 60.0
@@ -29,8 +31,11 @@ class Undisturbed:
         self._now_s = now_s
         self._repeated_s = 0.0
 
-    def measured(self, prepare: Callable[[], None], measure: Callable[[], Mapping[str, float]], *, may_repeat: bool) -> dict[str, float]:
+    def measured(
+        self, prepare: Callable[[], None], measure: Callable[[], Mapping[str, float]], *, may_repeat: bool, is_of_tail: bool = False
+    ) -> dict[str, float]:
         """The figures of `measure`, with what was stolen meanwhile; `prepare` comes before each attempt."""
+        stolen_max = STOLEN_OF_TAIL_PERCENT_MAX if is_of_tail else STOLEN_PERCENT_MAX
         attempts: list[dict[str, float]] = []
         while True:
             prepare()
@@ -40,7 +45,7 @@ class Undisturbed:
             stolen = 100 * (self._stolen_s() - stolen_before_s) / elapsed_s if elapsed_s > 0 else 0.0
             attempts.append({**figures, STOLEN: stolen})
             has_time = elapsed_s <= REPEATED_SECONDS_MAX and self._repeated_s + elapsed_s <= ALL_REPEATED_SECONDS_MAX
-            if stolen <= STOLEN_PERCENT_MAX or not may_repeat or not has_time or len(attempts) == ATTEMPTS_MAX:
+            if stolen <= stolen_max or not may_repeat or not has_time or len(attempts) == ATTEMPTS_MAX:
                 return min(attempts, key=lambda attempt: attempt[STOLEN])
             self._repeated_s += elapsed_s
             print(f"the host took {stolen:.1f} % of the time: once more", file=sys.stderr, flush=True)

@@ -68,6 +68,7 @@ def _measured_once(
         lambda: settle(broker for each in sessions for broker in each.brokers),
         lambda: row.measure(session),
         may_repeat=any(metric.floor is not None for metric in row.metrics),
+        is_of_tail=any(metric.floor is not None and metric.name.endswith("p99") for metric in row.metrics),
     )
 
 

@@ -19,8 +19,8 @@ class Host:
         self.attempts_count = 0
         self._undisturbed = Undisturbed(lambda: self._stolen_s, lambda: self._now_s)
 
-    def measured(self, *, may_repeat: bool = True) -> dict[str, float]:
-        return self._undisturbed.measured(lambda: None, self._attempt, may_repeat=may_repeat)
+    def measured(self, *, may_repeat: bool = True, is_of_tail: bool = False) -> dict[str, float]:
+        return self._undisturbed.measured(lambda: None, self._attempt, may_repeat=may_repeat, is_of_tail=is_of_tail)
 
     def _attempt(self) -> dict[str, float]:
         self.attempts_count += 1
@@ -35,6 +35,10 @@ def test_first_quiet_attempt_counts_or_the_least_disturbed_of_three(percents: li
 
     assert host.measured() == {"number": counted, STOLEN: pytest.approx(percents[counted - 1])}
     assert host.attempts_count == len(percents)
+
+
+def test_slowest_hundredth_asks_for_a_quieter_host() -> None:
+    assert Host([1.0, 0.2]).measured(is_of_tail=True)["number"] == 2
 
 
 def test_long_measurement_and_one_without_a_floor_are_made_once() -> None:
