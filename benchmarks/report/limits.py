@@ -13,7 +13,7 @@ _THREE_NODES: Final = "three nodes and the load share two processors"
 
 LIMITS: Final[Mapping[str, str]] = {
     "killed-5gb": "the start of any node; of the log only headers are read",
-    "partitions-10000": "four `stat` calls and the objects of each log, 5 KB",
+    "partitions-10000": "four `stat` calls and the objects of each log, 3.5 KB",
     "start": "importing 600 modules",
     "idle": "the interpreter and its modules",
     "produce-16k": "the kernel: taking bytes from the socket, first writes to pages of the page cache",

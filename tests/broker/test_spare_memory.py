@@ -11,7 +11,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from odradek.broker.spare_memory import BUFFER_BYTES_MIN, CONNECTIONS_GONE_MIN, SpareMemory
+from odradek.broker.spare_memory import BUFFER_BYTES_MIN, CONNECTIONS_GONE_MIN, OPENED_PARTITIONS_MIN, SpareMemory
 from odradek.protocol.messages.create_topics import CreatableTopic, CreateTopicsRequest, CreateTopicsResponse
 from odradek.protocol.messages.fetch import FetchRequest, FetchResponse
 from tests.broker.fetch.reader import by_name
@@ -24,11 +24,11 @@ MANY = {"FrameConnection", "SocketTransport", "HeldResponse", "ParkedFetch", "Pa
 class Watched:
     """A server whose load is said by the test, and what was done about it."""
 
-    def __init__(self) -> None:
+    def __init__(self, opened_count: int = 0) -> None:
         self.connections_count = 0
         self.unused_bytes = 0
         self.done: list[str] = []
-        self.memory = SpareMemory(self, lambda: self.done.append("collect"), lambda: self.done.append("return"))
+        self.memory = SpareMemory(self, lambda: self.done.append("collect"), lambda: self.done.append("return"), opened_count=opened_count)
 
     def drop_unused_buffers(self) -> int:
         dropped, self.unused_bytes = self.unused_bytes, 0
@@ -49,6 +49,11 @@ def test_nobody_waits_for_a_collection_while_the_load_lasts_or_was_small(counts:
 @pytest.mark.parametrize("counts", [(10_000, 5, 5, 5), (1_000, 800, 600, 400, 400)])
 def test_memory_goes_back_once_when_most_connections_have_gone(counts: tuple[int, ...]) -> None:
     assert Watched().look_at(*counts) == ["collect", "return"]
+
+
+def test_what_a_start_with_many_partitions_has_left_goes_back_once() -> None:
+    assert Watched(OPENED_PARTITIONS_MIN).look_at(0, 0) == ["return"]
+    assert Watched(OPENED_PARTITIONS_MIN - 1).look_at(0, 0) == []
 
 
 def test_pages_of_unused_buffers_go_back_without_a_collection() -> None:

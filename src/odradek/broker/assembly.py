@@ -317,7 +317,8 @@ class NodeRun:
         of_process = []
         if self._on_loaded is not None:
             late = partial(load_late, self._server.when_clients, lambda: self._turn.turns_count, self._on_loaded)
-            of_process = [tasks.keep(late, name="handlers"), tasks.keep(SpareMemory(self._server).run, name="spare memory")]
+            spare = SpareMemory(self._server, opened_count=len(node.partitions))
+            of_process = [tasks.keep(late, name="handlers"), tasks.keep(spare.run, name="spare memory")]
         await stop.wait()
         if node.tiered is not None:
             node.tiered.close()

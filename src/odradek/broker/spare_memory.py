@@ -2,6 +2,7 @@
 
 Python and the C library keep what is freed for the next time. That is right while the load lasts, so nothing is done then. Two things
 say that it is over: most of many connections have closed, or buffers for large requests have lain unused from one look to the next.
+A start with many partitions is such a load, too.
 """
 
 from __future__ import annotations
@@ -16,6 +17,8 @@ LOOK_INTERVAL_S: Final = 5.0
 # A connection with a request in process takes some 4 KB: fewer than these are not worth a collection, for which everybody waits.
 CONNECTIONS_GONE_MIN: Final = 250
 BUFFER_BYTES_MIN: Final = 1 << 20
+# What a start reads for so many leaves more than the mebibyte that it takes to be able to give it back (`ctypes`).
+OPENED_PARTITIONS_MIN: Final = 4_000
 
 
 class MemoryUser(Protocol):
@@ -40,11 +43,18 @@ def return_free_pages() -> None:
 class SpareMemory:
     """Watches one node. `collect` frees cycles and Python's lists of free objects, each of which holds on to a mebibyte around it."""
 
-    __slots__ = ("_collect", "_connections_max", "_return_pages", "_user")
+    __slots__ = ("_collect", "_connections_max", "_is_start_left", "_return_pages", "_user")
 
     def __init__(
-        self, user: MemoryUser, collect: Callable[[], object] = gc.collect, return_pages: Callable[[], None] = return_free_pages
+        self,
+        user: MemoryUser,
+        collect: Callable[[], object] = gc.collect,
+        return_pages: Callable[[], None] = return_free_pages,
+        *,
+        opened_count: int = 0,
     ) -> None:
+        """`opened_count` is how many partitions the start has opened."""
+        self._is_start_left = opened_count >= OPENED_PARTITIONS_MIN
         self._user = user
         self._collect = collect
         self._return_pages = return_pages
@@ -66,5 +76,6 @@ class SpareMemory:
         if have_most_gone:
             self._connections_max = count
             self._collect()
-        if have_most_gone or dropped_bytes >= BUFFER_BYTES_MIN:
+        if have_most_gone or dropped_bytes >= BUFFER_BYTES_MIN or self._is_start_left:
+            self._is_start_left = False
             self._return_pages()

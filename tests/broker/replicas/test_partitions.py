@@ -14,7 +14,6 @@ from odradek.config.topic.log_configuration import LogConfiguration
 from odradek.metadata.partition_registration import NO_LEADER
 from odradek.protocol.internal_records.metadata import ConfigRecord, PartitionChangeRecord, RemoveTopicRecord, TopicRecord
 from odradek.records.header import parse_header
-from odradek.storage.log.leader_epochs import LeaderEpochs
 from tests.broker.small_node import NODE_ID, SmallNode, batch_of, partition_record
 
 
@@ -212,15 +211,19 @@ def test_partition_whose_disk_fails_is_offline_and_the_others_are_not(monkeypatc
     assert node.partitions.why_absent("orders", 0, node.image) == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
 
 
-def test_leader_that_cannot_note_its_epoch_does_not_lead(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_follower_that_cannot_cut_its_log_at_a_hole_is_offline(monkeypatch: pytest.MonkeyPatch) -> None:
     node = SmallNode()
-    topic_id = node.create_topic("orders")
+    topic_id = node.create_topic("orders", replicas=(NODE_ID, 2))
+    for value in (b"0", b"1"):
+        node.append("orders", value)
+    log = node.partition("orders").log
+    log.hole_offset = 1
 
-    def fail(epochs: object, epoch: int, start_offset: int) -> bool:
+    def fail(file: object, size: int) -> None:
         raise OSError("worn out")
 
-    monkeypatch.setattr(LeaderEpochs, "assign", fail)
-    node.replay(PartitionChangeRecord(topic_id=topic_id, partition_id=0, leader=NODE_ID))
+    monkeypatch.setattr(type(log.segments.active.log.file()), "truncate", fail)
+    node.replay(PartitionChangeRecord(topic_id=topic_id, partition_id=0, leader=2))
 
     assert node.partitions.get("orders", 0) is None
     assert node.partitions.why_absent("orders", 0, node.image) == ErrorCode.KAFKA_STORAGE_ERROR

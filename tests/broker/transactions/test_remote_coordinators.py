@@ -27,14 +27,19 @@ PRODUCER_ID, EPOCH = 7, 3
 def test_producer_hears_that_it_is_fenced_when_the_marker_overtakes_the_question(marker_epoch: int, expected: ErrorCode) -> None:
     """KAFKA-19690: Java's clients end for good with INVALID_TXN_STATE."""
     entries: dict[int, ProducerEntry] = {}
+    guards: dict[int, object] = {}
     partition: Any = SimpleNamespace(
-        topic="orders", index=0, transaction_guards={}, log=SimpleNamespace(producers=SimpleNamespace(entries=entries))
+        topic="orders",
+        index=0,
+        guard_transaction=guards.__setitem__,
+        take_guard=lambda producer_id: guards.pop(producer_id, None),
+        log=SimpleNamespace(producers=SimpleNamespace(entries=entries)),
     )
 
     async def request(*_: object) -> AddPartitionsToTxnResponse:
         # As `TransactionMarkers` does it.
         entries[PRODUCER_ID] = ProducerEntry(PRODUCER_ID, marker_epoch)
-        partition.transaction_guards.clear()
+        partition.take_guard(PRODUCER_ID)
         topic = AddPartitionsToTxnTopicResult("orders", [AddPartitionsToTxnPartitionResult(0, ErrorCode.NONE)])
         return AddPartitionsToTxnResponse(results_by_transaction=[AddPartitionsToTxnResult("copier", [topic])])
 

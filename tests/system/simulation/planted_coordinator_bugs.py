@@ -76,7 +76,7 @@ def last_stable_offset_forgets_open_transactions() -> Iterator[None]:
 
     def first_unstable_offset(producers: ProducerStates, high_watermark: int) -> int | None:
         producers.forget_replicated(high_watermark)
-        return max(producers._ongoing, default=None)
+        return max(producers._unstable().ongoing, default=None)
 
     with patch.object(ProducerStates, "first_unstable_offset", first_unstable_offset):
         yield

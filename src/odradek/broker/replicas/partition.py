@@ -12,7 +12,8 @@ the high watermark, nor that above the log end offset (the log holds these two).
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, final
+from functools import lru_cache
+from typing import TYPE_CHECKING, Final, final
 
 from odradek.base.error_codes import NO_ERROR, ErrorCode
 from odradek.base.errors import StorageFailure
@@ -28,6 +29,9 @@ if TYPE_CHECKING:
     from odradek.broker.replicas.followers import Followers
     from odradek.storage.log.log import Log
 
+# The partitions of a topic come one behind the other, and share theirs.
+_rules_of: Final = lru_cache(maxsize=1)(ProduceRules)
+
 
 @final
 class Partition:
@@ -36,6 +40,7 @@ class Partition:
     __slots__ = (
         "_follow_up",
         "_purgatory",
+        "_transaction_guards",
         "fetched_bytes",
         "fetches_count",
         "followers",
@@ -56,7 +61,6 @@ class Partition:
         "replicated_bytes",
         "topic",
         "topic_id",
-        "transaction_guards",
     )
 
     def __init__(
@@ -91,13 +95,13 @@ class Partition:
         self.is_flush_refused = False
         self.registration: PartitionRegistration | None = None
         self.is_internal = is_internal_topic(topic)
-        self.produce_rules = ProduceRules(log.configuration)
+        self.produce_rules = _rules_of(log.configuration)
         # Whether `acks=all` can be promised: `min.insync.replicas`, but never more than there are replicas.
         self.has_enough_in_sync = True
         # While this node leads a partition with other replicas.
         self.followers: Followers | None = None
         # By producer id: that another broker is being asked about its transaction. A marker of the producer takes the guard away.
-        self.transaction_guards: dict[int, object] = {}
+        self._transaction_guards: dict[int, object] | None = None
         self._purgatory = purgatory
         self._follow_up = follow_up
 
@@ -105,7 +109,7 @@ class Partition:
         """The topic's settings are now these."""
         log = self.log
         log.configuration = configuration
-        self.produce_rules = ProduceRules(configuration)
+        self.produce_rules = _rules_of(configuration)
         self._count_in_sync()
         if not configuration.remote_storage_enable and log.log_start_offset < log.local_log_start_offset <= log.high_watermark:
             # Remote storage was disabled for the topic: what only the store had is not the log's any more.
@@ -118,13 +122,23 @@ class Partition:
     def topic_partition(self) -> TopicPartition:
         return TopicPartition(self.topic, self.index)
 
+    def guard_transaction(self, producer_id: int, guard: object) -> None:
+        """Another broker is being asked about the producer's transaction."""
+        if self._transaction_guards is None:
+            self._transaction_guards = {}
+        self._transaction_guards[producer_id] = guard
+
+    def take_guard(self, producer_id: int) -> object | None:
+        """The producer's guard, which is gone then; None if a marker or a new epoch has taken it away."""
+        return None if self._transaction_guards is None else self._transaction_guards.pop(producer_id, None)
+
     # Roles
 
     def apply(self, registration: PartitionRegistration) -> None:
         """Take over what the cluster has agreed on: lead or follow in `registration.leader_epoch`.
 
         Raises:
-            StorageFailure: the new epoch could not be noted, so the partition cannot be led.
+            StorageFailure: the log could not be cut at a hole, so the partition cannot follow.
         """
         assert registration.leader_epoch >= self.leader_epoch, "the leader epoch of a partition never goes back"
         is_new_epoch = registration.leader_epoch > self.leader_epoch
@@ -139,7 +153,7 @@ class Partition:
         self.is_leader = registration.leader == self.node_id
         self._watch_followers(registration, is_new_epoch=is_new_epoch)
         if is_new_epoch:
-            self.transaction_guards.clear()
+            self._transaction_guards = None
         if self.log.hole_offset is not None and self.leader_id != NO_LEADER and (is_chosen_anew or not self.is_leader):
             self._close_hole()
         if not self.is_leader:
@@ -148,7 +162,7 @@ class Partition:
             # Even a re-elected leader opens its epoch in the log: a follower that holds the tail of the old leadership can only find
             # where to truncate if the two have different numbers (KIP-101).
             self.leader_epoch_start_offset = self.log.log_end_offset
-            self._open_epoch()
+            self.log.leader_epochs.assign(self.leader_epoch, self.log.log_end_offset)
         if self.is_leader:
             self.advance_high_watermark()
         # Who waits here may wait for the wrong leader now, or in the wrong epoch.
@@ -161,8 +175,13 @@ class Partition:
         as the leader after the power cut, nobody has.
         """
         hole_offset, self.log.hole_offset = self.log.hole_offset, None
-        if not self.is_leader and hole_offset is not None:
+        if self.is_leader or hole_offset is None:
+            return
+        try:
             self.log.truncate_to(hole_offset)
+        except OSError as error:
+            self.log.hole_offset = hole_offset
+            raise StorageFailure(f"the log of {self.topic_partition} could not be cut at {hole_offset}: {error}") from error
 
     def _watch_followers(self, registration: PartitionRegistration, *, is_new_epoch: bool) -> None:
         if not self.is_leader or len(registration.replicas) == 1 or self._follow_up is None:
@@ -185,12 +204,6 @@ class Partition:
             return
         if self.is_leader:
             self.advance_high_watermark()
-
-    def _open_epoch(self) -> None:
-        try:
-            self.log.leader_epochs.assign(self.leader_epoch, self.log.log_end_offset)
-        except OSError as error:
-            raise StorageFailure(f"leader epoch {self.leader_epoch} of {self.topic_partition} could not be noted: {error}") from error
 
     def stop(self, *, has_moved: bool = False) -> None:
         """This node holds the partition no longer: nobody is served from it again. Where it `has_moved`, clients look for it elsewhere."""

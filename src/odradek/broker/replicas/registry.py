@@ -255,6 +255,8 @@ class PartitionRegistry:
                     )
             else:
                 existing.configuration = configuration
+                # The same bytes, which all partitions of the topic share from now on.
+                existing.topic_id = topic_id
         except StorageFailure as error:
             self._note_offline(topic, index, str(error))
             if isinstance(error, NoRoom):

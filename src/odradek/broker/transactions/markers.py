@@ -175,7 +175,7 @@ class TransactionMarkers:
         if staged.error_code != NO_ERROR:
             done(ErrorCode(int(staged.error_code)))
             return
-        partition.transaction_guards.pop(producer_id, None)
+        partition.take_guard(producer_id)
         self._staged.append(_Marker(partition, int(staged.last_offset), done))
         self._parts.appends.add_partition(partition)
         self._parts.appends.request_end()

@@ -62,14 +62,14 @@ class RemoteCoordinators:
         guard = object()
         producer_id = producer[0]
         for partition in partitions:
-            partition.transaction_guards[producer_id] = guard
+            partition.guard_transaction(producer_id, guard)
         names = [(partition.topic, partition.index) for partition in partitions]
         try:
             codes = await self._request(broker_id, transactional_id, producer, names, is_to_add=is_to_add)
         except (OSError, ProtocolViolation):
             codes = dict.fromkeys(names, ErrorCode.NETWORK_EXCEPTION)
         finally:
-            ended = [partition for partition in partitions if partition.transaction_guards.pop(producer_id, None) is not guard]
+            ended = [partition for partition in partitions if partition.take_guard(producer_id) is not guard]
         for partition in ended:
             name = (partition.topic, partition.index)
             if codes[name] is ErrorCode.NONE:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import sys
 
 from odradek.base.identifiers import TopicPartition
 
@@ -54,4 +55,4 @@ def parse_log_directory_name(name: str) -> TopicPartition | None:
     topic, dash, index = name.rpartition("-")
     if not dash or not topic or not index.isascii() or not index.isdecimal():
         return None
-    return TopicPartition(topic, int(index))
+    return TopicPartition(sys.intern(topic), int(index))

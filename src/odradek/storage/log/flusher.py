@@ -121,7 +121,7 @@ class LogFlusher:
         writer.durable_names_version = max(writer.durable_names_version, work.names_version)
         self._durable_removals_count = max(self._durable_removals_count, work.removals_count)
         self._leader_epochs.durable_version = max(self._leader_epochs.durable_version, work.epochs_version)
-        writer.paths_to_sync = [path for path in writer.paths_to_sync if path not in work.paths]
+        writer.paths_to_sync = tuple(path for path in writer.paths_to_sync if path not in work.paths)
         if work.truncations_count == self.truncations_count and work.up_to > writer.tail.recovery_point:
             writer.tail.recovery_point = work.up_to
 
@@ -138,7 +138,7 @@ class LogFlusher:
         for path in writer.paths_to_sync:
             with suppress(FileNotFoundError):
                 self._location.filesystem.fsync(path)
-        writer.paths_to_sync.clear()
+        writer.paths_to_sync = ()
         if writer.has_new_names or not self.are_removals_durable:
             self._location.filesystem.fsync_directory(self._location.directory)
             self._durable_removals_count = self.removals_count

@@ -4,12 +4,15 @@ Kept as `leader-epoch-checkpoint`. Epochs and start offsets both grow from entry
 it. The file is replaced on every change without waiting for the disk, and made durable by the log's next flush, before the recovery
 point moves: what a crash takes away, recovery reads from the batches behind the recovery point, and from all those in front of which the
 file knows nothing.
+
+mypyc compiles this module; it also runs as it stands.
 """
 
 from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Iterable, Sequence
+from typing import Final, final
 
 from odradek.base.identifiers import NO_LEADER_EPOCH, NO_OFFSET
 from odradek.storage.errors import CorruptCheckpoint
@@ -18,9 +21,10 @@ from odradek.storage.files.filesystem import FileSystem
 from odradek.storage.files.names import LEADER_EPOCH_CHECKPOINT
 
 # What no leader epoch is: with this as its last epoch, an appender takes the next batch for the first of an epoch, and writes.
-NOTHING_WRITTEN = -2
+NOTHING_WRITTEN: Final = -2
 
 
+@final
 class LeaderEpochs:
     """The leader epochs of one log, in order."""
 
@@ -30,9 +34,9 @@ class LeaderEpochs:
         """`known` is what the file says, if somebody knows that: nothing where there is no file."""
         self._filesystem = filesystem
         self._directory = directory
-        self._entries = list(known or ())
+        self._entries: tuple[EpochStart, ...] = tuple(known or ())
         # What the file says.
-        self._written = tuple(self._entries)
+        self._written = self._entries
         # How often the file was replaced, and which of these is on the disk for good.
         self.version = self.durable_version = 0
         if known is None:
@@ -70,7 +74,7 @@ class LeaderEpochs:
         """Replace the file if it does not say what is known here."""
         if not self._is_written():
             write_epoch_checkpoint(self._filesystem, self._path(), self._entries, sync=False)
-            self._written = tuple(self._entries)
+            self._written = self._entries
             self.version += 1
 
     def end_offset_for(self, epoch: int, log_end_offset: int) -> tuple[int, int]:
@@ -96,21 +100,21 @@ class LeaderEpochs:
         """The log is about to be closed: go back to what the file says, if that is the same but for epochs without a record. Whoever opens
         the log forgets these anyway, and each file that is replaced has to be waited for."""
         if self._written and _with_records(self._written, log_end_offset) == _with_records(self._entries, log_end_offset):
-            self._entries = list(self._written)
+            self._entries = self._written
 
     def truncate_from_start(self, start_offset: int) -> None:
         """Forget the epochs that end before `start_offset`; the one that holds it begins there."""
         passed = bisect_right(self._entries, start_offset, key=_start_of)
         if not passed or (passed == 1 and self._entries[0].start_offset == start_offset):
             return
-        self._entries[:passed] = [EpochStart(self._entries[passed - 1].epoch, start_offset)]
+        self._entries = (EpochStart(self._entries[passed - 1].epoch, start_offset), *self._entries[passed:])
 
     def fill_in(self, earlier: Sequence[EpochStart]) -> None:
         """Put in front what the batches there say."""
-        self._entries = [*earlier, *(entry for entry in self._entries if entry.epoch > earlier[-1].epoch)]
+        self._entries = (*earlier, *[entry for entry in self._entries if entry.epoch > earlier[-1].epoch])
 
     def clear(self) -> None:
-        self._entries = []
+        self._entries = ()
 
     def moved_to(self, directory: str) -> None:
         """The log's directory has another name now."""
@@ -132,9 +136,10 @@ class LeaderEpochs:
         latest = self._entries[-1] if self._entries else None
         if latest is not None and latest.epoch == entry.epoch and entry.start_offset >= latest.start_offset:
             return False
-        while self._entries and (self._entries[-1].epoch >= entry.epoch or self._entries[-1].start_offset >= entry.start_offset):
-            self._entries.pop()
-        self._entries.append(entry)
+        count = len(self._entries)
+        while count and (self._entries[count - 1].epoch >= entry.epoch or self._entries[count - 1].start_offset >= entry.start_offset):
+            count -= 1
+        self._entries = (*self._entries[:count], entry)
         return True
 
     def _load(self) -> None:
@@ -148,15 +153,15 @@ class LeaderEpochs:
             self._adopt(entry)
 
     def _is_written(self) -> bool:
-        return self._written == tuple(self._entries)
+        return self._written == self._entries
 
     def _path(self) -> str:
         return f"{self._directory}/{LEADER_EPOCH_CHECKPOINT}"
 
 
-def _with_records(entries: Iterable[EpochStart], log_end_offset: int) -> list[EpochStart]:
+def _with_records(entries: Iterable[EpochStart], log_end_offset: int) -> tuple[EpochStart, ...]:
     """Those that begin before the end of the log."""
-    return [entry for entry in entries if entry.start_offset < log_end_offset]
+    return tuple(entry for entry in entries if entry.start_offset < log_end_offset)
 
 
 def _epoch_of(entry: EpochStart) -> int:

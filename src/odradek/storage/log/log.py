@@ -47,7 +47,6 @@ class Log:
 
     __slots__ = (
         "_flusher",
-        "_truncation",
         "_writer",
         "first_dirty_offset",
         "highest_remote_offset",
@@ -77,10 +76,13 @@ class Log:
         self.highest_remote_offset = -1
         self._writer = LogWriter(location, configuration, loaded)
         self._flusher = LogFlusher(location, loaded.segments, loaded.leader_epochs, self._writer)
-        self._truncation = LogTruncation(location, loaded, self._writer, self._flusher)
         # The compiled produce path stages and writes here, without the log in between.
         self.tail = self._writer.tail
         self.tail.recovery_point = loaded.recovery_point
+
+    @property
+    def _truncation(self) -> LogTruncation:
+        return LogTruncation(self.location, self.segments, self.leader_epochs, self.producers, self._writer, self._flusher)
 
     @classmethod
     def open(

@@ -230,8 +230,8 @@ class LogTail:
         # Where the last write began: readers who have caught up begin there, and need no index.
         self.last_write_offset: i64 = -1
         self.last_write_position: i64 = -1
-        self.staged_parts: list[bytes | memoryview] = []
-        # None while nothing is copied: a writer takes 300 bytes, and most logs rest.
+        # Both are None while they have nothing: they take 360 bytes, and most logs rest.
+        self.staged_parts: list[bytes | memoryview] | None = None
         self.staged_small: BytesWriter | None = None
         self.staged_bytes: i64 = 0
         # Written by a thread, while others are staged behind it.
@@ -369,10 +369,9 @@ class LogTail:
             file = self.file_handle.file()
         except OSError as error:
             raise self.owner.write_failed(error) from error
-        self._close_small()
         self.owner.write_begins()
-        self._begun = BegunWrite(file, self.staged_parts, self.staged_end_offset, EndMark(self.end))
-        self.staged_parts = []
+        self._begun = BegunWrite(file, self._all_parts(), self.staged_end_offset, EndMark(self.end))
+        self.staged_parts = None
         self.staged_bytes = 0
         self.is_owner_waiting = False
         return self._begun
@@ -403,7 +402,7 @@ class LogTail:
     def drop_staged(self) -> None:
         """Forget what is not written. Producers and epochs are the owner's to take back."""
         self._begun = None
-        self.staged_parts = []
+        self.staged_parts = None
         self.staged_small = None
         self.staged_bytes = 0
         self.staged_end_offset = self.log_end_offset
@@ -445,14 +444,12 @@ class LogTail:
 
     def _write(self) -> None:
         file = self.file_handle.file()
-        parts = self.staged_parts
         small = self.staged_small
-        if not parts and small is not None:
+        if self.staged_parts is None and small is not None:
             file.append(small.getvalue())
         else:
-            self._close_small()
-            file.append_gathered(parts)
-            self.staged_parts = []
+            file.append_gathered(self._all_parts())
+            self.staged_parts = None
         self.staged_small = None
         self.staged_bytes = 0
 
@@ -469,16 +466,19 @@ class LogTail:
         if size <= COPIED_SIZE_MAX:
             small.write(frame[body_start : start + size])
         else:
-            self._close_small()
-            self.staged_parts.append(memoryview(frame)[body_start : start + size])
+            self._all_parts().append(memoryview(frame)[body_start : start + size])
         self.staged_bytes += size
 
-    def _close_small(self) -> None:
-        """Put the copied bytes among the parts, so that what follows them does."""
+    def _all_parts(self) -> list[bytes | memoryview]:
+        """What is staged, with the copied bytes among the parts, so that what follows them does."""
+        parts = self.staged_parts
+        if parts is None:
+            parts = self.staged_parts = []
         small = self.staged_small
         if small is not None:
-            self.staged_parts.append(small.getvalue())
+            parts.append(small.getvalue())
             self.staged_small = None
+        return parts
 
     def _remember(self, entry: ProducerEntry | None, header: BatchHeader, base_offset: i64, max_timestamp: i64) -> None:
         if entry is None:

@@ -9,25 +9,35 @@ from odradek.storage.errors import OffsetOutOfRange
 from odradek.storage.files.checkpoint_file import EpochStart
 from odradek.storage.files.names import DELETED_SUFFIX
 from odradek.storage.log.flusher import LogFlusher
+from odradek.storage.log.leader_epochs import LeaderEpochs
 from odradek.storage.log.location import LogLocation
 from odradek.storage.log.writer import LogWriter
 from odradek.storage.producers.entry import ProducerEntry
-from odradek.storage.recovery.loader import LoadedLog
+from odradek.storage.producers.states import ProducerStates
 from odradek.storage.recovery.rebuild import rebuild_producers
 from odradek.storage.segment.segment import Segment
+from odradek.storage.segment.segments import Segments
 
 
 @final
 class LogTruncation:
-    """The cuts of one log; the log has the same methods."""
+    """The cuts of one log; the log has the same methods, and makes one of these for each."""
 
     __slots__ = ("_flusher", "_leader_epochs", "_location", "_producers", "_segments", "_tail", "_writer")
 
-    def __init__(self, location: LogLocation, loaded: LoadedLog, writer: LogWriter, flusher: LogFlusher) -> None:
+    def __init__(
+        self,
+        location: LogLocation,
+        segments: Segments,
+        leader_epochs: LeaderEpochs,
+        producers: ProducerStates,
+        writer: LogWriter,
+        flusher: LogFlusher,
+    ) -> None:
         self._location = location
-        self._segments = loaded.segments
-        self._leader_epochs = loaded.leader_epochs
-        self._producers = loaded.producers
+        self._segments = segments
+        self._leader_epochs = leader_epochs
+        self._producers = producers
         self._writer = writer
         self._tail = writer.tail
         self._flusher = flusher

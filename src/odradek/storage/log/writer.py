@@ -29,21 +29,31 @@ from odradek.storage.segment.segments import Segments
 
 
 @final
+class _Unwritten:
+    """What batches that are not written yet have done to producers."""
+
+    __slots__ = ("completed", "kept", "kept_at")
+
+    def __init__(self) -> None:
+        self.completed: list[CompletedTransaction] = []
+        # Producers, None for new ones, as they were before the batches that were staged from `kept_at` on.
+        self.kept: dict[int, ProducerEntry | None] = {}
+        self.kept_at = -1
+
+
+@final
 class LogWriter:
     """Appends to the last of `loaded`'s segments. `paths_to_sync` and the versions of names are for the log's flushes."""
 
     __slots__ = (
-        "_completed",
-        "_completed_before",
+        "_begun",
         "_configuration",
         "_is_torn",
-        "_kept_at",
-        "_kept_before",
-        "_kept_producers",
         "_leader_epochs",
         "_location",
         "_producers",
         "_segments",
+        "_staged",
         "_was_short",
         "durable_names_version",
         "has_topic_id",
@@ -60,20 +70,16 @@ class LogWriter:
         self._segments = loaded.segments
         self._leader_epochs = loaded.leader_epochs
         self._producers = loaded.producers
-        self._completed: list[CompletedTransaction] = []
-        # Producers, None for new ones, as they were before the batches that were staged from `_kept_at` on.
-        self._kept_producers: dict[int, ProducerEntry | None] = {}
-        self._kept_at = -1
-        # Both for the batches that a thread writes.
-        self._completed_before: list[CompletedTransaction] = []
-        self._kept_before: dict[int, ProducerEntry | None] = {}
+        # Of what is staged, and of what a thread writes; None until there is a batch of a producer.
+        self._staged: _Unwritten | None = None
+        self._begun: _Unwritten | None = None
         # Behind the last batch there is part of one that did not fit, which could not be cut off yet.
         self._is_torn = False
         self._was_short = False
         self.is_offline = False
         # Until the turn in which a write did not fit is over: a later batch must not get the offsets that its responses name already.
         self.is_refusing = False
-        self.paths_to_sync = [] if loaded.is_settled else _paths_cut_at(loaded.segments, loaded.recovery_point)
+        self.paths_to_sync: tuple[str, ...] = () if loaded.is_settled else _paths_cut_at(loaded.segments, loaded.recovery_point)
         # How often the log got new files, and up to which of these their names are on the disk for good.
         # An empty segment may have been made just now, behind whatever is durable.
         is_durable = loaded.is_settled or (loaded.recovery_point >= loaded.log_end_offset and loaded.segments.active.size > 0)
@@ -192,7 +198,7 @@ class LogWriter:
             self.keep_producer(int(header.producer_id), self._producers.entries.get(int(header.producer_id)))
         completed = replay_batch(self._producers, header, batches, position)
         if completed is not None:
-            self._completed.append(completed)
+            self._unwritten().completed.append(completed)
             self.tail.is_owner_waiting = True
         self.tail.stage_as_is(batches, position, header)
 
@@ -203,7 +209,7 @@ class LogWriter:
         self.tail.attach(active.end, active.log, log_end_offset)
         self.tail.leader_epoch = self._leader_epochs.written_epoch
         self.tail.high_watermark = min(int(self.tail.high_watermark), log_end_offset)
-        self._kept_producers.clear()
+        self._staged = None
 
     # What the tail asks for (`tail.TailOwner`).
 
@@ -243,12 +249,12 @@ class LogWriter:
         if self.tail.recovery_point >= end_offset:
             # All batches are durable already, so the next flush begins behind them. The last entry of the time index is new, and what was
             # cut off behind them would come back with a power cut.
-            self.paths_to_sync += segment.paths()
+            self.paths_to_sync += tuple(segment.paths())
         self._producers.end_offset = end_offset
         with room_can_wait():
             snapshot = self._producers.take_snapshot(sync=False)
             if snapshot is not None:
-                self.paths_to_sync.append(snapshot)
+                self.paths_to_sync += (snapshot,)
 
     def note_leader_epoch(self, leader_epoch: int, start_offset: int) -> None:
         if leader_epoch < 0:
@@ -269,11 +275,17 @@ class LogWriter:
             raise self.write_failed(error) from error
 
     def keep_producer(self, producer_id: int, entry: ProducerEntry | None) -> None:
-        if self._kept_at != self.tail.write_end_offset():
-            self._kept_producers.clear()
-            self._kept_at = int(self.tail.write_end_offset())
-        if producer_id not in self._kept_producers:
-            self._kept_producers[producer_id] = None if entry is None else entry.copy()
+        staged = self._unwritten()
+        if staged.kept_at != self.tail.write_end_offset():
+            staged.kept.clear()
+            staged.kept_at = int(self.tail.write_end_offset())
+        if producer_id not in staged.kept:
+            staged.kept[producer_id] = None if entry is None else entry.copy()
+
+    def _unwritten(self) -> _Unwritten:
+        if self._staged is None:
+            self._staged = _Unwritten()
+        return self._staged
 
     def note_transactional(self, entry: ProducerEntry, first_offset: int) -> None:
         self._producers.begin_transaction(int(entry.producer_id), first_offset)
@@ -290,28 +302,27 @@ class LogWriter:
         self.keep_producer(int(header.producer_id), entry)
         completed = self._producers.end_transaction(header, marker, offset)
         if completed is not None:
-            self._completed.append(completed)
+            self._unwritten().completed.append(completed)
         return ACCEPTED
 
     def after_write(self) -> None:
-        completed, self._completed = self._completed, []
-        self._complete(completed)
+        self._complete(self._staged)
 
     def write_begins(self) -> None:
-        self._completed_before, self._completed = self._completed, []
-        self._kept_before = self._kept_producers if self._kept_at == self.tail.log_end_offset else {}
-        self._kept_producers = {}
+        self._begun, self._staged = self._staged, None
 
     def write_ended(self) -> None:
-        self._kept_before = {}
-        completed, self._completed_before = self._completed_before, []
-        self._complete(completed)
+        begun, self._begun = self._begun, None
+        self._complete(begun)
 
-    def _complete(self, completed: list[CompletedTransaction]) -> None:
-        """A write has ended well; these transactions are over with it."""
+    def _complete(self, written: _Unwritten | None) -> None:
+        """A write has ended well; the transactions that it has ended are over."""
         if self._was_short:
             self._was_short = False
             self._location.disk.on_room()
+        if written is None:
+            return
+        completed, written.completed = written.completed, []
         try:
             for transaction in completed:
                 aborted = self._producers.complete(transaction)
@@ -383,13 +394,11 @@ class LogWriter:
         if not tail.has_unwritten:
             return
         log_end_offset = int(tail.log_end_offset)
-        kept = self._kept_producers if self._kept_at == tail.write_end_offset() else {}
+        kept = {**_kept_from(self._staged, int(tail.write_end_offset())), **_kept_from(self._begun, log_end_offset)}
         tail.drop_staged()
         tail.is_owner_waiting = False
-        self._completed.clear()
-        self._producers.take_back({**kept, **self._kept_before}, log_end_offset)
-        self._kept_producers.clear()
-        self._kept_before = {}
+        self._staged = self._begun = None
+        self._producers.take_back(kept, log_end_offset)
         # An epoch that begins at the end of the log may have been opened by its leader without a record.
         self._leader_epochs.truncate_from_end(log_end_offset + 1)
         tail.leader_epoch = self._leader_epochs.written_epoch
@@ -404,10 +413,15 @@ class LogWriter:
             self.tail.segment_ms = min(configuration.segment_ms, configuration.max_compaction_lag_ms)
 
 
-def _paths_cut_at(segments: Segments, recovery_point: int) -> list[str]:
+def _kept_from(unwritten: _Unwritten | None, offset: int) -> dict[int, ProducerEntry | None]:
+    """The producers as they were before the batches from `offset` on, as far as these have changed them."""
+    return unwritten.kept if unwritten is not None and unwritten.kept_at == offset else {}
+
+
+def _paths_cut_at(segments: Segments, recovery_point: int) -> tuple[str, ...]:
     """The files of the segment that ends where the log is durable: an earlier process may have cut it there, and no flush waits for it."""
     before = segments.floor(recovery_point - 1) if recovery_point in segments.base_offsets else None
-    return [] if before is None else before.paths()
+    return () if before is None else tuple(before.paths())
 
 
 def _required_size(batches: bytes, position: int) -> int:

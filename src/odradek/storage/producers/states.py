@@ -42,6 +42,19 @@ class CompletedTransaction:
 
 
 @final
+class _Transactions:
+    """Those of a partition that hold its last stable offset back, by their first offsets."""
+
+    __slots__ = ("ongoing", "unreplicated")
+
+    def __init__(self) -> None:
+        # The producer id, in the order of the offsets: transactions begin one behind the other.
+        self.ongoing: dict[int, int] = {}
+        # The offset of the marker, until the high watermark has passed the marker.
+        self.unreplicated: dict[int, int] = {}
+
+
+@final
 class ProducerStates:
     """The producers of the log in `directory`."""
 
@@ -49,9 +62,8 @@ class ProducerStates:
         "_directory",
         "_filesystem",
         "_last_snapshot_offset",
-        "_ongoing",
         "_snapshots",
-        "_unreplicated",
+        "_transactions",
         "end_offset",
         "entries",
         "expiration_ms",
@@ -62,10 +74,8 @@ class ProducerStates:
         self._directory = directory
         self._snapshots = sorted(snapshot_offsets)
         self._last_snapshot_offset = 0
-        # First offset -> producer id, in the order of the offsets: transactions begin one behind the other.
-        self._ongoing: dict[int, int] = {}
-        # First offset -> offset of the marker, until the high watermark has passed the marker.
-        self._unreplicated: dict[int, int] = {}
+        # None in a log without transactions.
+        self._transactions: _Transactions | None = None
         self.entries: dict[int, ProducerEntry] = {}
         self.end_offset = 0
         self.expiration_ms = expiration_ms
@@ -76,16 +86,24 @@ class ProducerStates:
 
     def first_unstable_offset(self, high_watermark: int) -> int | None:
         """The first offset of the oldest transaction whose marker is not below the high watermark yet."""
-        first_undecided = next(iter(self._ongoing)) if self._ongoing else None
+        transactions = self._transactions
+        if transactions is None:
+            return None
+        first_undecided = next(iter(transactions.ongoing)) if transactions.ongoing else None
         self.forget_replicated(high_watermark)
-        if not self._unreplicated:
+        if not transactions.unreplicated:
             return first_undecided
-        first_unreplicated = min(self._unreplicated)
+        first_unreplicated = min(transactions.unreplicated)
         return first_unreplicated if first_undecided is None else min(first_undecided, first_unreplicated)
 
     def begin_transaction(self, producer_id: int, first_offset: int) -> None:
         """The entry's `transaction_first_offset` has just been set."""
-        self._ongoing[first_offset] = producer_id
+        self._unstable().ongoing[first_offset] = producer_id
+
+    def _unstable(self) -> _Transactions:
+        if self._transactions is None:
+            self._transactions = _Transactions()
+        return self._transactions
 
     def end_transaction(self, header: BatchHeader, marker: EndMarker, offset: int) -> CompletedTransaction | None:
         """Apply a marker at `offset`; the transaction it ends, None if the producer had none open."""
@@ -106,7 +124,7 @@ class ProducerStates:
 
     def _last_stable_offset_of(self, completed: CompletedTransaction) -> int:
         """The last stable offset once `completed` is done: the first offset open elsewhere, or that behind the marker."""
-        for first_offset, producer_id in self._ongoing.items():
+        for first_offset, producer_id in self._unstable().ongoing.items():
             if producer_id != completed.producer_id:
                 # One that began behind the marker, but was written together with it, does not count: a recovery would not know of it yet.
                 return min(first_offset, completed.last_offset + 1)
@@ -117,8 +135,9 @@ class ProducerStates:
 
         What has to stand in its segment's index then: nothing of one that was committed.
         """
-        self._ongoing.pop(completed.first_offset, None)
-        self._unreplicated[completed.first_offset] = completed.last_offset
+        transactions = self._unstable()
+        transactions.ongoing.pop(completed.first_offset, None)
+        transactions.unreplicated[completed.first_offset] = completed.last_offset
         if not completed.is_aborted:
             return None
         return AbortedTransaction(
@@ -130,8 +149,9 @@ class ProducerStates:
 
     def forget_replicated(self, high_watermark: int) -> None:
         """The high watermark, or the log start, has moved."""
-        if self._unreplicated:
-            self._unreplicated = {first: last for first, last in self._unreplicated.items() if last >= high_watermark}
+        transactions = self._transactions
+        if transactions is not None and transactions.unreplicated:
+            transactions.unreplicated = {first: last for first, last in transactions.unreplicated.items() if last >= high_watermark}
 
     def take_back(self, before: Mapping[int, ProducerEntry | None], written_end_offset: int) -> None:
         """Forget what was staged at and behind `written_end_offset`.
@@ -145,8 +165,9 @@ class ProducerStates:
                 self.entries[producer_id] = entry
         for entry in self.entries.values():
             entry.take_back_from(written_end_offset)
-        for first_offset in [first_offset for first_offset in self._ongoing if first_offset >= written_end_offset]:
-            del self._ongoing[first_offset]
+        ongoing = self._unstable().ongoing
+        for first_offset in [first_offset for first_offset in ongoing if first_offset >= written_end_offset]:
+            del ongoing[first_offset]
 
     def replay_data(self, header: BatchHeader) -> None:
         """Count a batch that another leader, or an earlier run, has accepted: nothing is refused."""
@@ -292,7 +313,8 @@ class ProducerStates:
 
     def _adopt_ongoing(self) -> None:
         opened = [(int(entry.transaction_first_offset), int(entry.producer_id)) for entry in self.entries.values()]
-        self._ongoing.update(sorted(transaction for transaction in opened if transaction[0] >= 0))
+        for first_offset, producer_id in sorted(transaction for transaction in opened if transaction[0] >= 0):
+            self.begin_transaction(producer_id, first_offset)
 
     def _is_expired(self, entry: ProducerEntry, now_ms: int) -> bool:
         return entry.transaction_first_offset < 0 and now_ms - entry.last_timestamp >= self.expiration_ms
@@ -300,8 +322,7 @@ class ProducerStates:
     def _clear(self) -> None:
         # The dictionary stays the same: the log's tail holds it.
         self.entries.clear()
-        self._ongoing.clear()
-        self._unreplicated.clear()
+        self._transactions = None
 
     def _remove(self, offset: int) -> None:
         self._snapshots.remove(offset)

@@ -23,6 +23,8 @@ from odradek.storage.files.page_cache import ColdPages, read_part
 # The last step of a search reads so many entries at once; as a rule that is one mebibyte of log.
 SEARCH_BLOCK_ENTRIES: Final = 256
 WIDE_KEY_SIZE: Final = 8
+# Shared by all indexes in which nothing waits, which are most; never changed.
+_NOTHING: Final = bytearray()
 
 
 class IndexEntries:
@@ -32,7 +34,7 @@ class IndexEntries:
 
     def __init__(self, handle: FileHandle, entry_size: int, *, is_new: bool) -> None:
         self._handle = handle
-        self._pending = bytearray()
+        self._pending = _NOTHING
         # Entries from the file that the last search ended in, and the slot of the first of them.
         self._block = b""
         self._block_first = 0
@@ -50,6 +52,8 @@ class IndexEntries:
         return self._written() + len(self._pending) // self.entry_size
 
     def append(self, entry: bytes) -> None:
+        if self._pending is _NOTHING:
+            self._pending = bytearray()
         self._pending += entry
 
     def entry(self, slot: int, never_waits: bool = False) -> bytes:
@@ -138,7 +142,7 @@ class IndexEntries:
 
     def rebuild(self) -> None:
         """Begin anew, without entries. The file keeps what it has until the next `write_pending`."""
-        self._pending = bytearray()
+        self._pending = _NOTHING
         self._block = b""
         self._written_count = 0
         self._is_rebuilt = True
@@ -170,7 +174,7 @@ class IndexEntries:
         if due:
             file.append(due)
             self._written_count = written + len(due) // self.entry_size
-            self._pending = self._pending[len(due) :]
+            self._pending = self._pending[len(due) :] or _NOTHING
 
     def _keep_what_agrees(self) -> None:
         """After a rebuild: count what the file holds as written, as far as it is the same. As a rule it is, and nothing need be written."""
@@ -180,7 +184,7 @@ class IndexEntries:
         if not self._pending.startswith(found):
             agreed = 0
         self._written_count = agreed
-        self._pending = self._pending[agreed * self.entry_size :]
+        self._pending = self._pending[agreed * self.entry_size :] or _NOTHING
         self._is_rebuilt = False
 
     def _written(self) -> int:

@@ -77,7 +77,7 @@ class Segment:
         self.transaction_index = TransactionIndex(FileHandle(open_files, stem, TRANSACTION_INDEX_SUFFIX), base_offset, is_new=is_new)
         self.end = SegmentEnd(base_offset, size, self.offset_index, self.time_index, created_ms, jitter_ms)
         self._is_end_loaded = is_new
-        self._remembered: dict[int, int] = {}
+        self._remembered: dict[int, int] | None = None
 
     @property
     def size(self) -> int:
@@ -132,7 +132,7 @@ class Segment:
             pages = missing.pages
             if pages.file is not self.log.file():
                 raise
-            begin = min(pages.position, self._remembered.get(offset, pages.position))
+            begin = min(pages.position, (self._remembered or {}).get(offset, pages.position))
             # The search for the end of the slice looks a little further.
             size = max(bytes_max + int(HEADER_BLOCK_BYTES), pages.position + pages.size - begin)
             raise NotInMemory(ColdPages(pages.file, begin, min(size, self.size - begin))) from None
@@ -164,7 +164,7 @@ class Segment:
 
     def position_of(self, offset: int, never_waits: bool = False) -> int | None:
         """Where the first batch begins that ends at or behind `offset`, None if all end before."""
-        remembered = self._remembered.get(offset)
+        remembered = None if self._remembered is None else self._remembered.get(offset)
         if remembered is not None:
             return remembered if remembered < self.size else None
         if not self.size:
@@ -225,7 +225,7 @@ class Segment:
         self.offset_index.truncate_to(offset)
         self.time_index.truncate_to(offset)
         self.transaction_index.truncate_to(offset)
-        self._remembered.clear()
+        self._remembered = None
         if position is not None:
             file = self.log.file()
             file.truncate(position)
@@ -247,14 +247,14 @@ class Segment:
         excess = file.size() - position
         if excess > 0:
             file.truncate(position)
-        self._remembered.clear()
+        self._remembered = None
         return excess
 
     def forget_end(self, size: int) -> SegmentEnd:
         """Empty the indexes of offsets and times, and begin a new account of the segment, for `recovery.rebuild` to fill."""
         self.offset_index.entries.rebuild()
         self.time_index.rebuild()
-        self._remembered.clear()
+        self._remembered = None
         self._is_end_loaded = True
         old = self.end
         self.end = SegmentEnd(self.base_offset, size, self.offset_index, self.time_index, old.created_ms, old.jitter_ms)
@@ -385,7 +385,9 @@ class Segment:
 
     def _remember(self, offset: int, position: int) -> None:
         remembered = self._remembered
-        if len(remembered) >= REMEMBERED_POSITIONS_MAX:
+        if remembered is None:
+            remembered = self._remembered = {}
+        elif len(remembered) >= REMEMBERED_POSITIONS_MAX:
             del remembered[next(iter(remembered))]
         remembered[offset] = position
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
 from typing import final
 
@@ -13,10 +12,9 @@ from odradek.storage.segment.segment import Segment
 class Segments:
     """Never empty once a log is open; the last one is the one that is appended to."""
 
-    __slots__ = ("_base_offsets", "_segments")
+    __slots__ = ("_segments",)
 
     def __init__(self) -> None:
-        self._base_offsets: list[int] = []
         self._segments: list[Segment] = []
 
     def __len__(self) -> int:
@@ -35,34 +33,32 @@ class Segments:
 
     @property
     def base_offsets(self) -> list[int]:
-        return list(self._base_offsets)
+        return [segment.base_offset for segment in self._segments]
 
     def add(self, segment: Segment) -> None:
         """Take a segment in, in place of one that begins at the same offset."""
         self.remove(segment.base_offset)
-        index = bisect_left(self._base_offsets, segment.base_offset)
-        self._base_offsets.insert(index, segment.base_offset)
-        self._segments.insert(index, segment)
+        self._segments.insert(self._count_up_to(segment.base_offset), segment)
 
     def remove(self, base_offset: int) -> None:
-        index = bisect_left(self._base_offsets, base_offset)
-        if index < len(self._base_offsets) and self._base_offsets[index] == base_offset:
-            del self._base_offsets[index], self._segments[index]
+        index = self._count_up_to(base_offset)
+        if index and self._segments[index - 1].base_offset == base_offset:
+            del self._segments[index - 1]
 
     def floor(self, offset: int) -> Segment | None:
         """The last segment that begins at or before `offset`."""
-        index = bisect_right(self._base_offsets, offset)
+        index = self._count_up_to(offset)
         return self._segments[index - 1] if index else None
 
     def higher(self, base_offset: int) -> Segment | None:
         """The segment behind the one that begins at `base_offset`."""
-        index = bisect_right(self._base_offsets, base_offset)
+        index = self._count_up_to(base_offset)
         return self._segments[index] if index < len(self._segments) else None
 
     def between(self, first_offset: int, upper_bound: int) -> list[Segment]:
         """The segments that can hold offsets from `first_offset` to before `upper_bound`."""
-        first = max(0, bisect_right(self._base_offsets, first_offset) - 1)
-        return self._segments[first : bisect_left(self._base_offsets, upper_bound)]
+        first = max(0, self._count_up_to(first_offset) - 1)
+        return self._segments[first : self._count_up_to(upper_bound - 1)]
 
     def end_offset_of(self, segment: Segment, log_end_offset: int) -> int:
         """Where `segment` ends: the beginning of the next one, or the log end."""
@@ -72,3 +68,14 @@ class Segments:
     def size(self) -> int:
         """Bytes of batches in all segments."""
         return sum(segment.size for segment in self._segments)
+
+    def _count_up_to(self, offset: int) -> int:
+        """How many segments begin at or before `offset`. Compiled, this is faster than `bisect`, and needs no list of the offsets."""
+        low, high = 0, len(self._segments)
+        while low < high:
+            middle = (low + high) // 2
+            if self._segments[middle].base_offset <= offset:
+                low = middle + 1
+            else:
+                high = middle
+        return low

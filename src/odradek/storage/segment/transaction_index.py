@@ -35,14 +35,16 @@ class AbortedTransaction:
 class TransactionIndex:
     """The transaction index of one segment; read whole when asked for, because it is small or absent."""
 
-    __slots__ = ("_aborted", "_base_offset", "_is_name_new", "_waiting_count", "handle")
+    __slots__ = ("_aborted", "_base_offset", "_had_no_file", "_is_name_new", "_waiting_count", "handle")
 
     def __init__(self, handle: FileHandle, base_offset: int, *, is_new: bool) -> None:
         self.handle = handle
         self._base_offset = base_offset
         # How many of the last entries are not in the file yet.
         self._waiting_count = 0
-        self._aborted: list[AbortedTransaction] | None = [] if is_new else None
+        # None until somebody asks; they are read then, unless it is known that there is no file.
+        self._aborted: list[AbortedTransaction] | None = None
+        self._had_no_file = is_new
         self._is_name_new = False
 
     def append(self, aborted: AbortedTransaction) -> None:
@@ -85,7 +87,7 @@ class TransactionIndex:
             CorruptIndex: an entry has a version that does not exist, or ends before the segment begins.
         """
         if self._aborted is None:
-            self._aborted = self._read(never_waits)
+            self._aborted = [] if self._had_no_file else self._read(never_waits)
         return self._aborted
 
     def collect(self, first_offset: int, upper_bound: int, *, never_waits: bool = False) -> tuple[list[AbortedTransaction], bool]:
@@ -114,11 +116,11 @@ class TransactionIndex:
 
     def begin_empty(self) -> None:
         """There is no file, so nothing need be looked for."""
-        self._aborted = []
+        self._had_no_file = True
 
     def replace_all(self, aborted: list[AbortedTransaction]) -> None:
         """Make these the only entries. A file that holds just them is left alone."""
-        if not aborted and self._aborted == []:
+        if not aborted and (self._had_no_file if self._aborted is None else not self._aborted):
             return
         self._aborted, self._waiting_count = list(aborted), len(aborted)
         try:
