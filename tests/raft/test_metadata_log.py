@@ -21,7 +21,7 @@ from odradek.storage.files.filesystem import FileSystem
 from odradek.storage.files.memory_filesystem import MemoryFileSystem
 from tests.simulator.machine.disk import CrashKind, SimulatedDisk
 from tests.simulator.machine.disk_faults import CrashBefore
-from tests.simulator.machine.disk_operations import MachineCrashed
+from tests.simulator.machine.disk_operations import SYNCS, MachineCrashed
 
 DIRECTORY = "/data/__cluster_metadata-0"
 
@@ -100,3 +100,46 @@ def test_vote_outlives_a_power_cut_in_the_first_moments_of_a_node(seed: int) -> 
     disk.crash(CrashKind.POWER, random.Random(seed))
 
     assert QuorumStateFile(disk.mount(), DIRECTORY).read() == voted, f"seed {seed}"
+
+
+def flush(log: MetadataLog) -> None:
+    work = log.begin_flush()
+    assert work is not None
+    work.run()
+    log.end_flush(work)
+
+
+def test_commit_waits_for_the_disk_once() -> None:
+    disk = a_disk()
+    log = opened(disk.mount())
+    log.append_fetched(a_record(0, 1))
+    flush(log)
+    log.append_fetched(a_record(1, 1))
+
+    journal = disk.start_journal()
+    flush(log)
+
+    assert [step.path for step in journal if step.operation in SYNCS] == [f"{DIRECTORY}/{0:020d}.log"]
+
+
+@pytest.mark.parametrize("was_clean", [False, True])
+@pytest.mark.parametrize("seed", range(10))
+def test_indexes_that_no_commit_waited_for_are_right_after_a_power_cut(seed: int, was_clean: bool) -> None:
+    disk = a_disk()
+    configuration = LogConfiguration(segment_bytes=500, index_interval_bytes=100)
+    log = MetadataLog.open(disk.mount(), DIRECTORY, configuration, ManualClock(), was_clean=False)
+    for offset in range(20):
+        log.append_fetched(a_record(offset, 1))
+        flush(log)
+    if was_clean:
+        log.close()
+    written = disk.copy().mount()
+    indexes = {name: written.read_bytes(f"{DIRECTORY}/{name}") for name in written.list_names(DIRECTORY) if name.endswith(".index")}
+
+    disk.crash(CrashKind.POWER, random.Random(seed))
+    filesystem = disk.mount()
+    again = MetadataLog.open(filesystem, DIRECTORY, configuration, ManualClock(), was_clean=was_clean)
+
+    assert [again.read_bytes(offset, 1) for offset in range(20)] == [a_record(offset, 1) for offset in range(20)]
+    again.close()
+    assert {name: filesystem.read_bytes(f"{DIRECTORY}/{name}") for name in indexes} == indexes

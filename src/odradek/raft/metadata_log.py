@@ -143,7 +143,8 @@ class MetadataLog:
     def begin_flush(self) -> FlushWork | None:
         """What has to be waited for so that all appended so far is on disk; None if it is. `run` may wait in another thread."""
         try:
-            return self._log.begin_flush()
+            # One wait for the disk instead of three: `open` knows no recovery point.
+            return self._log.begin_flush(spares_last_indexes=True)
         except NoRoom:
             # Indexes can wait: whatever is behind the recovery point is read anew after a crash.
             return self._log.begin_flush_of_batches()

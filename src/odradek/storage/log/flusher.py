@@ -44,7 +44,7 @@ class LogFlusher:
         """Whether no removed segment can come back."""
         return self._durable_removals_count == self.removals_count
 
-    def begin(self, up_to: int | None) -> FlushWork | None:
+    def begin(self, up_to: int | None, *, spares_last_indexes: bool) -> FlushWork | None:
         """As `Log.begin_flush`."""
         writer = self._writer
         tail = writer.tail
@@ -61,7 +61,8 @@ class LogFlusher:
             for segment in self._segments.between(recovery_point, up_to):
                 segment.write_indexes()
                 writer.names_version += segment.transaction_index.take_new_name()
-                files.extend(segment.files_to_sync())
+                is_spared = spares_last_indexes and segment is self._segments.active
+                files.extend([segment.log.file()] if is_spared else segment.files_to_sync())
             self._leader_epochs.write_changes()
         except OSError as error:
             raise writer.side_file_failed(error) from error

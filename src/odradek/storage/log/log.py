@@ -474,14 +474,16 @@ class Log:
         self._writer.roll_at(self.log_end_offset)
         return self.segments.active
 
-    def begin_flush(self, up_to: int | None = None) -> FlushWork | None:
+    def begin_flush(self, up_to: int | None = None, *, spares_last_indexes: bool = False) -> FlushWork | None:
         """What has to be waited for so that everything below `up_to` is durable; None if it is. Then `run`, then `end_flush`.
+
+        `spares_last_indexes` is for a log that is scanned whole after every crash: its indexes are waited for when their segment is left.
 
         Raises:
             StorageFailure: the log is offline. A disk that has refused once may say yes to the next wait and have lost what was before it.
             NoRoom: what has to be written beside the batches does not fit; the log stands as before.
         """
-        return self._flusher.begin(up_to)
+        return self._flusher.begin(up_to, spares_last_indexes=spares_last_indexes)
 
     def begin_flush_of_batches(self) -> FlushWork:
         """As `begin_flush`, where there is no room for what lies beside the batches: these are durable then, the recovery point stays.
