@@ -12,7 +12,7 @@ _TEN_PRODUCERS: Final = "one thread: two fifths is Python's objects, a third the
 _THREE_NODES: Final = "three nodes and the load share two processors"
 
 LIMITS: Final[Mapping[str, str]] = {
-    "killed-5gb": "the start of any node; of the log only headers are read",
+    "killed-5gb": "the first fsync of the start, which waits for seconds where the disk still has gigabytes of the killed node to write",
     "partitions-10000": "four `stat` calls and the objects of each log, 3.5 KB",
     "start": "importing 600 modules",
     "idle": "the interpreter and its modules",
@@ -20,7 +20,7 @@ LIMITS: Final[Mapping[str, str]] = {
     "produce-1m": "two copies of a megabyte in the kernel, and one thread",
     "produce-single": "one thread, of which the kernel has two fifths",
     "produce-single-100": "two system calls a request, which every broker makes, and the load, which makes them too",
-    "latency": "moments in which the machine stands still, which reach the slowest hundredth of either broker",
+    "latency": "waking a processor that sleeps, with cold caches; the request itself is four system calls",
     "produce-flush": "the disk: one fsync of a log for all who wait",
     "recompress": "the codecs: usual batches are converted on the event loop, large ones in threads",
     "interpreted": "the interpreter",
