@@ -12,7 +12,7 @@ _TEN_PRODUCERS: Final = "one thread: two fifths is Python's objects, a third the
 _THREE_NODES: Final = "three nodes and the load share two processors"
 
 LIMITS: Final[Mapping[str, str]] = {
-    "killed-5gb": "the first fsync of the start, which waits for seconds where the disk still has gigabytes of the killed node to write",
+    "killed-5gb": "the first fsync of the start, which can wait for seconds while the disk writes what the killed node has left",
     "partitions-10000": "four `stat` calls and the objects of each log, 3.5 KB",
     "start": "importing 600 modules",
     "idle": "the interpreter and its modules",
