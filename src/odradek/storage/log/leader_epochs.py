@@ -68,7 +68,11 @@ class LeaderEpochs:
         """Note that `epoch` begins at `start_offset`, unless that is known; says whether anything changed. `write_changes` writes it."""
         assert epoch >= 0
         assert start_offset >= 0
-        return self._adopt(EpochStart(epoch, start_offset))
+        entries = list(self._entries)
+        if not _adopt(entries, EpochStart(epoch, start_offset)):
+            return False
+        self._entries = tuple(entries)
+        return True
 
     def write_changes(self) -> None:
         """Replace the file if it does not say what is known here."""
@@ -132,16 +136,6 @@ class LeaderEpochs:
             self._filesystem.fsync_directory(self._directory)
             self.durable_version = self.version
 
-    def _adopt(self, entry: EpochStart) -> bool:
-        latest = self._entries[-1] if self._entries else None
-        if latest is not None and latest.epoch == entry.epoch and entry.start_offset >= latest.start_offset:
-            return False
-        count = len(self._entries)
-        while count and (self._entries[count - 1].epoch >= entry.epoch or self._entries[count - 1].start_offset >= entry.start_offset):
-            count -= 1
-        self._entries = (*self._entries[:count], entry)
-        return True
-
     def _load(self) -> None:
         try:
             entries = read_epoch_checkpoint(self._filesystem, self._path())
@@ -149,14 +143,26 @@ class LeaderEpochs:
             # A torn file after a power cut: recovery fills in the epochs of what it scans.
             entries = []
         self._written = tuple(entries)
+        adopted: list[EpochStart] = []
         for entry in entries:
-            self._adopt(entry)
+            _adopt(adopted, entry)
+        self._entries = tuple(adopted)
 
     def _is_written(self) -> bool:
         return self._written == self._entries
 
     def _path(self) -> str:
         return f"{self._directory}/{LEADER_EPOCH_CHECKPOINT}"
+
+
+def _adopt(entries: list[EpochStart], entry: EpochStart) -> bool:
+    """Put `entry` at the end, in place of those that contradict it; False if it is known."""
+    if entries and entries[-1].epoch == entry.epoch and entry.start_offset >= entries[-1].start_offset:
+        return False
+    while entries and (entries[-1].epoch >= entry.epoch or entries[-1].start_offset >= entry.start_offset):
+        entries.pop()
+    entries.append(entry)
+    return True
 
 
 def _with_records(entries: Iterable[EpochStart], log_end_offset: int) -> tuple[EpochStart, ...]:

@@ -70,7 +70,7 @@ class Segments:
         return sum(segment.size for segment in self._segments)
 
     def _count_up_to(self, offset: int) -> int:
-        """How many segments begin at or before `offset`. Compiled, this is faster than `bisect`, and needs no list of the offsets."""
+        """How many segments begin at or before `offset`. Unlike `bisect` this needs neither a list of the offsets nor a key function."""
         low, high = 0, len(self._segments)
         while low < high:
             middle = (low + high) // 2
