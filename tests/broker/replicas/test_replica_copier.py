@@ -87,6 +87,22 @@ def test_log_is_cut_where_it_parts_from_the_leaders() -> None:
     assert copying.node.partition("orders").log.log_end_offset == 1
 
 
+def test_log_that_the_disk_leaves_cut_by_half_takes_nothing_more(monkeypatch: pytest.MonkeyPatch) -> None:
+    copying = Copying()
+    copying.take_partition(records=batch_at(0, 1) + batch_at(1, 2))
+    copying.request()
+    log = copying.node.partition("orders").log
+
+    def fail(file: object, size: int) -> None:
+        raise OSError("worn out")
+
+    monkeypatch.setattr(type(log.segments.active.log.file()), "truncate", fail)
+    copying.take_partition(diverging_epoch=EpochEndOffset(epoch=1, end_offset=1))
+
+    assert log.is_offline
+    assert copying.request() is None
+
+
 def test_deleted_records_are_deleted_here_too() -> None:
     copying = Copying()
     copying.take_partition(records=batch_at(0) + batch_at(1), high_watermark=2)

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final, final
 
 from odradek.base.clock import Clock
 from odradek.base.error_codes import ErrorCode
-from odradek.base.errors import ProtocolViolation
+from odradek.base.errors import ProtocolViolation, StorageFailure
 from odradek.base.quick_dataclass import dataclass
 from odradek.broker.background import Background
 from odradek.broker.quorum.broker_peers import BrokerPeers
@@ -320,5 +320,9 @@ class _Fetcher:
             "log begins anew where the leader's does",
             extra={"partition": str(partition.topic_partition), "ended": partition.log.log_end_offset, "begins": found.offset},
         )
-        partition.log.truncate_fully_and_start_at(found.offset)
+        try:
+            partition.log.truncate_fully_and_start_at(found.offset)
+        except StorageFailure as error:
+            log.error("copy of a partition failed", extra={"partition": str(partition.topic_partition), "reason": str(error)})
+            return False
         return True

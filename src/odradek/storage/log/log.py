@@ -425,14 +425,28 @@ class Log:
             raise self._writer.side_file_failed(error) from error
 
     def truncate_to(self, offset: int) -> bool:
-        """Cut off everything from `offset` on; False if the log does not reach that far."""
+        """Cut off everything from `offset` on; False if the log does not reach that far.
+
+        Raises:
+            StorageFailure: the disk refused; the log is offline, or has to be cut again (`NoRoom`).
+        """
         self._forget_cleaning(offset)
-        return self._truncation.truncate_to(offset)
+        try:
+            return self._truncation.truncate_to(offset)
+        except OSError as error:
+            raise self._writer.side_file_failed(error) from error
 
     def truncate_fully_and_start_at(self, offset: int, log_start_offset: int | None = None) -> None:
-        """Remove every record and begin anew at `offset`."""
+        """Remove every record and begin anew at `offset`.
+
+        Raises:
+            StorageFailure: as `truncate_to`.
+        """
         self._forget_cleaning(offset)
-        self._truncation.truncate_fully_and_start_at(offset, log_start_offset)
+        try:
+            self._truncation.truncate_fully_and_start_at(offset, log_start_offset)
+        except OSError as error:
+            raise self._writer.side_file_failed(error) from error
 
     def _forget_cleaning(self, offset: int) -> None:
         """What a cleaner knows of the log from `offset` on is not true any more."""
@@ -447,9 +461,15 @@ class Log:
         """Remove every record and begin anew at `offset`. The remote store has what lies between `log_start_offset` and there.
 
         `leader_epochs` and `producers` are as the store has them of `offset`.
+
+        Raises:
+            StorageFailure: as `truncate_to`.
         """
         self._forget_cleaning(offset)
-        self._truncation.begin_behind_remote(offset, log_start_offset, leader_epochs, producers)
+        try:
+            self._truncation.begin_behind_remote(offset, log_start_offset, leader_epochs, producers)
+        except OSError as error:
+            raise self._writer.side_file_failed(error) from error
 
     def delete_records_before(self, offset: int) -> bool:
         """Move the log start to `offset`; whole segments below it go with the next retention. False if it is there already.
