@@ -11,6 +11,7 @@ from odradek.base.identifiers import TopicPartition, Uuid
 from odradek.storage.directories.log_directories import LogDirectories
 from odradek.storage.files.memory_filesystem import MemoryFile, MemoryFileSystem
 from odradek.storage.log.log import Log
+from odradek.storage.log.retention import make_way
 from odradek.storage.recovery.closed_logs import CLOSED_LOGS
 from tests.storage.building import START_MS, idempotent, read_values
 from tests.storage.machine import Machine, append, everything_of, write_anything
@@ -70,6 +71,35 @@ def test_log_is_the_same_by_its_line_as_from_its_files(seed: int) -> None:
     logs, filesystem = started(machine)
     assert all(filesystem.looked_into(f"orders-{index}") for index in range(4))
     assert by_line == [everything_of(log) for log in logs], f"seed {seed}"
+
+
+def test_segments_rest_until_somebody_reads_or_writes_them() -> None:
+    machine = machine_with(lambda log: append(log, 8))
+    logs, _ = started(machine)
+    (log,) = logs
+
+    assert log.size > 0
+    assert make_way(log, START_MS) is None
+    assert [segment.max_timestamp().timestamp for segment in log.segments] == [START_MS] * len(log.segments)
+    assert log.read(log.log_end_offset, 1000).size == 0
+    assert all(segment.is_resting for segment in log.segments)
+
+    append(log, 1)
+    assert log.segments.first.is_resting
+    assert not log.segments.active.is_resting
+
+
+def test_log_that_has_rested_is_found_under_a_new_name() -> None:
+    machine = machine_with(lambda log: append(log, 8))
+    logs, _ = started(machine)
+    (log,) = logs
+
+    modified_ms = log.segments.first.modified_ms()
+
+    log.rename_directory("/data/elsewhere")
+
+    assert log.segments.first.modified_ms() == modified_ms
+    assert len(read_values(log)) == 8
 
 
 def test_log_goes_on_where_it_was_closed() -> None:

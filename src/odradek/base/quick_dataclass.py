@@ -93,6 +93,8 @@ def _methods(fields: _Fields, options: dict[str, bool]) -> dict[str, object]:
         return f"{type(self).__qualname__}({', '.join([f'{name}={getattr(self, name)!r}' for name in shown])})"
 
     def __eq__(self: object, other: object) -> bool:
+        if other is self:
+            return True
         return compared(self) == compared(other) if other.__class__ is self.__class__ else NotImplemented
 
     methods: dict[str, object] = {

@@ -12,7 +12,6 @@ the high watermark, nor that above the log end offset (the log holds these two).
 from __future__ import annotations
 
 from collections.abc import Callable
-from functools import lru_cache
 from typing import TYPE_CHECKING, Final, final
 
 from odradek.base.error_codes import NO_ERROR, ErrorCode
@@ -29,8 +28,24 @@ if TYPE_CHECKING:
     from odradek.broker.replicas.followers import Followers
     from odradek.storage.log.log import Log
 
-# The partitions of a topic come one behind the other, and share theirs.
-_rules_of: Final = lru_cache(maxsize=1)(ProduceRules)
+
+@final
+class _LastRules:
+    """The partitions of a topic come one behind the other, and share theirs. To hash the settings would take longer than to make them."""
+
+    __slots__ = ("_last",)
+
+    def __init__(self) -> None:
+        self._last: tuple[LogConfiguration, ProduceRules] | None = None
+
+    def of(self, configuration: LogConfiguration) -> ProduceRules:
+        last = self._last
+        if last is None or last[0] is not configuration:
+            last = self._last = (configuration, ProduceRules(configuration))
+        return last[1]
+
+
+_RULES: Final = _LastRules()
 
 
 @final
@@ -95,7 +110,7 @@ class Partition:
         self.is_flush_refused = False
         self.registration: PartitionRegistration | None = None
         self.is_internal = is_internal_topic(topic)
-        self.produce_rules = _rules_of(log.configuration)
+        self.produce_rules = _RULES.of(log.configuration)
         # Whether `acks=all` can be promised: `min.insync.replicas`, but never more than there are replicas.
         self.has_enough_in_sync = True
         # While this node leads a partition with other replicas.
@@ -109,7 +124,7 @@ class Partition:
         """The topic's settings are now these."""
         log = self.log
         log.configuration = configuration
-        self.produce_rules = _rules_of(configuration)
+        self.produce_rules = _RULES.of(configuration)
         self._count_in_sync()
         if not configuration.remote_storage_enable and log.log_start_offset < log.local_log_start_offset <= log.high_watermark:
             # Remote storage was disabled for the topic: what only the store had is not the log's any more.
@@ -120,7 +135,7 @@ class Partition:
 
     @property
     def topic_partition(self) -> TopicPartition:
-        return TopicPartition(self.topic, self.index)
+        return self.log.topic_partition
 
     def guard_transaction(self, producer_id: int, guard: object) -> None:
         """Another broker is being asked about the producer's transaction."""
@@ -174,14 +189,10 @@ class Partition:
         Otherwise the hole would be here for good, and in the eyes of clients as soon as this node leads. What it lacks when it is chosen
         as the leader after the power cut, nobody has.
         """
-        hole_offset, self.log.hole_offset = self.log.hole_offset, None
-        if self.is_leader or hole_offset is None:
-            return
-        try:
+        hole_offset = self.log.hole_offset
+        if not self.is_leader and hole_offset is not None:
             self.log.truncate_to(hole_offset)
-        except OSError as error:
-            self.log.hole_offset = hole_offset
-            raise StorageFailure(f"the log of {self.topic_partition} could not be cut at {hole_offset}: {error}") from error
+        self.log.hole_offset = None
 
     def _watch_followers(self, registration: PartitionRegistration, *, is_new_epoch: bool) -> None:
         if not self.is_leader or len(registration.replicas) == 1 or self._follow_up is None:

@@ -10,6 +10,7 @@ from __future__ import annotations
 import logging
 import threading
 from collections.abc import Mapping
+from operator import itemgetter
 
 from odradek.base.errors import StartRefused
 from odradek.base.identifiers import METADATA_TOPIC_NAME, TopicPartition, Uuid
@@ -153,7 +154,7 @@ class LogDirectory:
             partition = parse_log_directory_name(name)
             if partition is not None and partition.topic != METADATA_TOPIC_NAME:
                 found.append((name, partition))
-        return sorted(found, key=lambda pair: pair[1])
+        return sorted(found, key=itemgetter(1))
 
     def deleted_names(self) -> list[tuple[str, str]]:
         """The directories of logs that wait for their removal, with what is left of the topic's name."""

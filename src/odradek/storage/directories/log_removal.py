@@ -27,7 +27,7 @@ _NAMED_FILES = frozenset({LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA})
 
 def deleted_topic_in(name: str) -> str | None:
     """What is left of the topic's name in that of a deleted log's directory; None if `name` is no such name."""
-    match = _DELETED_NAME.fullmatch(name)
+    match = _DELETED_NAME.fullmatch(name) if name.endswith(DELETE_DIRECTORY_SUFFIX) else None
     partition = None if match is None else parse_log_directory_name(match[1])
     return None if partition is None else partition.topic
 

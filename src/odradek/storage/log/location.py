@@ -74,7 +74,7 @@ class LogLocation:
     def existing_segment(self, base_offset: int, size: int, configuration: LogConfiguration, *, has_transaction_index: bool) -> Segment:
         segment = self._segment(base_offset, size, configuration, created_ms=self.clock.now_ms(), is_new=False)
         if not has_transaction_index:
-            segment.transaction_index.begin_empty()
+            segment.note_no_transaction_index()
         return segment
 
     def _segment(self, base_offset: int, size: int, configuration: LogConfiguration, *, created_ms: int, is_new: bool) -> Segment:

@@ -33,6 +33,7 @@ from odradek.records.header import (
 from odradek.storage.files.filesystem import File
 from odradek.storage.files.open_files import FileHandle
 from odradek.storage.producers.entry import ProducerEntry
+from odradek.storage.segment.segment import Segment
 from odradek.storage.segment.segment_end import EndMark, SegmentEnd
 
 # The bytes of a batch in front of its magic: base offset, length and leader epoch, all of which the stamp writes.
@@ -170,11 +171,10 @@ class LogTail:
 
     __slots__ = (
         "_begun",
+        "_segment",
         "appended_bytes",
         "appended_records",
         "appends_count",
-        "end",
-        "file_handle",
         "flush_messages",
         "found_end_offset",
         "high_watermark",
@@ -200,15 +200,13 @@ class LogTail:
     def __init__(
         self,
         owner: TailOwner,
-        end: SegmentEnd,
-        file_handle: FileHandle,
+        segment: Segment,
         producers: dict[int, ProducerEntry],
         log_start_offset: i64,
         log_end_offset: i64,
     ) -> None:
         self.owner = owner
-        self.end = end
-        self.file_handle = file_handle
+        self._segment = segment
         self.log_start_offset = log_start_offset
         self.log_end_offset = log_end_offset
         self.staged_end_offset = log_end_offset
@@ -240,6 +238,14 @@ class LogTail:
         self.appends_count: i64 = 0
         self.appended_records: i64 = 0
         self.appended_bytes: i64 = 0
+
+    @property
+    def end(self) -> SegmentEnd:
+        return self._segment.end
+
+    @property
+    def file_handle(self) -> FileHandle:
+        return self._segment.log
 
     def stage(self, frame: bytes, start: i64, header: BatchHeader, leader_epoch: i64, now_ms: i64) -> StagedAppend:
         """Take the batch at `start` of `frame` for the next write. `frame` is kept until then and must not change.
@@ -430,12 +436,11 @@ class LogTail:
             return self.log_end_offset
         return max(self.recovery_point, self.high_watermark, self.found_end_offset)
 
-    def attach(self, end: SegmentEnd, file_handle: FileHandle, log_end_offset: i64) -> None:
+    def attach(self, segment: Segment, log_end_offset: i64) -> None:
         """Go on with another segment, or with this one after it was cut. Nothing may be staged."""
         assert not self.has_unwritten, "the end of a log was moved while batches were staged"
-        self.end = end
-        end.mark_written()
-        self.file_handle = file_handle
+        self._segment = segment
+        segment.end.mark_written()
         self.log_end_offset = log_end_offset
         self.staged_end_offset = log_end_offset
         self.found_end_offset = min(self.found_end_offset, log_end_offset)

@@ -87,8 +87,7 @@ class LogWriter:
         self.durable_names_version = 0
         # Whether partition.metadata is one of the files.
         self.has_topic_id = loaded.topic_id is not None
-        active = self._segments.active
-        self.tail = LogTail(self, active.end, active.log, self._producers.entries, loaded.log_start_offset, loaded.log_end_offset)
+        self.tail = LogTail(self, self._segments.active, self._producers.entries, loaded.log_start_offset, loaded.log_end_offset)
         self.tail.leader_epoch = self._leader_epochs.written_epoch
         self._apply_configuration()
 
@@ -206,7 +205,7 @@ class LogWriter:
         """Go on at `log_end_offset` in the last segment, after the log was cut."""
         active = self._segments.active
         active.prepare_appends(self._configuration)
-        self.tail.attach(active.end, active.log, log_end_offset)
+        self.tail.attach(active, log_end_offset)
         self.tail.leader_epoch = self._leader_epochs.written_epoch
         self.tail.high_watermark = min(int(self.tail.high_watermark), log_end_offset)
         self._staged = None
@@ -240,7 +239,7 @@ class LogWriter:
         self.names_version += 1
         self._segments.add(new)
         new.prepare_appends(self._configuration)
-        self.tail.attach(new.end, new.log, int(self.tail.log_end_offset))
+        self.tail.attach(new, int(self.tail.log_end_offset))
 
     def _leave(self, segment: Segment, end_offset: int) -> None:
         """Bring what belongs to a segment beside its batches to the disk. What does not fit waits for the next flush, or was not needed."""

@@ -39,6 +39,9 @@ FORMAT = b"1"
 # The files of a segment; the first three always exist.
 SEGMENT_SUFFIXES = (LOG_SUFFIX, OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, TRANSACTION_INDEX_SUFFIX)
 REQUIRED_COUNT = 3
+_NO_PRODUCERS = encode_snapshot(()).hex()
+# `json.loads` takes as long again to find out the encoding of a line, and that no space is around it.
+_decode = json.JSONDecoder().raw_decode
 
 
 def write_closed_logs(filesystem: FileSystem, directory: str, lines: Iterable[bytes]) -> None:
@@ -103,7 +106,8 @@ def reopened(line: bytes, location: LogLocation, configuration: LogConfiguration
 
 def _unchanged(line: bytes, location: LogLocation, configuration: LogConfiguration, log_start_offset: int) -> LoadedLog | None:
     filesystem, directory = location.filesystem, location.directory
-    _, stamp, topic_id, known_start_offset, log_end_offset, epochs, known_segments, snapshots, producers, is_settled = json.loads(line)
+    fields, _ = _decode(line.decode())
+    _, stamp, topic_id, known_start_offset, log_end_offset, epochs, known_segments, snapshots, producers, is_settled = fields
     if log_start_offset > known_start_offset or configuration.remote_storage_enable or filesystem.stamp(directory) != tuple(stamp):
         return None
     segments = Segments()
@@ -115,7 +119,8 @@ def _unchanged(line: bytes, location: LogLocation, configuration: LogConfigurati
         has_transaction_index = len(stamps) > REQUIRED_COUNT
         segments.add(location.existing_segment(base_offset, stamps[0][0], configuration, has_transaction_index=has_transaction_index))
     states = ProducerStates(filesystem, directory, snapshots, location.producer_id_expiration_ms)
-    states.resume(decode_snapshot(bytes.fromhex(producers)), log_end_offset, location.clock.now_ms())
+    entries = [] if producers == _NO_PRODUCERS else decode_snapshot(bytes.fromhex(producers))
+    states.resume(entries, log_end_offset, location.clock.now_ms())
     leader_epochs = LeaderEpochs(filesystem, directory, [EpochStart(epoch, start_offset) for epoch, start_offset in epochs])
     leader_epochs.truncate_from_end(log_end_offset)
     return LoadedLog(

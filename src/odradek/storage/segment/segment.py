@@ -15,22 +15,24 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple, final
 
 from odradek.base.errors import CorruptRecords
-from odradek.base.identifiers import NO_TIMESTAMP
+from odradek.base.identifiers import NO_OFFSET, NO_TIMESTAMP
 from odradek.config.topic.log_configuration import LogConfiguration
 from odradek.records.batch import decode_records
 from odradek.records.header import CURRENT_MAGIC, HEADER_SIZE, parse_header
 from odradek.records.record import Record
 from odradek.storage.errors import CorruptIndex, NotInMemory
 from odradek.storage.files.filesystem import File
-from odradek.storage.files.names import LOG_SUFFIX, OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, TRANSACTION_INDEX_SUFFIX, offset_name
+from odradek.storage.files.names import LOG_SUFFIX, TIME_INDEX_SUFFIX, offset_name
 from odradek.storage.files.open_files import FileHandle, OpenFiles
 from odradek.storage.files.page_cache import ColdPages, read_part
-from odradek.storage.segment import offset_index, time_index
 from odradek.storage.segment.batch_headers import BatchInFile, scan_headers
 from odradek.storage.segment.batch_search import HEADER_BLOCK_BYTES, boundary_at_most, position_of_offset
 from odradek.storage.segment.log_slice import EMPTY_FILE, LogSlice
+from odradek.storage.segment.offset_index import ENTRY_SIZE as OFFSET_ENTRY_SIZE
 from odradek.storage.segment.offset_index import OffsetIndex
 from odradek.storage.segment.segment_end import SegmentEnd
+from odradek.storage.segment.segment_files import SegmentFiles
+from odradek.storage.segment.time_index import ENTRY_SIZE as TIME_ENTRY_SIZE
 from odradek.storage.segment.time_index import TimeIndex
 from odradek.storage.segment.transaction_index import TransactionIndex
 
@@ -54,35 +56,99 @@ class Segment:
     """The segment that begins at `base_offset`."""
 
     __slots__ = (
+        "_created_ms",
+        "_directory",
+        "_files",
+        "_found_size",
+        "_has_no_transaction_index",
         "_is_end_loaded",
+        "_jitter_ms",
         "_remembered",
+        "_resting_max_timestamp",
+        "_resting_offset",
         "base_offset",
-        "end",
-        "log",
-        "offset_index",
         "open_files",
-        "time_index",
-        "transaction_index",
     )
 
     def __init__(
         self, open_files: OpenFiles, directory: str, base_offset: int, size: int, *, created_ms: int, jitter_ms: int, is_new: bool
     ) -> None:
-        stem = f"{directory}/{offset_name(base_offset)}"
         self.open_files = open_files
         self.base_offset = base_offset
-        self.log = FileHandle(open_files, stem, LOG_SUFFIX)
-        self.offset_index = OffsetIndex(FileHandle(open_files, stem, OFFSET_INDEX_SUFFIX), base_offset, is_new=is_new)
-        self.time_index = TimeIndex(FileHandle(open_files, stem, TIME_INDEX_SUFFIX), base_offset, is_new=is_new)
-        self.transaction_index = TransactionIndex(FileHandle(open_files, stem, TRANSACTION_INDEX_SUFFIX), base_offset, is_new=is_new)
-        self.end = SegmentEnd(base_offset, size, self.offset_index, self.time_index, created_ms, jitter_ms)
         self._is_end_loaded = is_new
         self._remembered: dict[int, int] | None = None
+        # None while it rests; then it is what follows.
+        self._files: SegmentFiles | None = None
+        self._directory = directory
+        self._found_size = size
+        self._created_ms = created_ms
+        self._jitter_ms = jitter_ms
+        self._has_no_transaction_index = False
+        # The last entry of the time index, once retention has asked for it.
+        self._resting_max_timestamp = NO_TIMESTAMP
+        self._resting_offset = NO_OFFSET
+        if is_new:
+            self._wake(is_new=True)
+
+    @property
+    def is_resting(self) -> bool:
+        """Whether nobody has read or written it since it was found."""
+        return self._files is None
+
+    @property
+    def log(self) -> FileHandle:
+        return self._touched().log
+
+    @property
+    def offset_index(self) -> OffsetIndex:
+        return self._touched().offset_index
+
+    @property
+    def time_index(self) -> TimeIndex:
+        return self._touched().time_index
+
+    @property
+    def transaction_index(self) -> TransactionIndex:
+        return self._touched().transaction_index
+
+    @property
+    def end(self) -> SegmentEnd:
+        return self._touched().end
 
     @property
     def size(self) -> int:
         """Bytes of batches that readers can see."""
-        return int(self.end.written_size)
+        files = self._files
+        return self._found_size if files is None else int(files.end.written_size)
+
+    def note_no_transaction_index(self) -> None:
+        """The segment, which has just been found, has no index of aborted transactions: nobody need look for one."""
+        assert self._files is None
+        self._has_no_transaction_index = True
+
+    def _touched(self) -> SegmentFiles:
+        files = self._files
+        return self._wake(is_new=False) if files is None else files
+
+    def _wake(self, *, is_new: bool) -> SegmentFiles:
+        files = self._files = SegmentFiles(
+            self.open_files,
+            self._stem(),
+            self.base_offset,
+            self._found_size,
+            created_ms=self._created_ms,
+            jitter_ms=self._jitter_ms,
+            is_new=is_new,
+        )
+        if self._has_no_transaction_index:
+            files.transaction_index.begin_empty()
+        return files
+
+    def _stem(self) -> str:
+        return f"{self._directory}/{offset_name(self.base_offset)}"
+
+    def _made_handles(self) -> tuple[FileHandle, ...]:
+        return () if self._files is None else self._files.handles()
 
     def prepare_appends(self, configuration: LogConfiguration) -> None:
         """Read what `end` has to know, if nobody has yet, and apply the settings."""
@@ -102,19 +168,28 @@ class Segment:
         """Let changed settings of the indexes act on what is appended from now on."""
         index_bytes = configuration.segment_index_bytes
         self.end.index_interval_bytes = configuration.index_interval_bytes
-        self.end.offset_slots_left = index_bytes // offset_index.ENTRY_SIZE - self.offset_index.entries.count()
+        self.end.offset_slots_left = index_bytes // OFFSET_ENTRY_SIZE - self.offset_index.entries.count()
         # One slot stays free for the entry that is written when the segment is left.
-        self.end.time_slots_left = index_bytes // time_index.ENTRY_SIZE - 1 - self.time_index.entries.count()
+        self.end.time_slots_left = index_bytes // TIME_ENTRY_SIZE - 1 - self.time_index.entries.count()
 
     def max_timestamp(self) -> TimestampAt:
         """The greatest timestamp of a batch and that batch's last offset; -1 in an empty segment."""
         if self._is_end_loaded:
             return TimestampAt(int(self.end.max_timestamp), int(self.end.offset_of_max_timestamp), -1)
-        timestamp, offset = self.time_index.last_entry()
-        return TimestampAt(timestamp, offset, -1)
+        if self._files is not None:
+            timestamp, offset = self._files.time_index.last_entry()
+            return TimestampAt(timestamp, offset, -1)
+        # Retention asks this of every log, and would leave none at rest.
+        if self._resting_offset == NO_OFFSET:
+            handle = FileHandle(self.open_files, self._stem(), TIME_INDEX_SUFFIX)
+            try:
+                self._resting_max_timestamp, self._resting_offset = TimeIndex(handle, self.base_offset, is_new=False).last_entry()
+            finally:
+                handle.close()
+        return TimestampAt(self._resting_max_timestamp, self._resting_offset, -1)
 
     def modified_ms(self) -> int:
-        return self.open_files.filesystem.modified_ms(self.log.path)
+        return self.open_files.filesystem.modified_ms(self._stem() + LOG_SUFFIX if self._files is None else self._files.log.path)
 
     def read(
         self, offset: int, bytes_max: int, upper: tuple[int, int], *, at_least_one: bool, never_waits: bool = False
@@ -256,9 +331,9 @@ class Segment:
         self.time_index.rebuild()
         self._remembered = None
         self._is_end_loaded = True
-        old = self.end
-        self.end = SegmentEnd(self.base_offset, size, self.offset_index, self.time_index, old.created_ms, old.jitter_ms)
-        return self.end
+        files = self._touched()
+        files.end = SegmentEnd(self.base_offset, size, files.offset_index, files.time_index, files.end.created_ms, files.end.jitter_ms)
+        return files.end
 
     def give_back_room(self) -> None:
         """After recovery: let the files of offsets and times hold nothing but entries. What is found anew waits in memory."""
@@ -284,13 +359,13 @@ class Segment:
 
     def close(self) -> None:
         """Let go of the files."""
-        for handle in self.handles():
+        for handle in self._made_handles():
             handle.close()
 
     def settle_in(self, open_files: OpenFiles) -> None:
         """Share these with other segments. No file may be open."""
         self.open_files = open_files
-        for handle in self.handles():
+        for handle in self._made_handles():
             handle.settle_in(open_files)
 
     def sync(self) -> None:
@@ -344,11 +419,12 @@ class Segment:
 
     def moved_to(self, directory: str) -> None:
         """The log's directory has another name now; open files stay good."""
-        for handle in self.handles():
+        self._directory = directory
+        for handle in self._made_handles():
             handle.path = f"{directory}/{handle.path.rpartition('/')[2]}"
 
-    def handles(self) -> tuple[FileHandle, FileHandle, FileHandle, FileHandle]:
-        return self.log, self.offset_index.entries.handle, self.time_index.entries.handle, self.transaction_index.handle
+    def handles(self) -> tuple[FileHandle, ...]:
+        return self._touched().handles()
 
     def _batches_from(self, position: int) -> Iterator[BatchInFile]:
         if position >= self.size:
