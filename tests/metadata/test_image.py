@@ -12,7 +12,13 @@ from odradek.base.errors import CorruptRecords, Misuse
 from odradek.base.identifiers import Uuid
 from odradek.metadata.delta import MetadataDelta
 from odradek.metadata.image import EMPTY_IMAGE, MetadataImage
-from odradek.metadata.record_codec import MetadataRecord, decode_metadata_record, decode_metadata_records, encode_metadata_record
+from odradek.metadata.record_codec import (
+    MetadataRecord,
+    decode_metadata_record,
+    decode_metadata_records,
+    encode_metadata_record,
+    encode_metadata_records,
+)
 from odradek.metadata.transactions import MetadataTransactions
 from odradek.protocol.internal_records.metadata import (
     AbortTransactionRecord,
@@ -55,24 +61,37 @@ CHANGES = st.builds(
     leader_recovery_state=st.sampled_from([-1, 1]),
     last_known_elr=st.sampled_from([None, [2]]),
 )
+STATES = st.builds(
+    PartitionRecord,
+    partition_id=st.sampled_from([0, 1, 2, 70_000]),
+    topic_id=st.just(ORDERS),
+    replicas=st.just([1, 2]),
+    isr=st.sampled_from([[1], [1, 2]]),
+    leader=st.sampled_from([-1, 1]),
+    last_known_elr=st.sampled_from([None, [2]]),
+)
 
 
-@given(histories(), st.lists(CHANGES, max_size=30))
+@given(histories(), st.lists(CHANGES | STATES, max_size=30))
+def test_records_encoded_together_are_what_each_is_alone(history: list[MetadataRecord], changes: list[MetadataRecord]) -> None:
+    records = history + changes
+
+    assert list(encode_metadata_records(records, 30)) == [encode_metadata_record(record, 30) for record in records]
+
+
+@given(histories(), st.lists(CHANGES | STATES, max_size=30))
 def test_records_decoded_together_are_what_each_is_alone(history: list[MetadataRecord], changes: list[MetadataRecord]) -> None:
     values = [encode_metadata_record(record, 30) for record in history + changes]
 
     assert decode_metadata_records(values) == [decode_metadata_record(value) for value in values]
 
 
-@given(st.lists(st.one_of(CHANGES, st.sampled_from([0, 1])), max_size=30))
-def test_changes_that_are_alike_come_to_what_each_does_alone(steps: list[PartitionChangeRecord | int]) -> None:
-    """A number stands for a record that states that partition anew."""
-
+@given(st.lists(CHANGES | STATES, max_size=30))
+def test_records_that_are_alike_come_to_what_each_does_alone(records: list[MetadataRecord]) -> None:
     def stated(index: int) -> PartitionRecord:
         return PartitionRecord(partition_id=index, topic_id=ORDERS, replicas=[1, 2], isr=[1, 2], leader=2)
 
     start = image_of([TopicRecord(name="orders", topic_id=ORDERS), *map(stated, (0, 1, 2, 70_000))])
-    records: list[MetadataRecord] = [stated(step) if isinstance(step, int) else step for step in steps]
     one_by_one = start
     for record in records:
         one_by_one = image_of([record], one_by_one)

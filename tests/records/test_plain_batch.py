@@ -13,10 +13,12 @@ NOW_MS = 1_700_000_000_123
 
 
 @given(
-    entries=some.lists(some.tuples(some.binary(max_size=200), some.none() | some.binary(max_size=9000)), min_size=1, max_size=150),
+    entries=some.lists(
+        some.tuples(some.none() | some.binary(max_size=200), some.none() | some.binary(max_size=9000)), min_size=1, max_size=150
+    ),
     base_sequence=some.sampled_from([-1, 0]),
 )
-def test_plain_batch_has_the_bytes_of_the_builder(entries: list[tuple[bytes, bytes | None]], base_sequence: int) -> None:
+def test_plain_batch_has_the_bytes_of_the_builder(entries: list[tuple[bytes | None, bytes | None]], base_sequence: int) -> None:
     batch = PlainBatch(NOW_MS)
     for key, value in entries:
         batch.add(key, value)

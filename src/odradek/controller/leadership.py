@@ -8,16 +8,16 @@ change.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from odradek.base.identifiers import Uuid
-from odradek.controller.partition_change import Election, PartitionChange, PartitionChangeRules, said_again
+from odradek.controller.partition_change import Election, PartitionChange, PartitionChangeRules
 from odradek.controller.placement import directory_for_new_replica
 from odradek.controller.topic_defaults import TopicDefaults
 from odradek.metadata.cluster import SWITCH_OFF, SWITCH_ON, BrokerRegistration
 from odradek.metadata.feature_levels import ELIGIBLE_LEADER_REPLICAS_VERSION
 from odradek.metadata.image import MetadataImage
-from odradek.metadata.partition_registration import PartitionRegistration
+from odradek.metadata.partition_registration import PartitionRegistration, change_of
 from odradek.metadata.record_codec import MetadataRecord
 from odradek.metadata.topics import TopicImage
 from odradek.protocol.internal_records.metadata import BrokerRegistrationChangeRecord, PartitionChangeRecord
@@ -145,35 +145,27 @@ class Leadership:
     ) -> list[MetadataRecord]:
         rules = self._rules(removed=removed, added=added, unclean=unclean)
         records: list[MetadataRecord] = []
-        # A topic's settings are asked once: a node that starts is elected in thousands of its partitions.
-        settings_of: dict[Uuid, tuple[int, Election]] = {}
-        # And most of them are in the state of the one before: what was worked out for that is said again.
-        known: tuple[PartitionRegistration, tuple[int, Election], PartitionChangeRecord | None] | None = None
-        for partition in self._affected(removed, added, unclean):
-            if only is not None and not only(partition):
-                continue
-            topic = partition.topic
-            settings = settings_of.get(topic.id)
-            if settings is None:
-                settings = settings_of[topic.id] = (self._min_in_sync(topic), self.election_of(topic))
-            registration = partition.registration
-            if known is not None and known[0] == registration and known[1] == settings:
-                if known[2] is not None:
-                    records.append(said_again(known[2], topic.id, partition.partition_index))
-                continue
-            change = PartitionChange(
-                topic.id,
-                partition.partition_index,
-                registration,
-                rules,
-                min_insync_replicas=settings[0],
-                election=settings[1],
-            )
-            change.target_isr = tuple(broker for broker in registration.isr if broker not in (removed, unclean))
-            record = change.build()
-            known = (registration, settings, record)
-            if record is not None:
-                records.append(record)
+        for topic in self._image.topics.by_id.values():
+            # Asked once, and only of topics that are affected: a node that starts is elected in thousands of partitions.
+            settings: tuple[int, Election] | None = None
+            # Most of them are in the state of the one before: what was worked out for that is said again.
+            known: PartitionRegistration | None = None
+            said: tuple[Any, ...] | None = None
+            for index, registration in topic.partitions.items():
+                if only is not None and not only(PlacedPartition(topic, index, registration)):
+                    continue
+                if registration is not known and registration != known:
+                    known, said = registration, None
+                    if _is_affected(registration, removed, added, unclean):
+                        settings = settings or (self._min_in_sync(topic), self.election_of(topic))
+                        change = PartitionChange(
+                            topic.id, index, registration, rules, min_insync_replicas=settings[0], election=settings[1]
+                        )
+                        change.target_isr = tuple(broker for broker in registration.isr if broker not in (removed, unclean))
+                        record = change.build()
+                        said = None if record is None else change_of(record)
+                if said is not None:
+                    records.append(PartitionChangeRecord(index, *said))
         return records
 
     def _rules(self, *, removed: int | None = None, added: int | None = None, unclean: int | None = None) -> PartitionChangeRules:
@@ -184,16 +176,6 @@ class Leadership:
             directory_for=lambda broker: directory_for_new_replica(self._image.cluster, broker),
             unclean_shutdown_broker=unclean,
         )
-
-    def _affected(self, removed: int | None, added: int | None, unclean: int | None) -> Iterator[PlacedPartition]:
-        for partition in self.partitions():
-            registration = partition.registration
-            if (
-                (removed is not None and removed in registration.isr)
-                or (added is not None and not registration.has_leader)
-                or (unclean is not None and unclean in registration.isr + registration.eligible_leader_replicas)
-            ):
-                yield partition
 
     def _is_acceptable(self, broker_id: int, directory: Uuid, added: int | None, gone: tuple[int | None, int | None]) -> bool:
         broker = self._image.cluster.brokers.get(broker_id)
@@ -206,3 +188,11 @@ class Leadership:
         for topic in self._image.topics.by_id.values():
             for index, registration in topic.partitions.items():
                 yield PlacedPartition(topic, index, registration)
+
+
+def _is_affected(registration: PartitionRegistration, removed: int | None, added: int | None, unclean: int | None) -> bool:
+    return (
+        (removed is not None and removed in registration.isr)
+        or (added is not None and not registration.has_leader)
+        or (unclean is not None and unclean in registration.isr + registration.eligible_leader_replicas)
+    )

@@ -214,23 +214,6 @@ class PartitionChange:
             self._record.adding_replicas = list(self.target_adding)
 
 
-def said_again(record: PartitionChangeRecord, topic_id: Uuid, partition_index: int) -> PartitionChangeRecord:
-    """The same change of another partition that is in the same state."""
-    return PartitionChangeRecord(
-        partition_id=partition_index,
-        topic_id=topic_id,
-        isr=record.isr,
-        leader=record.leader,
-        replicas=record.replicas,
-        removing_replicas=record.removing_replicas,
-        adding_replicas=record.adding_replicas,
-        leader_recovery_state=record.leader_recovery_state,
-        directories=record.directories,
-        eligible_leader_replicas=record.eligible_leader_replicas,
-        last_known_elr=record.last_known_elr,
-    )
-
-
 def _says_nothing(record: PartitionChangeRecord) -> bool:
     return (
         record.isr is None

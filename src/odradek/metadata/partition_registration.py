@@ -23,6 +23,8 @@ RECOVERING = 1
 
 # What a `PartitionChangeRecord` says beside its partition, in the order of its fields.
 change_of = attrgetter(*list(signature(PartitionChangeRecord).parameters)[1:])
+# The same of a `PartitionRecord`.
+state_of = attrgetter(*list(signature(PartitionRecord).parameters)[1:])
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

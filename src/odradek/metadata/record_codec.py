@@ -6,11 +6,13 @@ Fields that the version lacks are dropped where the cluster cannot know them yet
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Iterator
+from struct import Struct
+from typing import Final
 
 from odradek.base.errors import CorruptRecords, ProtocolViolation
 from odradek.metadata.feature_levels import record_version
-from odradek.metadata.partition_registration import change_of
+from odradek.metadata.partition_registration import change_of, state_of
 from odradek.protocol.internal_records import metadata as records
 from odradek.protocol.message import Message
 from odradek.wire.varint import read_unsigned_varint, write_unsigned_varint
@@ -50,13 +52,18 @@ RECORD_TYPES: tuple[type[Message], ...] = (
     records.ClearElrRecord,
 )
 _TYPE_BY_KEY: dict[int, type[Message]] = {record_type.API_KEY: record_type for record_type in RECORD_TYPES}
-# How a change of a partition begins, in each version. Its first field is the partition, of four bytes.
-_CHANGE_PREFIXES = tuple(
-    bytes([FRAME_VERSION, records.PartitionChangeRecord.API_KEY, version])
-    for version in range(records.PartitionChangeRecord.VERSION_MAX + 1)
+# The records of which thousands differ only in their partition, and what each says beside it.
+_REST_OF: Final[dict[type[Message], Callable[[Message], tuple[object, ...]]]] = {
+    records.PartitionRecord: state_of,
+    records.PartitionChangeRecord: change_of,
+}
+# How they begin, in each version. Their first field is the partition, of four bytes.
+_PARTITION_PREFIXES: Final = tuple(
+    bytes([FRAME_VERSION, kind.API_KEY, version]) for kind in _REST_OF for version in range(kind.VERSION_MAX + 1)
 )
-_PARTITION_ID_BEGIN = 3
-_PARTITION_ID_END = 7
+_PARTITION_ID_BEGIN: Final = 3
+_PARTITION_ID_END: Final = 7
+_PARTITION_ID: Final = Struct(">i")
 
 
 def encode_metadata_record(record: MetadataRecord, metadata_version: int) -> bytes:
@@ -70,26 +77,40 @@ def encode_metadata_record(record: MetadataRecord, metadata_version: int) -> byt
     return bytes(out)
 
 
+def encode_metadata_records(written: Iterable[MetadataRecord], metadata_version: int) -> Iterator[bytes]:
+    """As `encode_metadata_record`, for each. What differs from the record before only in the partition is not encoded again."""
+    last_said: tuple[type[Message], tuple[object, ...]] | None = None
+    front = rest = b""
+    for record in written:
+        if not isinstance(record, (records.PartitionRecord, records.PartitionChangeRecord)):
+            yield encode_metadata_record(record, metadata_version)
+            continue
+        said = (type(record), _REST_OF[type(record)](record))
+        if said != last_said:
+            value = encode_metadata_record(record, metadata_version)
+            last_said, front, rest = said, value[:_PARTITION_ID_BEGIN], value[_PARTITION_ID_END:]
+        yield front + _PARTITION_ID.pack(record.partition_id) + rest
+
+
 def decode_metadata_records(values: Iterable[bytes]) -> list[MetadataRecord]:
     """As `decode_metadata_record`, for each. Records may share their lists, so nobody changes those.
 
-    A broker that goes or comes changes thousands of partitions in a few ways: what differs only in the partition is decoded once.
+    A topic has thousands of partitions of a few kinds, and a broker that goes or comes changes them in a few ways: what differs only in the
+    partition is decoded once.
     """
     decoded: list[MetadataRecord] = []
-    changes: dict[bytes, records.PartitionChangeRecord] = {}
+    known: dict[bytes, tuple[Callable[..., MetadataRecord], tuple[object, ...]]] = {}
     for value in values:
-        if not value.startswith(_CHANGE_PREFIXES):
+        if not value.startswith(_PARTITION_PREFIXES):
             decoded.append(decode_metadata_record(value))
             continue
         rest = value[:_PARTITION_ID_BEGIN] + value[_PARTITION_ID_END:]
-        alike = changes.get(rest)
+        alike = known.get(rest)
         if alike is None:
             record = decode_metadata_record(value)
-            assert isinstance(record, records.PartitionChangeRecord)
-            changes[rest] = record
+            known[rest] = (type(record), _REST_OF[type(record)](record))
         else:
-            partition_id = int.from_bytes(value[_PARTITION_ID_BEGIN:_PARTITION_ID_END], "big", signed=True)
-            record = records.PartitionChangeRecord(partition_id, *change_of(alike))
+            record = alike[0](*_PARTITION_ID.unpack_from(value, _PARTITION_ID_BEGIN) + alike[1])
         decoded.append(record)
     return decoded
 

@@ -13,7 +13,7 @@ from dataclasses import field
 from odradek.base.errors import Misuse
 from odradek.base.identifiers import Uuid, uuid_to_text
 from odradek.base.quick_dataclass import dataclass
-from odradek.metadata.partition_registration import PartitionRegistration, change_of
+from odradek.metadata.partition_registration import PartitionRegistration, change_of, state_of
 from odradek.protocol.internal_records.metadata import (
     ClearElrRecord,
     PartitionChangeRecord,
@@ -66,8 +66,8 @@ class TopicDelta:
         self.before = before
         self.changed_partitions: dict[int, PartitionRegistration] = {}
         self._last: PartitionRegistration | None = None
-        # Of which registration, and by what, a change has made `_last`.
-        self._last_change: tuple[PartitionRegistration, object] | None = None
+        # Of which registration, if of any, and by what a record has made `_last`.
+        self._last_change: tuple[PartitionRegistration | None, object] | None = None
 
     def partition(self, partition_index: int) -> PartitionRegistration | None:
         """The registration as of now, changed or not."""
@@ -81,8 +81,11 @@ class TopicDelta:
         return None if self.before is None else self.before.partitions.get(partition_index)
 
     def replay_partition(self, record: PartitionRecord) -> None:
-        self._last_change = None
-        self.changed_partitions[record.partition_id] = self._shared(PartitionRegistration.from_record(record))
+        change = (None, state_of(record))
+        if self._last is None or change != self._last_change:
+            self._last_change = change
+            self._last = self._shared(PartitionRegistration.from_record(record))
+        self.changed_partitions[record.partition_id] = self._last
 
     def replay_partition_change(self, record: PartitionChangeRecord) -> None:
         registration = self.partition(record.partition_id)

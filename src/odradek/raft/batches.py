@@ -13,10 +13,11 @@ from odradek.base.errors import CorruptRecords
 from odradek.base.quick_dataclass import dataclass
 from odradek.raft.events import ProposedBatch
 from odradek.records.batch import batch_body, check_crc, decode_records, iterate_batches
-from odradek.records.builder import encode_batch
+from odradek.records.builder import NO_SEQUENCE
 from odradek.records.control import ControlRecord, control_type_of
 from odradek.records.header import CURRENT_MAGIC, BatchHeader
 from odradek.records.key_values import NotPlain, values_in
+from odradek.records.plain_batch import PlainBatch
 from odradek.records.record import Record
 
 # Kafka's limit for one batch of the metadata log: followers fetch that much at once (`KafkaRaftClient.MAX_BATCH_SIZE_BYTES`).
@@ -88,7 +89,10 @@ def _control_records(data: bytes, position: int) -> list[ControlRecord]:
 
 
 def _batch(values: Sequence[bytes], timestamp_ms: int) -> ProposedBatch:
-    return ProposedBatch(encode_batch([Record(0, timestamp_ms, None, value) for value in values]), len(values))
+    batch = PlainBatch(timestamp_ms)
+    for value in values:
+        batch.add(None, value)
+    return ProposedBatch(batch.encoded(NO_SEQUENCE), len(values))
 
 
 def _value_of(record: Record) -> bytes:

@@ -1,6 +1,8 @@
-"""A batch of magic 2 as a coordinator writes it: not compressed, all records of one time, without headers. Compiled by mypyc.
+"""A batch of magic 2 as coordinators and controllers write it: not compressed, all records of one time, without headers.
 
 `builder.encode_batch` makes every other batch, and the same bytes of these (a test compares them) in five times the time.
+
+mypyc compiles this module; it also runs as it stands.
 """
 
 from __future__ import annotations
@@ -31,29 +33,35 @@ class PlainBatch:
         self._count: i64 = 0
         self._body = BytesWriter()
 
-    def add(self, key: bytes, value: bytes | None) -> None:
+    def add(self, key: bytes | None, value: bytes | None) -> None:
         """One record more; without a value it is a tombstone."""
         body = self._body
         delta = self._count
-        size = CONSTANT_SIZE + varint_size(delta) + varint_size(len(key)) + len(key)
-        size += 1 if value is None else varint_size(len(value)) + len(value)
+        size = CONSTANT_SIZE + varint_size(delta) + _field_size(key) + _field_size(value)
         write_varint(body, size)
         body.append(0)
         body.append(0)
         write_varint(body, delta)
-        write_varint(body, len(key))
-        body.write(key)
-        if value is None:
-            body.append(NULL_SIZE)
-        else:
-            write_varint(body, len(value))
-            body.write(value)
+        _write_field(body, key)
+        _write_field(body, value)
         body.append(0)
         self._count = delta + 1
 
     def encoded(self, base_sequence: i64) -> bytes:
         """The batch of what was added, which is something; offset and leader epoch are for the log to say."""
         return batch_around(self._body.getvalue(), self._count, 0, self._timestamp_ms, NOBODY, NOBODY, base_sequence, 0, NOBODY)
+
+
+def _field_size(field: bytes | None) -> i64:
+    return 1 if field is None else varint_size(len(field)) + len(field)
+
+
+def _write_field(body: BytesWriter, field: bytes | None) -> None:
+    if field is None:
+        body.append(NULL_SIZE)
+    else:
+        write_varint(body, len(field))
+        body.write(field)
 
 
 def batch_around(

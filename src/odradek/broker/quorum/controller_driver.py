@@ -39,7 +39,7 @@ from odradek.controller.brokers import look_interval_ms
 from odradek.controller.controller import Controller, MetadataUpdate, Situation
 from odradek.controller.features import raises_kraft_version
 from odradek.metadata.delta import MetadataDelta
-from odradek.metadata.record_codec import MetadataRecord, decode_metadata_records, encode_metadata_record
+from odradek.metadata.record_codec import MetadataRecord, decode_metadata_records, encode_metadata_records
 from odradek.protocol.internal_records.metadata import NoOpRecord
 from odradek.protocol.message import Message
 from odradek.protocol.messages.add_raft_voter import AddRaftVoterRequest
@@ -309,7 +309,7 @@ class ControllerDriver:
             )
             # The level that these records raise holds for them too: readers take the level first.
             metadata_version = update.image.features.metadata_version_or_minimum
-            values = [encode_metadata_record(record, metadata_version) for record in records]
+            values = list(encode_metadata_records(records, metadata_version))
         except Exception:
             # What cannot be written must not be decided upon: the next offset would be another one in the log than here.
             self._controller.go_back_to(before)
