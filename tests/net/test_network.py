@@ -8,7 +8,7 @@ import socket
 
 import pytest
 
-from odradek.net.network import SystemNetwork
+from odradek.net.network import UNPACED_CONTROL, SystemNetwork
 
 
 def test_connection_is_there_when_connect_returns() -> None:
@@ -20,6 +20,18 @@ def test_connection_is_there_when_connect_returns() -> None:
         assert accepted.recv(5) == b"hello"
         connected.close()
         accepted.close()
+
+
+@pytest.mark.skipif(not hasattr(socket, "TCP_CONGESTION"), reason="the system has no choice of congestion control")
+def test_neither_side_of_a_connection_on_loopback_is_paced() -> None:
+    with (
+        SystemNetwork().listen("127.0.0.1", 0, backlog=1) as listening,
+        asyncio.run(SystemNetwork().connect(*listening.getsockname())) as connected,
+        listening.accept()[0] as accepted,
+    ):
+        controls = [side.getsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, 16).rstrip(b"\0") for side in (connected, accepted)]
+
+    assert controls == [UNPACED_CONTROL] * 2
 
 
 def test_connection_that_nobody_takes_is_refused_with_its_address() -> None:
