@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from odradek.net.frame_connection import FRAMES_PER_TURN_MAX, OUTGOING_SIZE_MAX, OWN_BUFFER_SIZE_MIN, FrameConnection
+from odradek.net.frame_connection import FRAMES_PER_TURN_MAX, LARGE_FRAME_SIZE_MIN, OUTGOING_SIZE_MAX, OWN_BUFFER_SIZE_MIN, FrameConnection
 from odradek.net.receive_budget import ReceiveBudget
 
 FRAME_SIZE_MAX = 1 << 20
@@ -77,6 +77,22 @@ def test_frame_of_which_only_the_size_has_come_gets_room() -> None:
 
     assert view is not None
     assert 0 < len(view) < 100_000
+
+
+@pytest.mark.parametrize(
+    ("size", "room"), [(LARGE_FRAME_SIZE_MIN + 1, LARGE_FRAME_SIZE_MIN + 1), (FRAME_SIZE_MAX, 2 * LARGE_FRAME_SIZE_MIN)]
+)
+def test_peer_is_believed_up_to_twice_what_it_has_sent_before(size: int, room: int) -> None:
+    collector = Collector()
+    first = framed(bytes(LARGE_FRAME_SIZE_MIN))
+    collector.connection.feed(first[:4])
+    collector.connection.feed(first[4:])
+
+    collector.connection.feed(framed(bytes(size))[:4])
+
+    view = collector.connection.receive_view()
+    assert view is not None
+    assert len(view) == room
 
 
 @given(sizes=st.lists(st.integers(OWN_BUFFER_SIZE_MIN, 40_000), min_size=2, max_size=12), kept_count=st.integers(1, 3))

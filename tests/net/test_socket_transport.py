@@ -14,7 +14,16 @@ import pytest
 from odradek.net.frame_connection import FrameConnection, FrameHandler
 from odradek.net.output import FileRange
 from odradek.net.readiness import Callback
-from odradek.net.socket_transport import BUFFER_LOCK, CORK, HAS_BUFFER_LOCK, MSG_MORE, READ_SIZE_MAX, RECEIVE_SIZE, SocketTransport
+from odradek.net.socket_transport import (
+    BUFFER_LOCK,
+    CORK,
+    FRONT_SIZE,
+    HAS_BUFFER_LOCK,
+    MSG_MORE,
+    READ_SIZE_MAX,
+    RECEIVE_SIZE,
+    SocketTransport,
+)
 from odradek.net.turn import Turn
 from odradek.net.unsent_responses import UnsentResponses
 from odradek.storage.tiered.reading.read_only_file import HeldRange
@@ -585,3 +594,18 @@ def test_buffers_of_the_system_may_grow_with_the_first_large_frame(sizes: list[i
 
     assert received == sizes
     assert upload.options == [(socket.SOL_SOCKET, BUFFER_LOCK, 0)] * count
+
+
+def test_little_of_a_frame_behind_a_large_one_goes_through_the_shared_buffer() -> None:
+    bodies = [b"a" * 1_000_000, b"b" * 1_000_000, b"c" * 10, b"d" * 50_000]
+    upload = UploadSocket(b"".join(map(framed, bodies)), refuses=False)
+    received: list[bytes] = []
+    readiness = HandReadiness()
+    shared = bytearray(RECEIVE_SIZE)
+    transport = SocketTransport(readiness, upload, Turn(lambda callback: None), memoryview(shared), lambda transport: None)
+    started(transport, lambda connection, data, start, end: received.append(data[start:end]))
+    while upload.stream:
+        readiness.readers[upload.fileno()]()
+        assert shared.count(b"b") <= FRONT_SIZE
+
+    assert received == bodies

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from odradek.storage.files.write_back import FEW_PAGES, PAUSE_S, STATISTICS, WriteBack
+from odradek.storage.files.write_back import FEW_PAGES, PAUSE_S, REST_S, STATISTICS, WriteBack
 
 
 @pytest.mark.parametrize(
@@ -33,6 +33,19 @@ def test_a_pause_of_the_kernel_is_not_believed_at_once(tmp_path: Path) -> None:
     assert write_back.is_under_way()
     now_s += PAUSE_S
     assert not write_back.is_under_way()
+
+
+def test_a_disk_that_rests_is_not_asked_about_at_every_write(tmp_path: Path) -> None:
+    now_s = 100.0
+    statistics = tmp_path / "vmstat"
+    statistics.write_text("nr_dirty 0\nnr_writeback 0\n")
+    write_back = WriteBack(str(statistics), lambda: now_s)
+    assert not write_back.is_under_way()
+    statistics.write_text("nr_dirty 0\nnr_writeback 5000\n")
+    now_s += REST_S / 2
+    assert not write_back.is_under_way()
+    now_s += REST_S
+    assert write_back.is_under_way()
 
 
 def test_where_the_system_has_no_such_statistics_a_write_may_wait(tmp_path: Path) -> None:

@@ -29,9 +29,11 @@ OUTGOING_SIZE_MAX: Final = 4 << 20
 FRAMES_PER_TURN_MAX: Final = 64
 # A frame of this size or more is read into a buffer of its own: gathering it from pieces would copy it once per piece.
 OWN_BUFFER_SIZE_MIN: Final = 4 << 10
-# That buffer has so many times the size of what has come of the frame: whoever only announces a hundred megabytes takes no memory. A frame
-# of a megabyte has the whole of its buffer with the first receive, as a rule.
+# That buffer has so many times the size of what has come of the frame, or twice that of the largest frame before: whoever only announces a
+# hundred megabytes takes no memory. A frame of a megabyte has the whole of its buffer with the first receive, as a rule.
 BUFFER_GROWTH: Final = 16
+# Behind a frame of this size the next one is large too, as a rule.
+LARGE_FRAME_SIZE_MIN: Final = 256 << 10
 # Bytes that look like the start of another protocol, so that the log can say what was meant.
 FOREIGN_GREETINGS: Final = (
     (b"\x16\x03", "TLS on a plaintext port"),
@@ -66,6 +68,7 @@ class FrameConnection:
     __slots__ = (
         "_budget",
         "_data",
+        "_largest_size",
         "_own_buffer",
         "_own_filled",
         "_own_room",
@@ -81,6 +84,7 @@ class FrameConnection:
         "frames_count",
         "handler",
         "identity",
+        "is_behind_large",
         "is_blocked",
         "is_flush_due",
         "is_over_for_this_turn",
@@ -134,11 +138,15 @@ class FrameConnection:
         self._own_room = _NO_ROOM
         self._own_size = 0
         self._own_filled = 0
+        self._largest_size = 0
+        # Whether nothing has come since a large frame. What is fed of the next one is copied twice, so the transport takes little of it.
+        self.is_behind_large = False
 
     # Receiving
 
     def feed(self, data: bytes) -> None:
         """Take what was received; may call the handler any number of times."""
+        self.is_behind_large = False
         if self._own_buffer is not None:
             data = self._feed_own_buffer(data)
         if self._position < len(self._data):
@@ -212,7 +220,8 @@ class FrameConnection:
             self._budget.wait(self.go_on)
             return
         received = memoryview(self._data)[start:]
-        self._own_buffer = self._budget.buffer_of(min(size, max(OWN_BUFFER_SIZE_MIN, BUFFER_GROWTH * len(received))))
+        believed_size = max(OWN_BUFFER_SIZE_MIN, BUFFER_GROWTH * len(received), 2 * self._largest_size)
+        self._own_buffer = self._budget.buffer_of(min(size, believed_size))
         self._own_room = self._own_buffer.getbuffer()
         self._own_room[: len(received)] = received
         self._own_size = size
@@ -261,6 +270,8 @@ class FrameConnection:
             return
         size = self._own_size
         self._own_buffer = None
+        self._largest_size = max(self._largest_size, size)
+        self.is_behind_large = size >= LARGE_FRAME_SIZE_MIN
         self.frames_count += 1
         self._own_room.release()
         frame = buffer.getvalue()

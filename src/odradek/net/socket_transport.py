@@ -31,6 +31,8 @@ from odradek.net.unsent_responses import UnsentResponses
 log = logging.getLogger("odradek.net")
 
 RECEIVE_SIZE: Final = 256 << 10
+# What is taken of a frame that is probably large, to learn its size: a whole record of TLS.
+FRONT_SIZE: Final = 17 << 10
 # What one `send` takes at the most; joining more would only copy what the socket does not take anyway.
 SEND_SIZE_MAX: Final = 1 << 20
 # From this size on a piece is sent alone, because joining copies it.
@@ -142,8 +144,9 @@ class SocketTransport:
         view = connection.receive_view()
         if view is not None and self._has_fixed_buffers and len(view) >= RECEIVE_SIZE:
             self._let_buffers_grow()
+        shared = self._receive_buffer[:FRONT_SIZE] if view is None and connection.is_behind_large else self._receive_buffer
         try:
-            size = self._socket.recv_into(self._receive_buffer if view is None else view)
+            size = self._socket.recv_into(shared if view is None else view)
         except (BlockingIOError, InterruptedError):
             return
         except OSError as error:

@@ -50,7 +50,6 @@ class AppendTurn:
         "_followers",
         "_group_commit",
         "_is_look_due",
-        "_large_bytes_min",
         "_large_writes",
         "_purgatory",
         "_refusing",
@@ -68,8 +67,6 @@ class AppendTurn:
         self._clock = clock
         self._group_commit = group_commit
         self._large_writes = large_writes
-        # Asked for behind every write; here it is read by compiled code.
-        self._large_bytes_min: i64 = 0 if large_writes is None else large_writes.bytes_min
         # Until the turn that sees their end.
         self._under_way: dict[Partition, LargeWrite] = {}
         self._dirty: dict[Partition, None] = {}
@@ -255,7 +252,7 @@ class AppendTurn:
     def _is_for_thread(self, partition: Partition) -> bool:
         """Whether the loop does not write what is staged now."""
         large_writes = self._large_writes
-        if large_writes is None or partition.log.tail.staged_bytes < self._large_bytes_min:
+        if large_writes is None or partition.log.tail.staged_bytes < large_writes.bytes_min:
             return False
         return not partition.is_internal and large_writes.is_disk_busy()
 

@@ -3,6 +3,8 @@
 The kernel lets a large write wait while it brings earlier ones of the same file to the disk: tenths of a second as a rule, seconds where
 the disk has more to do. All others stay with the loop, because a thread costs a tenth more: those that fit into a few pages, which
 hardly ever wait, and those that come while the disk rests.
+
+mypyc compiles this module; it also runs as it stands.
 """
 
 from __future__ import annotations

@@ -16,17 +16,20 @@ _READ_BYTES: Final = 4096
 FEW_PAGES: Final = 64
 # Under a steady load the kernel pauses now and then, and goes on in the midst of a write.
 PAUSE_S: Final = 1.0
+# So long it is believed that the disk rests. The kernel needs longer than that to fall behind.
+REST_S: Final = 0.02
 
 
 @final
 class WriteBack:
     """Looks into the statistics of Linux, which takes a tenth of the time of writing a megabyte."""
 
-    __slots__ = ("_descriptor", "_now_s", "_seen_s")
+    __slots__ = ("_descriptor", "_now_s", "_rested_s", "_seen_s")
 
     def __init__(self, path: str = STATISTICS, now_s: Callable[[], float] = time.monotonic) -> None:
         self._now_s = now_s
         self._seen_s = -PAUSE_S
+        self._rested_s = -REST_S
         self._descriptor: int | None = None
         with suppress(OSError):
             self._descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
@@ -40,8 +43,11 @@ class WriteBack:
         now_s = self._now_s()
         if self._descriptor is None or now_s < self._seen_s + PAUSE_S:
             return True
+        if now_s < self._rested_s + REST_S:
+            return False
         _, name, rest = os.pread(self._descriptor, _READ_BYTES, 0).partition(_PAGES)
         if name and int(rest.partition(b"\n")[0]) <= FEW_PAGES:
+            self._rested_s = now_s
             return False
         self._seen_s = now_s
         return True
