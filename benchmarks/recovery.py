@@ -6,6 +6,9 @@ Each broker fills a directory of its own through its front door, is killed as a 
 are the first acknowledged record of a new topic, and the moment from which every partition returns its end offset. What was acknowledged
 before must all be there. Rolled segments are on the disk by then, so what is read again is mostly the active segments: up to 1 GB for each
 partition.
+
+The load fills the page cache faster than the disk empties it. The clock starts when the disk has caught up, as in every other row; how long
+that took is the `backlog of the disk`. A node that is started earlier can wait so long for its first fsync.
 """
 
 from __future__ import annotations
@@ -59,7 +62,12 @@ def row(gigabytes: float, batch_bytes: int, partitions_count: int) -> Row:
         name=f"killed-{gigabytes:g}gb-{batch_bytes}",
         title=f"Restart after kill -9 with {gigabytes:g} GB in batches of {batch_bytes:,} bytes, {partitions_count} partitions",
         load=f"{OWN_LOAD} fills the log with acks=all",
-        metrics=(less("first acknowledged record", "s", FLOOR, GOAL), less("all served", "s"), less("CPU of the restart", "s")),
+        metrics=(
+            less("first acknowledged record", "s", FLOOR, GOAL),
+            less("all served", "s"),
+            less("CPU of the restart", "s"),
+            less("backlog of the disk", "s"),
+        ),
         measure=partial(_measure, log_bytes=int(gigabytes * GIGABYTE), batch_bytes=batch_bytes, partitions_count=partitions_count),
         starts=True,
     )
@@ -88,6 +96,7 @@ def _measure(session: Session, *, log_bytes: int, batch_bytes: int, partitions_c
         if outcome.responses_total < requests_count:
             raise NotMeasurable(f"the log was not full after {FILL_SECONDS_MAX} s")
         broker.kill()
+        backlog_s = _written_back()
         began = time.perf_counter()
         broker = session.candidate.start(directory)
         acknowledge_one_record(broker, "after")
@@ -96,10 +105,22 @@ def _measure(session: Session, *, log_bytes: int, batch_bytes: int, partitions_c
         served_s = time.perf_counter() - began
         cpu_s = broker.cpu_s()
         topics.check_record_count(broker, TOPIC, partitions_count, outcome.responses_total * batch_records)
-        return {"first acknowledged record": acknowledged_s, "all served": served_s, "CPU of the restart": cpu_s}
+        return {
+            "first acknowledged record": acknowledged_s,
+            "all served": served_s,
+            "CPU of the restart": cpu_s,
+            "backlog of the disk": backlog_s,
+        }
     finally:
         broker.kill()
         shutil.rmtree(directory, ignore_errors=True)
+
+
+def _written_back() -> float:
+    """Wait until the disk has all that the load has left in the page cache; how many seconds that took."""
+    began = time.perf_counter()
+    os.sync()
+    return time.perf_counter() - began
 
 
 if __name__ == "__main__":

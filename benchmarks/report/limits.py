@@ -12,8 +12,8 @@ _TEN_PRODUCERS: Final = "one thread: two fifths is Python's objects, a third the
 _THREE_NODES: Final = "three nodes and the load share two processors"
 
 LIMITS: Final[Mapping[str, str]] = {
-    "killed-5gb": "the first fsync of the start, which can wait for seconds while the disk writes what the killed node has left",
-    "partitions-10000": "four `stat` calls and the objects of each log, 3.5 KB",
+    "killed-5gb": "importing 600 modules; timed from when the disk has caught up with the load, which can take seconds more",
+    "partitions-10000": "four `stat` calls and the objects of each log, 2.5 KB",
     "start": "importing 600 modules",
     "idle": "the interpreter and its modules",
     "produce-16k": "the kernel: taking bytes from the socket, first writes to pages of the page cache",
@@ -24,7 +24,7 @@ LIMITS: Final[Mapping[str, str]] = {
     "produce-flush": "the disk: one fsync of a log for all who wait",
     "recompress": "the codecs: usual batches are converted on the event loop, large ones in threads",
     "interpreted": "the interpreter",
-    "fetch-1m": "one thread, four fifths of it in the kernel; with a load that copies nothing Apache Kafka's threads are ahead",
+    "fetch-1m": "the load, which copies every byte, and one thread; a sixth is owed to Reno on loopback, where Apache Kafka has BBR",
     "fetch-64k": "the kernel, above all waking the consumer; half is outside of it",
     "cold-history": "broker, disk and both loads share two processors",
     "list-offsets": _CODEC,
