@@ -12,6 +12,7 @@ from contextlib import contextmanager
 import pytest
 
 from odradek.broker.spare_memory import BUFFER_BYTES_MIN, CONNECTIONS_GONE_MIN, OPENED_PARTITIONS_MIN, SpareMemory
+from odradek.net.listener import _plain_host
 from odradek.protocol.messages.create_topics import CreatableTopic, CreateTopicsRequest, CreateTopicsResponse
 from odradek.protocol.messages.fetch import FetchRequest, FetchResponse
 from tests.broker.fetch.reader import by_name
@@ -49,6 +50,16 @@ def test_nobody_waits_for_a_collection_while_the_load_lasts_or_was_small(counts:
 @pytest.mark.parametrize("counts", [(10_000, 5, 5, 5), (1_000, 800, 600, 400, 400)])
 def test_memory_goes_back_once_when_most_connections_have_gone(counts: tuple[int, ...]) -> None:
     assert Watched().look_at(*counts) == ["collect", "return"]
+
+
+def test_addresses_of_connections_that_have_gone_are_not_kept() -> None:
+    watched = Watched()
+    watched.memory = SpareMemory(watched)
+    _plain_host("127.0.0.9")
+
+    watched.look_at(10_000, 0)
+
+    assert _plain_host.cache_info().currsize == 0
 
 
 def test_what_a_start_with_many_partitions_has_left_goes_back_once() -> None:

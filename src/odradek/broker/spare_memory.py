@@ -13,6 +13,8 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Final, Protocol, final
 
+from odradek.net.listener import forget_hosts
+
 LOOK_INTERVAL_S: Final = 5.0
 # A connection with a request in process takes some 4 KB: fewer than these are not worth a collection, for which everybody waits.
 CONNECTIONS_GONE_MIN: Final = 250
@@ -30,6 +32,12 @@ class MemoryUser(Protocol):
     def drop_unused_buffers(self) -> int: ...
 
 
+def collect_leftovers() -> None:
+    """Free what connections leave behind: their addresses, cycles, and Python's lists of free objects."""
+    forget_hosts()
+    gc.collect()
+
+
 def return_free_pages() -> None:
     """Have glibc give back the free pages in the midst of its heap (malloc_trim(3)); other C libraries have no such call."""
     # Clients may hold every descriptor, and then no module can be loaded.
@@ -41,14 +49,14 @@ def return_free_pages() -> None:
 
 @final
 class SpareMemory:
-    """Watches one node. `collect` frees cycles and Python's lists of free objects, each of which holds on to a mebibyte around it."""
+    """Watches one node. `collect` frees small things, each of which holds on to a mebibyte around it."""
 
     __slots__ = ("_collect", "_connections_max", "_is_start_left", "_return_pages", "_user")
 
     def __init__(
         self,
         user: MemoryUser,
-        collect: Callable[[], object] = gc.collect,
+        collect: Callable[[], object] = collect_leftovers,
         return_pages: Callable[[], None] = return_free_pages,
         *,
         opened_count: int = 0,

@@ -381,5 +381,10 @@ def _plain_host(host: str) -> str:
     return host.removeprefix("::ffff:") if "." in host else host
 
 
+def forget_hosts() -> None:
+    """Let go of the addresses that connections have shared: each was made among their objects, and holds on to a mebibyte around it."""
+    _plain_host.cache_clear()
+
+
 def _reason(error: OSError) -> str:
     return "the address is already in use" if error.errno == errno.EADDRINUSE else str(error.strerror or error)
