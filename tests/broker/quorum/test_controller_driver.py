@@ -34,7 +34,7 @@ from odradek.metadata.cluster import Endpoint
 from odradek.metadata.delta import MetadataDelta
 from odradek.metadata.image import MetadataImage
 from odradek.metadata.partition_registration import NO_LEADER
-from odradek.metadata.record_codec import MetadataRecord, encode_metadata_record
+from odradek.metadata.record_codec import MetadataRecord, encode_metadata_records
 from odradek.net.network import SystemNetwork
 from odradek.net.peer_client import PeerClient
 from odradek.protocol.message import Message
@@ -264,14 +264,14 @@ async def test_request_that_is_driven_by_hand_waits_for_a_commit_beside_others()
 async def test_change_that_cannot_be_written_fails_alone() -> None:
     """Later changes have the offsets in the log that they were decided with, or nothing could be committed any more."""
 
-    def encode(record: MetadataRecord, metadata_version: int) -> bytes:
-        if getattr(record, "name", None) == "unwritable":
+    def encode(records: list[MetadataRecord], metadata_version: int) -> list[bytes]:
+        if any(getattr(record, "name", None) == "unwritable" for record in records):
             raise Misuse("a mistake")
-        return encode_metadata_record(record, metadata_version)
+        return list(encode_metadata_records(records, metadata_version))
 
     async with running(formatted()) as node:
         with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(controller_driver, "encode_metadata_record", encode)
+            patch.setattr(controller_driver, "encode_metadata_records", encode)
             with pytest.raises(Misuse):
                 await node.create("unwritable")
         response = await node.create("orders", "unwritable")
