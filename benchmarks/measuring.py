@@ -33,9 +33,20 @@ Settle = Callable[[Iterable[Broker]], None]
 def measure_rows(
     rows: Sequence[Row], sessions: Sequence[Session], runs: int, settle: Settle = settle, stolen_s: Callable[[], float] = processes.stolen_s
 ) -> list[RowResult]:
-    """All rows on all sessions; `settle` is called with all brokers that run before each measurement."""
+    """All rows on all sessions; `settle` is called with all brokers that run before each measurement.
+
+    After Ctrl-C the rows that are complete, if there are any.
+    """
     undisturbed = Undisturbed(stolen_s)
-    return [_measure_row(row, sessions, runs, settle, undisturbed) for row in rows]
+    results: list[RowResult] = []
+    try:
+        for row in rows:
+            results.append(_measure_row(row, sessions, runs, settle, undisturbed))
+    except KeyboardInterrupt:
+        if not results:
+            raise
+        print(f"interrupted: the report has {len(results)} of {len(rows)} rows", file=sys.stderr, flush=True)
+    return results
 
 
 def _measure_row(row: Row, sessions: Sequence[Session], runs: int, settle: Settle, undisturbed: Undisturbed) -> RowResult:

@@ -123,3 +123,14 @@ def test_command_that_repeats_a_report_names_no_place_of_this_machine() -> None:
     arguments = ["--rows", "latency", "--json", "here/found.json", "--runs", "2", "--odradek=here/odradek", "--quick"]
 
     assert without_places(arguments) == ["--rows", "latency", "--runs", "2", "--quick"]
+
+
+def test_rows_that_are_complete_outlive_an_interrupt(sessions: list[Session]) -> None:
+    def interrupt(session: Session) -> Mapping[str, float]:
+        raise KeyboardInterrupt
+
+    complete, interrupted = row_that(lambda _: {"speed": 1.0}, name="a"), row_that(interrupt, name="b")
+
+    assert [result.row for result in measured([complete, interrupted, complete], sessions, 2)] == ["a"]
+    with pytest.raises(KeyboardInterrupt):
+        measured([interrupted], sessions, 2)
