@@ -41,7 +41,8 @@ def measure_rows(
     results: list[RowResult] = []
     try:
         for row in rows:
-            results.append(_measure_row(row, sessions, runs, settle, undisturbed))
+            result = _measure_row(row, sessions, runs, settle, undisturbed)
+            results.append(result)
     except KeyboardInterrupt:
         if not results:
             raise
