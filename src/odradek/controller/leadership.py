@@ -144,26 +144,31 @@ class Leadership:
         only: Callable[[PlacedPartition], bool] | None = None,
     ) -> list[MetadataRecord]:
         rules = self._rules(removed=removed, added=added, unclean=unclean)
+        # A topic's settings are asked once: a node that starts is elected in thousands of its partitions.
+        settings_of: dict[Uuid, tuple[int, Election]] = {}
+
+        def worked_out(topic: TopicImage, index: int, registration: PartitionRegistration) -> tuple[Any, ...] | None:
+            """What the record of the partition says beside its index; None if it needs none."""
+            if not _is_affected(registration, removed, added, unclean):
+                return None
+            if topic.id not in settings_of:
+                settings_of[topic.id] = (self._min_in_sync(topic), self.election_of(topic))
+            min_in_sync, election = settings_of[topic.id]
+            change = PartitionChange(topic.id, index, registration, rules, min_insync_replicas=min_in_sync, election=election)
+            change.target_isr = tuple(broker for broker in registration.isr if broker not in (removed, unclean))
+            record = change.build()
+            return None if record is None else change_of(record)
+
         records: list[MetadataRecord] = []
         for topic in self._image.topics.by_id.values():
-            # Asked once, and only of topics that are affected: a node that starts is elected in thousands of partitions.
-            settings: tuple[int, Election] | None = None
-            # Most of them are in the state of the one before: what was worked out for that is said again.
+            # Most partitions are in the state of the one before: what was worked out for that is said again.
             known: PartitionRegistration | None = None
             said: tuple[Any, ...] | None = None
             for index, registration in topic.partitions.items():
                 if only is not None and not only(PlacedPartition(topic, index, registration)):
                     continue
                 if registration is not known and registration != known:
-                    known, said = registration, None
-                    if _is_affected(registration, removed, added, unclean):
-                        settings = settings or (self._min_in_sync(topic), self.election_of(topic))
-                        change = PartitionChange(
-                            topic.id, index, registration, rules, min_insync_replicas=settings[0], election=settings[1]
-                        )
-                        change.target_isr = tuple(broker for broker in registration.isr if broker not in (removed, unclean))
-                        record = change.build()
-                        said = None if record is None else change_of(record)
+                    known, said = registration, worked_out(topic, index, registration)
                 if said is not None:
                     records.append(PartitionChangeRecord(index, *said))
         return records
