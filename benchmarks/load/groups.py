@@ -75,18 +75,22 @@ class Connection:
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._reader = reader
         self._writer = writer
+        self._in_use = asyncio.Lock()
 
     @classmethod
     async def open(cls, address: tuple[str, int]) -> Connection:
         return cls(*await asyncio.open_connection(*address))
 
     async def request(self, request: Message, response_type: type[ResponseType], version: int) -> ResponseType:
-        """The response to `request`."""
-        self._writer.write(request_frame(request, version))
-        size = int.from_bytes(await self._reader.readexactly(4), "big")
-        frame = await self._reader.readexactly(size)
+        """The response to `request`. It is read though the caller is cancelled, or the next request would take it for its own."""
+        frame = await asyncio.shield(self._exchange(request_frame(request, version)))
         response, _ = response_type.decode(frame, 4 + apis.response_header_version(response_type.API_KEY, version), version)
         return response
+
+    async def _exchange(self, frame: bytes) -> bytes:
+        async with self._in_use:
+            self._writer.write(frame)
+            return await self._reader.readexactly(int.from_bytes(await self._reader.readexactly(4), "big"))
 
     def close(self) -> None:
         self._writer.close()

@@ -7,8 +7,9 @@ import asyncio
 import pytest
 
 from benchmarks.load.group_frames import OFFSET_COMMIT_VERSION, commit_error_positions, commit_frames
-from benchmarks.load.groups import Ownership, UnexpectedResponse, cooperatively_assigned
+from benchmarks.load.groups import Connection, Ownership, UnexpectedResponse, cooperatively_assigned
 from odradek.protocol.headers import decode_request_header
+from odradek.protocol.messages.heartbeat import HeartbeatRequest, HeartbeatResponse
 from odradek.protocol.messages.offset_commit import (
     OffsetCommitRequest,
     OffsetCommitResponse,
@@ -84,3 +85,28 @@ def test_position_of_the_error_code_of_a_commit_is_right() -> None:
     refused = OffsetCommitResponse(topics=[OffsetCommitResponseTopic("topic", partitions=[OffsetCommitResponsePartition(0, 25)])])
 
     assert [error_code_at(refused, OFFSET_COMMIT_VERSION, position) for position in commit_error_positions("topic")] == [25]
+
+
+def test_response_to_a_request_that_was_given_up_is_not_taken_for_the_next() -> None:
+    async def error_of_second() -> int:
+        has_arrived, may_respond = asyncio.Event(), asyncio.Event()
+
+        async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+            for error_code in (27, 0):
+                await reader.readexactly(int.from_bytes(await reader.readexactly(4), "big"))
+                has_arrived.set()
+                await may_respond.wait()
+                writer.write((6).to_bytes(4, "big") + bytes(4) + error_code.to_bytes(2, "big"))
+            writer.close()
+
+        async with await asyncio.start_server(serve, "127.0.0.1", 0) as server:
+            connection = await Connection.open(server.sockets[0].getsockname())
+            first = asyncio.create_task(connection.request(HeartbeatRequest("g", 1, "m"), HeartbeatResponse, 0))
+            await has_arrived.wait()
+            first.cancel()
+            may_respond.set()
+            second = await connection.request(HeartbeatRequest("g", 1, "m"), HeartbeatResponse, 0)
+            connection.close()
+            return second.error_code
+
+    assert asyncio.run(error_of_second()) == 0
