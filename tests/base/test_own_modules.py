@@ -40,7 +40,7 @@ def source(tmp_path: Path) -> Path:
 
 def test_every_module_of_the_project_is_found_where_python_finds_it() -> None:
     root, finder = Path(odradek.__file__).parent, OwnFinder()
-    paths = [path for path in root.rglob("*.py") if path.stem != "__init__"]
+    paths = [path.parent if path.stem == "__init__" else path for path in root.rglob("*.py") if path != root / "__init__.py"]
     assert paths
     for path in paths:
         name = ".".join(path.relative_to(root.parent).with_suffix("").parts)
@@ -48,6 +48,7 @@ def test_every_module_of_the_project_is_found_where_python_finds_it() -> None:
         assert ours is not None
         assert usual is not None
         assert (ours.origin, ours.cached, ours.parent, ours.has_location) == (usual.origin, usual.cached, usual.parent, True)
+        assert ours.submodule_search_locations == usual.submodule_search_locations
 
 
 def test_fresh_bytecode_is_read_the_short_way(source: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -86,10 +87,15 @@ def test_machine_code_wins_over_source_and_a_package_over_both(source: Path) -> 
     machine_code.touch()
     found = OwnFinder("shop.").find_spec(NAME, [str(source.parent)])
     source.with_suffix("").mkdir()
+    without_file = OwnFinder("shop.").find_spec(NAME, [str(source.parent)])
+    (source.with_suffix("") / "__init__.py").touch()
+    package = OwnFinder("shop.").find_spec(NAME, [str(source.parent)])
 
     assert found is not None
     assert found.origin == str(machine_code)
-    assert OwnFinder("shop.").find_spec(NAME, [str(source.parent)]) is None
+    assert without_file is None
+    assert package is not None
+    assert package.origin == str(source.with_suffix("") / "__init__.py")
 
 
 @pytest.mark.parametrize(("name", "folder"), [("shop.absent", "shop"), ("other.orders", "shop"), (NAME, "nowhere")])

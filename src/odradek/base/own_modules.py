@@ -1,8 +1,9 @@
-"""A short way to the project's modules, of which a node imports four hundred when it starts.
+"""A short way to the modules of the project and of asyncio, of which a node imports five hundred when it starts.
 
 For each module Python asks three finders, looks twice at its folder and twice at its source, and works out the name of its bytecode two
 times. This finder lists a folder once and reads the same bytecode, after the same check against the source (PEP 552). Whatever is out of
-the ordinary it leaves to Python: packages, a module that is not in the list, bytecode that is missing, old or from another place.
+the ordinary it leaves to Python: a folder without `__init__`, a module that is not in the list, bytecode that is missing, old or from
+another place.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from importlib.util import MAGIC_NUMBER
 from types import CodeType, ModuleType
 from typing import Final, final
 
-PREFIX: Final = "odradek."
+PREFIXES: Final = ("odradek.", "asyncio.")
 # Behind the magic number: no flags, and the time and the size that the source had.
 _HEAD: Final = struct.Struct("<4sIII")
 _UINT32_MAX: Final = 0xFFFF_FFFF
@@ -47,28 +48,34 @@ class _BytecodeLoader(SourceFileLoader):
 
 @final
 class OwnFinder:
-    """Finds the modules whose names begin with `prefix`: machine code before source, as Python does."""
+    """Finds the modules whose names begin with one of `prefixes`: machine code before source, as Python does."""
 
-    def __init__(self, prefix: str = PREFIX) -> None:
-        self._prefix = prefix
+    def __init__(self, prefixes: str | tuple[str, ...] = PREFIXES) -> None:
+        self._prefixes = prefixes
         # The names in each folder as one text, `/a.py/b.py/`: a set would keep an object for each.
         self._names_by_folder: dict[str, str] = {}
 
     def find_spec(self, fullname: str, path: Sequence[str] | None, target: ModuleType | None = None) -> ModuleSpec | None:
         """None lets Python's own finders look."""
-        if not isinstance(path, list) or len(path) != 1 or not fullname.startswith(self._prefix):
+        if not isinstance(path, list) or len(path) != 1 or not fullname.startswith(self._prefixes):
             return None
         folder, last_name = path[0], fullname.rpartition(".")[2]
+        if f"/{last_name}/" not in self._names_in(folder):
+            return self._in_file(fullname, folder, last_name)
+        package = self._in_file(fullname, f"{folder}/{last_name}", "__init__")
+        if package is not None:
+            package.submodule_search_locations = [f"{folder}/{last_name}"]
+        return package
+
+    def _in_file(self, fullname: str, folder: str, stem: str) -> ModuleSpec | None:
         names = self._names_in(folder)
-        if f"/{last_name}/" in names:
-            return None
         for suffix in EXTENSION_SUFFIXES:
-            if f"/{last_name}{suffix}/" in names:
-                return _specification(ExtensionFileLoader(fullname, f"{folder}/{last_name}{suffix}"))
-        if f"/{last_name}.py/" not in names:
+            if f"/{stem}{suffix}/" in names:
+                return _specification(ExtensionFileLoader(fullname, f"{folder}/{stem}{suffix}"))
+        if f"/{stem}.py/" not in names:
             return None
-        bytecode_path = f"{folder}/__pycache__/{last_name}.{sys.implementation.cache_tag}.pyc"
-        specification = _specification(_BytecodeLoader(fullname, f"{folder}/{last_name}.py", bytecode_path))
+        bytecode_path = f"{folder}/__pycache__/{stem}.{sys.implementation.cache_tag}.pyc"
+        specification = _specification(_BytecodeLoader(fullname, f"{folder}/{stem}.py", bytecode_path))
         specification.cached = bytecode_path
         return specification
 
@@ -88,7 +95,7 @@ def _specification(loader: SourceFileLoader | ExtensionFileLoader) -> ModuleSpec
 
 
 def take_short_way() -> None:
-    """Have the project's modules found by `OwnFinder` from now on, unless Python was told to keep bytecode in another way.
+    """Have these modules found by `OwnFinder` from now on, unless Python was told to keep bytecode in another way.
 
     Finders that others have put in front, as `interpreted` does, stay there.
     """
