@@ -21,6 +21,8 @@ OPTIONS: list[dict[str, bool]] = [
     {"frozen": True},
     {"frozen": True, "slots": True},
     {"frozen": True, "slots": True, "kw_only": True},
+    {"frozen": True, "eq": False},
+    {"slots": True, "kw_only": True, "eq": False},
 ]
 
 
@@ -62,7 +64,7 @@ def test_objects_behave_as_those_of_the_standard_library(options: dict[str, bool
         actions: list[Callable[[], object]] = [
             lambda: repr(one),
             lambda: (one == other, one == cls(x=2), one == 1, one != other),
-            lambda: hash(dataclasses.replace(one, tags=())) == hash(dataclasses.replace(other, tags=())),
+            lambda: len({dataclasses.replace(one, tags=()), dataclasses.replace(other, tags=())}),
             lambda: dataclasses.asdict(dataclasses.replace(one, y=7)),
             lambda: [(one.x, each.name, each.kw_only) for each in dataclasses.fields(one)],
             lambda: copy.deepcopy(one) == one,
@@ -109,7 +111,7 @@ def test_first_and_later_objects_take_and_refuse_the_same_arguments(options: dic
         assert made(quick, *call) == made(usual, *call), call
 
 
-@pytest.mark.parametrize("options", OPTIONS[2:], ids=str)
+@pytest.mark.parametrize("options", [options for options in OPTIONS if "frozen" in options], ids=str)
 def test_ordinary_class_that_extends_a_frozen_one_has_attributes_of_its_own(options: dict[str, bool]) -> None:
     child = type("Child", (point(options)(quick_dataclass.dataclass),), {})(x=1)
 

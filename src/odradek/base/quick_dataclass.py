@@ -32,7 +32,7 @@ __all__ = ("dataclass",)
 
 # Compiling an `__init__` takes as long as making so many objects without one.
 OBJECTS_UNCOMPILED_MAX: Final = 12
-# With any other option, or another value of these, the standard library does it all.
+# With any other option the standard library does it all.
 _OPTIONS: Final = frozenset({"frozen", "slots", "kw_only", "eq"})
 _OWN_NAMES: Final = frozenset(
     {"__init__", "__repr__", "__eq__", "__hash__", "__setattr__", "__delattr__", "__getstate__", "__setstate__", "__slots__"}
@@ -45,7 +45,7 @@ _Fields = dict[str, Any]
 
 
 def _made(cls: type, options: dict[str, bool]) -> type:
-    is_usual = options.keys() <= _OPTIONS and options.get("eq", True) and _OWN_NAMES.isdisjoint(cls.__dict__)
+    is_usual = options.keys() <= _OPTIONS and _OWN_NAMES.isdisjoint(cls.__dict__)
     fields = _fields_of(cls) if is_usual and cls.__bases__ == (object,) else None
     if fields is None:
         return dataclasses.dataclass(**options)(cls)
@@ -100,15 +100,15 @@ def _methods(fields: _Fields, options: dict[str, bool]) -> dict[str, object]:
     methods: dict[str, object] = {
         "__init__": _LaterInit(fields, positional, options),
         "__repr__": recursive_repr()(__repr__),
-        "__eq__": __eq__,
-        "__hash__": None,
         "__match_args__": positional,
         # For `copy.replace` of Python 3.13.
         "__replace__": dataclasses.replace,
     }
-    if options.get("frozen", False):
+    if options.get("eq", True):
         hashed = _values_of([name for name, field in fields.items() if (field.compare if field.hash is None else field.hash)])
-        methods |= {"__hash__": lambda self: hash(hashed(self)), "__setattr__": _set_unless_frozen, "__delattr__": _delete_unless_frozen}
+        methods |= {"__eq__": __eq__, "__hash__": (lambda self: hash(hashed(self))) if options.get("frozen", False) else None}
+    if options.get("frozen", False):
+        methods |= {"__setattr__": _set_unless_frozen, "__delattr__": _delete_unless_frozen}
         if options.get("slots", False):
             # For `copy` and `pickle`, which could not set anything.
             methods |= {"__getstate__": _state_of, "__setstate__": _set_state}
@@ -174,7 +174,8 @@ class _LaterDescription(_Later):
         describe = dataclasses.dataclass(init=False, repr=False, eq=False, kw_only=self._options.get("kw_only", False))
         twin: Any = describe(type(cls.__name__, (), namespace))
         parameters = twin.__dataclass_params__
-        parameters.init = parameters.repr = parameters.eq = True
+        parameters.init = parameters.repr = True
+        parameters.eq = self._options.get("eq", True)
         parameters.frozen = self._options.get("frozen", False)
         cls.__dataclass_fields__, cls.__dataclass_params__ = twin.__dataclass_fields__, parameters
         return getattr(twin, self._name)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from odradek.base.quick_dataclass import dataclass
 
 
 @dataclass(slots=True)
