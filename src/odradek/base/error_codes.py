@@ -9,7 +9,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from enum import IntEnum
 from types import MappingProxyType
-from typing import Final, NamedTuple
+from typing import Final
+
+from odradek.base.quick_tuple import NamedTuple
 
 
 class ErrorCode(IntEnum):

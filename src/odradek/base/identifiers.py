@@ -8,7 +8,9 @@ from __future__ import annotations
 
 import random
 from base64 import urlsafe_b64decode, urlsafe_b64encode
-from typing import NamedTuple, NewType
+from typing import NewType
+
+from odradek.base.quick_tuple import NamedTuple
 
 NodeId = NewType("NodeId", int)
 Uuid = NewType("Uuid", bytes)

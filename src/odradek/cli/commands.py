@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Final, NamedTuple
+from typing import Final
+
+from odradek.base.quick_tuple import NamedTuple
 
 
 class Entry(NamedTuple):

@@ -10,7 +10,8 @@ ASCII, which every encoding reads alike.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from typing import NamedTuple
+
+from odradek.base.quick_tuple import NamedTuple
 
 _WHITE = " \t\f"
 _ESCAPED = {"t": "\t", "n": "\n", "r": "\r", "f": "\f"}

@@ -14,9 +14,10 @@ Leaves to others: which source of a value wins (`settings`, `broker.configs.dyna
 from __future__ import annotations
 
 from enum import Enum, IntEnum
-from typing import Generic, NamedTuple, TypeVar, final
+from typing import Generic, TypeVar, final
 
 from odradek.base.errors import SettingError
+from odradek.base.quick_tuple import NamedTuple
 from odradek.config.validators import Elements, Validator
 from odradek.config.value_text import SettingType, format_value, parse_value
 

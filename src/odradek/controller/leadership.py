@@ -8,9 +8,10 @@ change.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator
-from typing import Any, NamedTuple
+from typing import Any
 
 from odradek.base.identifiers import Uuid
+from odradek.base.quick_tuple import NamedTuple
 from odradek.controller.partition_change import Election, PartitionChange, PartitionChangeRules
 from odradek.controller.placement import directory_for_new_replica
 from odradek.controller.topic_defaults import TopicDefaults

@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import field
-from typing import NamedTuple
 
 from odradek.base.quick_dataclass import dataclass
+from odradek.base.quick_tuple import NamedTuple
 from odradek.protocol.internal_records.metadata import ClientQuotaRecord, EntityData
 
 

@@ -11,9 +11,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import field
 from types import MappingProxyType
-from typing import NamedTuple
 
 from odradek.base.quick_dataclass import dataclass
+from odradek.base.quick_tuple import NamedTuple
 from odradek.config.resource_type import CLUSTER_DEFAULT, ResourceType
 from odradek.protocol.internal_records.metadata import ConfigRecord
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from dataclasses import field
-from typing import NamedTuple
 
 from odradek.base.quick_dataclass import dataclass
+from odradek.base.quick_tuple import NamedTuple
 from odradek.protocol.internal_records.metadata import RemoveUserScramCredentialRecord, UserScramCredentialRecord
 from odradek.security.sasl.scram_credential import NUMBER_BY_MECHANISM, ScramCredential
 

@@ -10,10 +10,11 @@ import asyncio
 from collections.abc import Callable
 from functools import partial
 from itertools import count
-from typing import Final, NamedTuple, TypeVar, final
+from typing import Final, TypeVar, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import ProtocolViolation
+from odradek.base.quick_tuple import NamedTuple
 from odradek.net.frame_exchange import FrameExchange
 from odradek.net.network import Network
 from odradek.protocol import apis

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import NamedTuple
 
+from odradek.base.quick_tuple import NamedTuple
 from odradek.raft import membership
 from odradek.raft.effects import SendRequest
 from odradek.raft.log_outline import OffsetAndEpoch

@@ -7,7 +7,8 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Iterable
-from typing import NamedTuple
+
+from odradek.base.quick_tuple import NamedTuple
 
 
 class OffsetAndEpoch(NamedTuple):

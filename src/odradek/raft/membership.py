@@ -11,10 +11,11 @@ Requests are refused in the order and with the errors of Apache Kafka (`AddVoter
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import Final, NamedTuple
+from typing import Final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import ZERO_UUID, uuid_to_text
+from odradek.base.quick_tuple import NamedTuple
 from odradek.raft import log_serving
 from odradek.raft.control_records import kraft_version_record, voters_record
 from odradek.raft.effects import Respond, SendRequest

@@ -11,10 +11,10 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
-from typing import NamedTuple
 
 from odradek.base.errors import CorruptRecords
 from odradek.base.quick_dataclass import dataclass
+from odradek.base.quick_tuple import NamedTuple
 from odradek.protocol.internal_records.raft import SnapshotHeaderRecord
 from odradek.raft.batches import BATCH_SIZE_MAX, read_batches
 from odradek.raft.control_records import QuorumHistory, quorum_records, snapshot_footer, snapshot_header

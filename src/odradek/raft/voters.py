@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
-from typing import NamedTuple
 
 from odradek.base.identifiers import ZERO_UUID, Uuid
 from odradek.base.quick_dataclass import dataclass
+from odradek.base.quick_tuple import NamedTuple
 from odradek.protocol.internal_records import raft as records
 
 

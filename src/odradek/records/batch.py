@@ -7,9 +7,10 @@ A piece of a log is any run of batches; the last may be cut off, as in a fetch r
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Final, NamedTuple
+from typing import Final
 
 from odradek.base.errors import CorruptRecords
+from odradek.base.quick_tuple import NamedTuple
 from odradek.records.compression import Codec, decompress
 from odradek.records.header import CURRENT_MAGIC, HEADER_SIZE, BatchHeader, batch_size_at, is_crc_right, parse_header
 from odradek.records.legacy import check_legacy_crc, legacy_header, read_legacy_records

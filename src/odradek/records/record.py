@@ -7,10 +7,10 @@ and a call for each would cost more than all the rest. Whatever is malformed lea
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import NamedTuple
 
 from odradek.base.errors import CorruptRecords, Misuse, ProtocolViolation
 from odradek.base.quick_dataclass import dataclass
+from odradek.base.quick_tuple import NamedTuple
 from odradek.wire.varint import read_varint, read_varlong, write_varint, write_varlong
 
 # A record costs at least: length, attributes, two deltas, key and value sizes, count of headers.

@@ -11,12 +11,13 @@ Leaves to the log: offsets, leader epoch, and the time of the append (`message.t
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Final, NamedTuple
+from typing import Final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import CorruptRecords, TooMuchToOpen
 from odradek.base.identifiers import NO_TIMESTAMP
 from odradek.base.quick_dataclass import dataclass
+from odradek.base.quick_tuple import NamedTuple
 from odradek.records.batch import batch_body
 from odradek.records.builder import assemble_batch, encode_batch
 from odradek.records.compression import Codec, compress

@@ -9,8 +9,9 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterable, Mapping
-from typing import Final, NamedTuple, final
+from typing import Final, final
 
+from odradek.base.quick_tuple import NamedTuple
 from odradek.security.quota_keys import CLIENT_ID, CONNECTION_CREATION_RATE, IP, USER
 
 # Parts of an entity by type: a name, or None for everybody who has no limit of his own.

@@ -8,9 +8,10 @@ version on one listener look the same to every client.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final, NamedTuple
+from typing import Final
 
 from odradek.base.identifiers import Uuid
+from odradek.base.quick_tuple import NamedTuple
 from odradek.metadata.cluster import ClusterImage
 from odradek.metadata.topics import TopicImage
 from odradek.protocol.messages.metadata import MetadataResponseTopic

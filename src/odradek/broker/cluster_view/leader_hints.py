@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
+from odradek.base.quick_tuple import NamedTuple
 from odradek.metadata.partition_registration import PartitionRegistration
 
 if TYPE_CHECKING:

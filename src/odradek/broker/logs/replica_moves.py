@@ -11,10 +11,11 @@ import logging
 from collections.abc import Callable, Mapping
 from concurrent.futures import Executor
 from functools import partial
-from typing import Final, NamedTuple, final
+from typing import Final, final
 
 from odradek.base.errors import StorageFailure
 from odradek.base.identifiers import TopicPartition
+from odradek.base.quick_tuple import NamedTuple
 from odradek.broker.background import Tasks
 from odradek.broker.logs.cleaner import LogCleaner
 from odradek.broker.replicas.partition import Partition

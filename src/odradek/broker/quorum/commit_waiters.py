@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from typing import NamedTuple, final
+from typing import final
+
+from odradek.base.quick_tuple import NamedTuple
 
 
 class _Waiter(NamedTuple):

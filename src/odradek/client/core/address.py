@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple
+from typing import Final
 
 from odradek.base.errors import Misuse
+from odradek.base.quick_tuple import NamedTuple
 
 PORT_DEFAULT: Final = 9092
 PORT_MAX: Final = 65535

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple
-
+from odradek.base.quick_tuple import NamedTuple
 from odradek.config.broker.network_settings import (
     CONNECTIONS_MAX_IDLE_MS,
     CONNECTIONS_MAX_REAUTH_MS,

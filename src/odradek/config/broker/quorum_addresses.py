@@ -8,10 +8,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
-from typing import NamedTuple, final
+from typing import final
 
 from odradek.base.errors import SettingError
 from odradek.base.identifiers import ZERO_UUID, NodeId, Uuid, uuid_from_text
+from odradek.base.quick_tuple import NamedTuple
 
 _HOST_AND_PORT = re.compile(r"^(?:[0-9a-zA-Z\-%._]*://)?\[?([0-9a-zA-Z\-%._:]*)\]?:([0-9]+)$")
 _VOTERS = "controller.quorum.voters"

@@ -8,9 +8,10 @@ these values again. Credentials that are not given are looked for in the environ
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Final, NamedTuple
+from typing import Final
 
 from odradek.base.errors import SettingError
+from odradek.base.quick_tuple import NamedTuple
 from odradek.config.broker.own_settings import REMOTE_STORE_URL
 from odradek.config.broker.remote_settings import (
     REMOTE_LOG_METADATA_MANAGER_IMPL_PREFIX,

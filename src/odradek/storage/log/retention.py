@@ -17,8 +17,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from enum import Enum
 from itertools import islice
-from typing import NamedTuple
 
+from odradek.base.quick_tuple import NamedTuple
 from odradek.config.topic.log_configuration import AS_WHOLE_LOG, LONG_MAX
 from odradek.storage.log.flush_work import FlushWork
 from odradek.storage.log.log import Log

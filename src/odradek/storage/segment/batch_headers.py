@@ -6,9 +6,9 @@ Readers who only want a position use `batch_walk`, recovery, which checks every 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import NamedTuple
 
 from odradek.base.errors import CorruptRecords
+from odradek.base.quick_tuple import NamedTuple
 from odradek.records.header import HEADER_SIZE, BatchHeader, parse_header
 from odradek.storage.files.filesystem import File
 from odradek.storage.segment.batch_search import HEADER_BLOCK_BYTES
