@@ -65,18 +65,39 @@ def test_module_that_is_not_there_or_loaded_already_is_left_alone() -> None:
     assert not isinstance(os, LaterModule)
 
 
+def test_error_is_logged_with_its_traceback_when_no_descriptor_is_left(tmp_path: Path) -> None:
+    program = tmp_path / "program.py"
+    program.write_text("""
+from odradek.base.later_modules import NOT_FOR_START, put_off
+put_off(*NOT_FOR_START)
+import logging, os, resource, sys
+from odradek.base.structured_log import HumanFormatter, JsonFormatter
+resource.setrlimit(resource.RLIMIT_NOFILE, (32, 32))
+try:
+    while True:
+        os.open(os.devnull, os.O_RDONLY)
+except OSError:
+    record = logging.makeLogRecord({"msg": "it failed", "levelno": logging.ERROR, "exc_info": sys.exc_info()})
+    print(HumanFormatter().format(record), JsonFormatter().format(record))
+""")
+    environment = {**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)}
+    output = subprocess.check_output([sys.executable, program], env=environment, text=True)
+
+    assert (output.count("it failed"), output.count("Too many open files")) == (2, 2)
+
+
 def test_node_has_no_tls_until_a_connection_needs_it() -> None:
     program = (
         "import sys\n"
-        "from odradek.base.later_modules import ASYNCIO_TLS, SELDOM_DECIDED, SELDOM_USED, put_off\n"
-        "put_off(*SELDOM_USED, ASYNCIO_TLS, *SELDOM_DECIDED)\n"
+        "from odradek.base.later_modules import ASYNCIO_TLS, NOT_FOR_START, SELDOM_USED, put_off\n"
+        "put_off(*SELDOM_USED, *NOT_FOR_START, ASYNCIO_TLS)\n"
         "import asyncio, odradek.cli.up, odradek.broker.main, odradek.broker.assembly\n"
         "from odradek.net.network import SystemNetwork\n"
         "async def talk():\n"
         "    server = await asyncio.start_server(lambda reader, writer: writer.close(), '127.0.0.1', 0)\n"
         "    (await SystemNetwork().connect(*server.sockets[0].getsockname())).close()\n"
         "    print(*sorted({'_ssl', '_hashlib', '_lzma', '_bz2'} & sys.modules.keys()))\n"
-        "    print(*sorted(set(SELDOM_DECIDED) & {name for name, module in sys.modules.items() if type(module).__name__ == 'module'}))\n"
+        "    print(*sorted(name for name in NOT_FOR_START if type(sys.modules[name]).__name__ == 'module'))\n"
         "    try: await asyncio.open_connection(*server.sockets[0].getsockname(), ssl=True)\n"
         "    except ConnectionError: print('_ssl' in sys.modules)\n"
         "asyncio.run(talk())\n"

@@ -57,6 +57,9 @@ NOT_AT_THE_START = {
     "odradek.broker.metrics.pushed_metrics",
     "odradek.broker.metrics.text",
     "odradek.cli.port_owner",
+    "odradek.client.core.address",
+    "odradek.config.group.table",
+    "odradek.protocol.messages.vote",
     "odradek.schema.compatibility",
     "odradek.security.jaas",
     "odradek.security.sasl.scram",
@@ -108,6 +111,28 @@ def test_everything_that_a_request_can_need_is_loaded_ahead() -> None:
     handlers = {f"odradek.broker.handlers.{path.stem}" for path in (SOURCES / "broker" / "handlers").glob("[a-z]*.py")}
     messages = {f"odradek.protocol.messages.{path.stem}" for path in (SOURCES / "protocol" / "messages").glob("[a-z]*.py")}
     assert (wanted | handlers | messages) - loaded == set()
+
+
+def test_what_the_command_line_has_put_off_is_loaded_ahead_too() -> None:
+    program = """
+import sys
+from odradek.base.later_modules import LaterModule
+from odradek.cli.main import main
+sys.argv = ["odradek", "up", "--help"]
+main()
+import odradek.broker.main
+from odradek.broker.late_imports import late_modules, load
+def waiting():
+    return [name for name, module in sys.modules.items() if type(module) is LaterModule and name.startswith(("odradek.", "shutil"))]
+assert "odradek.controller.topic_deletion" in waiting()
+for name in late_modules():
+    load(name)
+assert not waiting(), waiting()
+"""
+    environment = {**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)}
+    done = subprocess.run([sys.executable, "-c", program], env=environment, check=False, capture_output=True, text=True)
+
+    assert (done.returncode, done.stderr) == (0, "")
 
 
 def test_large_libraries_wait_for_their_first_use_which_needs_no_free_descriptor() -> None:

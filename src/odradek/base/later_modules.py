@@ -28,7 +28,9 @@ SELDOM_DECIDED: Final = tuple(
     for name in (
         "acl_changes",
         "configs",
+        "delegation_tokens",
         "elections",
+        "features",
         "partition_creation",
         "quota_changes",
         "reassignment",
@@ -36,6 +38,8 @@ SELDOM_DECIDED: Final = tuple(
         "topic_deletion",
     )
 )
+# What a node will need sooner or later, and its start does not. One with many clients loads it ahead (`broker.late_imports`).
+NOT_FOR_START: Final = ("tokenize", "shutil", "datetime", *SELDOM_DECIDED, "odradek.raft.describe")
 
 _loading: Final = RLock()
 

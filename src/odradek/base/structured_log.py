@@ -12,8 +12,8 @@ from __future__ import annotations
 
 import json
 import logging
-from collections.abc import Mapping
-from datetime import UTC, datetime
+import time
+from collections.abc import Callable, Mapping
 from enum import StrEnum
 from typing import Final, TextIO
 
@@ -90,13 +90,18 @@ def fields_of(record: logging.LogRecord) -> dict[str, object]:
     return {name: value for name, value in vars(record).items() if name not in _OWN_ATTRIBUTES}
 
 
+def _moment(record: logging.LogRecord, form: str, in_zone: Callable[[float], time.struct_time]) -> str:
+    """With milliseconds. Not by `datetime`, which a node loads late: the line that says that descriptors have run out must need none."""
+    seconds, microseconds = divmod(round(record.created * 1_000_000), 1_000_000)
+    return f"{time.strftime(form, in_zone(seconds))}.{microseconds // 1000:03d}"
+
+
 class HumanFormatter(logging.Formatter):
     """`12:30:01.250 INFO  became leader partition=orders-0 leader_epoch=3`, local time, a traceback on lines of its own."""
 
     def format(self, record: logging.LogRecord) -> str:
-        moment = datetime.fromtimestamp(record.created)
         words = [
-            f"{moment:%H:%M:%S}.{moment.microsecond // 1000:03d}",
+            _moment(record, "%H:%M:%S", time.localtime),
             f"{level_name(record.levelno):<5}",
             _on_one_line(record.getMessage()),
             *(f"{name}={_human_value(value)}" for name, value in fields_of(record).items()),
@@ -109,7 +114,7 @@ class JsonFormatter(logging.Formatter):
     """One JSON object a line: `time` (UTC), `level`, `logger`, `message`, then the fields."""
 
     def format(self, record: logging.LogRecord) -> str:
-        moment = datetime.fromtimestamp(record.created, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
+        moment = _moment(record, "%Y-%m-%dT%H:%M:%S", time.gmtime) + "Z"
         event: dict[str, object] = {
             "time": moment,
             "level": level_name(record.levelno),

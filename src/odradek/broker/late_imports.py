@@ -10,11 +10,11 @@ and snappy, which would be half of it all, wait for their first use (`base.large
 from __future__ import annotations
 
 import asyncio
-import importlib
 from collections.abc import Callable, Iterator
 from typing import Final
 
 from odradek.base.large_library import keep_descriptors
+from odradek.base.later_modules import NOT_FOR_START, load_now
 from odradek.protocol import apis
 
 # More than the other nodes of a usual cluster and somebody who tries something have together.
@@ -35,6 +35,8 @@ OTHERS: Final = (
     "odradek.broker.metrics.pushed_metrics",
     "odradek.broker.transactions.effects",
     "odradek.broker.transactions.markers",
+    "odradek.config.client_metrics.table",
+    "odradek.config.group.table",
     "odradek.coordinator.group.consumer.steps",
     "odradek.coordinator.group.records",
     "odradek.coordinator.group.settings",
@@ -43,6 +45,7 @@ OTHERS: Final = (
     "odradek.coordinator.transaction.records",
     "odradek.coordinator.transaction.settings",
     "odradek.coordinator.transaction.shard",
+    "odradek.raft.wire.codecs",
     "odradek.records.lz4_framing",
     "odradek.records.snappy_framing",
     "zstandard",
@@ -55,6 +58,7 @@ def late_modules() -> Iterator[str]:
         yield f"odradek.protocol.messages.{module}"
         yield f"odradek.broker.handlers.{module}"
     yield from OTHERS
+    yield from NOT_FOR_START
 
 
 async def load_late(
@@ -84,7 +88,7 @@ async def load_late(
 def load(name: str) -> None:
     """Import `name` if there is such a module: not every API has a handler, nor every machine each codec or `_ctypes`."""
     try:
-        importlib.import_module(name)
+        load_now(name)
     except ModuleNotFoundError as error:
         if error.name not in (name, f"_{name}"):
             raise

@@ -30,11 +30,12 @@ def main(arguments: Sequence[str] | None = None) -> int:
     if sys.argv[1:2] in NODE_COMMANDS:
         # Before anything imports them: what runs for months does not carry what it never uses.
         with without_collector(is_for_good=True):
-            from odradek.base.later_modules import ASYNCIO_TLS, SELDOM_DECIDED, SELDOM_USED, put_off
+            from odradek.base.later_modules import ASYNCIO_TLS, NOT_FOR_START, SELDOM_USED, put_off
             from odradek.base.own_modules import take_short_way
 
             take_short_way()
-            put_off(*SELDOM_USED, ASYNCIO_TLS, *SELDOM_DECIDED)
+            # The last one imports asyncio, and with it whatever is not put off by then.
+            put_off(*SELDOM_USED, *NOT_FOR_START, ASYNCIO_TLS)
     end.code = _run(sys.argv[1:], has_process=True)
     return end.code
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import argparse
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from odradek.base.errors import Misuse
 from odradek.base.quick_dataclass import dataclass
@@ -17,9 +17,11 @@ from odradek.broker.loopback import is_loopback
 from odradek.cli.node_properties import read_properties_file, up_properties
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.cli.secured_node import check_folder_of_member, is_secured, secured
-from odradek.client.core.address import Address, parse_addresses
 from odradek.config.broker.node_settings import NODE_ID
 from odradek.config.broker.settings_file import load_broker_settings
+
+if TYPE_CHECKING:
+    from odradek.client.core.address import Address
 
 JOINED_PROPERTIES: Final = "joined.properties"
 
@@ -74,6 +76,8 @@ def cluster_addresses(text: str) -> Sequence[Address]:
     Raises:
         argparse.ArgumentTypeError: there is none, or one is malformed.
     """
+    from odradek.client.core.address import parse_addresses
+
     try:
         return parse_addresses(text)
     except Misuse as error:

@@ -10,7 +10,8 @@ from collections.abc import Mapping, Sequence
 from types import MappingProxyType
 
 from odradek.base.errors import StartRefused
-from odradek.controller.features import min_insync_replicas_record
+from odradek.config.broker.log_settings import MIN_INSYNC_REPLICAS
+from odradek.config.resource_type import CLUSTER_DEFAULT, ResourceType
 from odradek.controller.topic_defaults import TopicDefaults
 from odradek.metadata.feature_levels import (
     ELIGIBLE_LEADER_REPLICAS_VERSION,
@@ -26,6 +27,7 @@ from odradek.metadata.record_codec import MetadataRecord
 from odradek.protocol.internal_records.metadata import (
     AbortTransactionRecord,
     BeginTransactionRecord,
+    ConfigRecord,
     EndTransactionRecord,
     FeatureLevelRecord,
 )
@@ -74,3 +76,13 @@ def activation_records(
     if is_transaction_open:
         opening.insert(0, AbortTransactionRecord(reason=ABORT_REASON))
     return [*opening, *records, EndTransactionRecord()]
+
+
+def min_insync_replicas_record(defaults: TopicDefaults) -> ConfigRecord:
+    """The cluster-wide min.insync.replicas that eligible leader replicas need."""
+    return ConfigRecord(
+        resource_type=ResourceType.BROKER,
+        resource_name=CLUSTER_DEFAULT,
+        name=MIN_INSYNC_REPLICAS.name,
+        value=str(defaults.static_min_insync_replicas),
+    )

@@ -12,8 +12,6 @@ from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused, SettingError
 from odradek.config.broker.dynamic import applicable, merged_settings
 from odradek.config.broker.log_settings import CORDONED_LOG_DIRS
-from odradek.config.client_metrics.table import validate_client_metrics_overrides
-from odradek.config.group.table import validate_group_overrides
 from odradek.config.resource_type import RESOURCE_TYPES, ConfigSource, ResourceType
 from odradek.config.setting import Setting
 from odradek.config.settings import Settings
@@ -79,8 +77,12 @@ class ConfigRules:
                     )
                 return _broker_name_refusal(resource.name)
             case ResourceType.CLIENT_METRICS:
+                from odradek.config.client_metrics.table import validate_client_metrics_overrides
+
                 validate_client_metrics_overrides(resource.name, after)
             case ResourceType.GROUP:
+                from odradek.config.group.table import validate_group_overrides
+
                 if not resource.name:
                     return Refusal(ErrorCode.INVALID_REQUEST, "Default group resources are not allowed.")
                 validate_group_overrides(after, self._broker_settings(image))

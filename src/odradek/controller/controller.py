@@ -23,7 +23,9 @@ from odradek.base.quick_dataclass import dataclass
 from odradek.controller import (
     acl_changes,
     configs,
+    delegation_tokens,
     elections,
+    features,
     partition_creation,
     quota_changes,
     reassignment,
@@ -33,13 +35,12 @@ from odradek.controller import (
 from odradek.controller.activation import activation_records
 from odradek.controller.brokers import BrokerDecisions, BrokerSessions, decide_register_controller
 from odradek.controller.config_rules import ConfigRules
-from odradek.controller.delegation_tokens import TokenDecisions, TokenRules, expired_tokens
 from odradek.controller.directory_assignment import decide_assign_replicas_to_dirs
-from odradek.controller.features import FeatureUpdates
 from odradek.controller.in_sync_changes import decide_alter_partition
 from odradek.controller.leadership import Leadership
 from odradek.controller.periodic_elections import ElectionTimes, PeriodicElections
 from odradek.controller.producer_ids import decide_allocate_producer_ids
+from odradek.controller.token_lifetime import TokenRules, expired_tokens
 from odradek.controller.topic_creation import CreateTopics
 from odradek.controller.topic_defaults import TopicDefaults
 from odradek.controller.topic_names import TopicNameCollisions
@@ -283,7 +284,7 @@ class Controller:
         return _widened(decide_allocate_producer_ids(self._image, cast("AllocateProducerIdsRequest", request)))
 
     def _update_features(self, request: Message, situation: Situation) -> ControllerDecision:
-        updates = FeatureUpdates(
+        updates = features.FeatureUpdates(
             image=self._image,
             node_id=self._settings.node_id,
             kraft_version=situation.kraft_version,
@@ -330,8 +331,8 @@ class Controller:
     def _expire_token(self, request: Message, situation: Situation) -> ControllerDecision:
         return _widened(self._tokens(situation).expire(cast("ExpireDelegationTokenRequest", request)))
 
-    def _tokens(self, situation: Situation) -> TokenDecisions:
-        return TokenDecisions(self._image, self._settings.tokens, situation.principal, situation.wall_ms)
+    def _tokens(self, situation: Situation) -> delegation_tokens.TokenDecisions:
+        return delegation_tokens.TokenDecisions(self._image, self._settings.tokens, situation.principal, situation.wall_ms)
 
     def _end_tokens(self, situation: Situation) -> list[MetadataRecord]:
         if situation.now_ms < self._tokens_due_ms:

@@ -12,7 +12,7 @@ from typing import Final, final
 from odradek.base.decision import Decision
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
-from odradek.base.quick_dataclass import dataclass
+from odradek.controller.token_lifetime import TokenRules
 from odradek.metadata.delegation_tokens import DelegationToken, DelegationTokensImage
 from odradek.metadata.image import MetadataImage
 from odradek.metadata.record_codec import MetadataRecord
@@ -25,17 +25,6 @@ from odradek.security.sasl.tokens import token_hmac
 
 # The release that brought tokens into the metadata log, by the level of its metadata.version.
 TOKENS_SINCE: Final = 14
-
-
-@final
-@dataclass(frozen=True, slots=True)
-class TokenRules:
-    """The settings `delegation.token.*`. Without a secret there are no tokens."""
-
-    secret_key: str | None = None
-    expiry_ms: int = 86_400_000
-    lifetime_ms_max: int = 604_800_000
-    check_interval_ms: int = 3_600_000
 
 
 @final
@@ -125,12 +114,6 @@ def owner_of(request: CreateDelegationTokenRequest, principal: str) -> str:
     if not request.owner_principal_type or not request.owner_principal_name:
         return principal
     return f"{request.owner_principal_type}:{request.owner_principal_name}"
-
-
-def expired_tokens(image: MetadataImage, now_ms: int) -> list[MetadataRecord]:
-    """The records that take away what nobody can use any more."""
-    tokens = image.delegation_tokens.tokens.values()
-    return [RemoveDelegationTokenRecord(token_id=token.token_id) for token in tokens if token.expiration_timestamp_ms < now_ms]
 
 
 def _records(token: DelegationToken) -> list[MetadataRecord]:

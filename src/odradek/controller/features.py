@@ -12,7 +12,7 @@ from odradek.base.decision import Decision
 from odradek.base.error_codes import ErrorCode
 from odradek.base.quick_dataclass import dataclass
 from odradek.config.broker.log_settings import MIN_INSYNC_REPLICAS
-from odradek.config.resource_type import CLUSTER_DEFAULT, ResourceType
+from odradek.controller.activation import min_insync_replicas_record
 from odradek.controller.refusal import Refusal
 from odradek.controller.topic_defaults import TopicDefaults
 from odradek.metadata.feature_levels import (
@@ -27,7 +27,7 @@ from odradek.metadata.image import MetadataImage
 from odradek.metadata.record_codec import MetadataRecord
 from odradek.metadata.version_range import VersionRange
 from odradek.protocol.field_versions import UPDATE_FEATURES_RESULTS_UNTIL
-from odradek.protocol.internal_records.metadata import ConfigRecord, FeatureLevelRecord
+from odradek.protocol.internal_records.metadata import FeatureLevelRecord
 from odradek.protocol.message import Message
 from odradek.protocol.messages.update_features import UpdatableFeatureResult, UpdateFeaturesRequest, UpdateFeaturesResponse
 
@@ -145,16 +145,6 @@ def raises_kraft_version(request: UpdateFeaturesRequest, response: Message, kraf
     if request.validate_only or response.error_code != ErrorCode.NONE:
         return False
     return any(update.feature == KRAFT_VERSION and update.max_version_level > kraft_version for update in request.feature_updates)
-
-
-def min_insync_replicas_record(defaults: TopicDefaults) -> ConfigRecord:
-    """The cluster-wide min.insync.replicas that eligible leader replicas need."""
-    return ConfigRecord(
-        resource_type=ResourceType.BROKER,
-        resource_name=CLUSTER_DEFAULT,
-        name=MIN_INSYNC_REPLICAS.name,
-        value=str(defaults.static_min_insync_replicas),
-    )
 
 
 def _outside(who: str, level: int, supported: VersionRange) -> str | None:

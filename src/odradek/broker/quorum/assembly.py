@@ -29,8 +29,8 @@ from odradek.config.settings import Settings
 from odradek.config.topic.log_configuration import LogConfiguration
 from odradek.controller.config_rules import ConfigRules
 from odradek.controller.controller import Controller, ControllerSettings
-from odradek.controller.delegation_tokens import TokenRules
 from odradek.controller.periodic_elections import ElectionTimes
+from odradek.controller.token_lifetime import TokenRules
 from odradek.controller.topic_defaults import TopicDefaults
 from odradek.metadata import cluster
 from odradek.net.peer_client import PeerClient

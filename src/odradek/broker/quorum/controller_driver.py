@@ -23,6 +23,7 @@ from collections.abc import Sequence
 from concurrent.futures import Executor
 from contextlib import suppress
 from dataclasses import replace
+from typing import TYPE_CHECKING, cast
 
 from odradek.base.clock import Clock
 from odradek.base.error_codes import ErrorCode
@@ -35,21 +36,22 @@ from odradek.broker.quorum.raft_peers import respond
 from odradek.broker.quorum.snapshot_writer import SnapshotWriter
 from odradek.broker.quorum.staged_decision import StagedDecision
 from odradek.broker.quorum.stored_quorum import snapshot_to_load
+from odradek.controller import features
 from odradek.controller.brokers import look_interval_ms
 from odradek.controller.controller import Controller, MetadataUpdate, Situation
-from odradek.controller.features import raises_kraft_version
 from odradek.metadata.delta import MetadataDelta
 from odradek.metadata.record_codec import MetadataRecord, decode_metadata_records, encode_metadata_records
+from odradek.protocol import api_keys
 from odradek.protocol.internal_records.metadata import NoOpRecord
 from odradek.protocol.message import Message
-from odradek.protocol.messages.add_raft_voter import AddRaftVoterRequest
-from odradek.protocol.messages.describe_quorum import DescribeQuorumRequest
-from odradek.protocol.messages.remove_raft_voter import RemoveRaftVoterRequest
-from odradek.protocol.messages.update_features import UpdateFeaturesRequest
+from odradek.raft import describe
 from odradek.raft.batches import ReadBatch, pack
-from odradek.raft.describe import describe_quorum
 from odradek.raft.snapshot_schedule import SnapshotSettings
 from odradek.storage.errors import NoDescriptors, NoRoom
+
+if TYPE_CHECKING:
+    from odradek.protocol.messages.describe_quorum import DescribeQuorumRequest
+    from odradek.protocol.messages.update_features import UpdateFeaturesRequest
 
 log = logging.getLogger("odradek.broker.controller_driver")
 
@@ -163,16 +165,14 @@ class ControllerDriver:
         """
         if not self._is_running or not self.is_active:
             raise RequestRefused(ErrorCode.NOT_CONTROLLER, "The controller of this node is not active.")
-        if isinstance(message, DescribeQuorumRequest):
-            now_ms = self._clock.monotonic_ms()
-            ahead_ms = self._clock.now_ms() - now_ms
-            return describe_quorum(self._raft.node, message, api_version, now_ms, self._raft.heard_at_ms, wall_clock_ahead_ms=ahead_ms)
-        if isinstance(message, AddRaftVoterRequest | RemoveRaftVoterRequest):
+        if message.API_KEY == api_keys.DESCRIBE_QUORUM:
+            return self._describe_quorum(cast("DescribeQuorumRequest", message), api_version)
+        if message.API_KEY in (api_keys.ADD_RAFT_VOTER, api_keys.REMOVE_RAFT_VOTER):
             return await respond(self._raft, message, api_version)
         if len(self._staged) >= STAGED_MAX:
             raise RequestRefused(ErrorCode.REQUEST_TIMED_OUT, "The controller has more requests than it can write.")
         decision = self._controller.decide(message, self._situation(api_version, principal))
-        if isinstance(message, UpdateFeaturesRequest) and raises_kraft_version(message, decision.response, self._raft.node.kraft_version):
+        if self._raises_kraft_version(message, decision.response):
             await self._raft.upgrade()
             self._publish(MetadataUpdate(self._publisher.image, None))
         # The snapshot file and the log hold one decision whole or not at all; larger ones than a batch do not exist (10,000 records).
@@ -180,6 +180,16 @@ class ControllerDriver:
         if staged is not None:
             await staged.outcome()
         return decision.response
+
+    def _describe_quorum(self, request: DescribeQuorumRequest, api_version: int) -> Message:
+        now_ms = self._clock.monotonic_ms()
+        ahead_ms = self._clock.now_ms() - now_ms
+        return describe.describe_quorum(self._raft.node, request, api_version, now_ms, self._raft.heard_at_ms, wall_clock_ahead_ms=ahead_ms)
+
+    def _raises_kraft_version(self, request: Message, response: Message) -> bool:
+        if request.API_KEY != api_keys.UPDATE_FEATURES:
+            return False
+        return features.raises_kraft_version(cast("UpdateFeaturesRequest", request), response, self._raft.node.kraft_version)
 
     async def stop(self) -> None:
         """Commit what is staged, then no more, and leave the quorum to the others."""

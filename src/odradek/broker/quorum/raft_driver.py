@@ -69,9 +69,7 @@ from odradek.raft.node import RaftNode, RaftTimeouts
 from odradek.raft.quorum_state_file import QuorumStateFile
 from odradek.raft.snapshot_files import Snapshot, SnapshotId
 from odradek.raft.voters import Voter, VoterEndpoint, VoterSet
-from odradek.raft.wire.common import Dialect
-from odradek.raft.wire.fetch import RESPONSE_BYTES_MAX
-from odradek.raft.wire.fetch_snapshot import PART_BYTES_MAX
+from odradek.raft.wire.common import PART_BYTES_MAX, RESPONSE_BYTES_MAX, Dialect
 from odradek.storage.errors import NoRoom
 
 log = logging.getLogger("odradek.broker.raft_driver")

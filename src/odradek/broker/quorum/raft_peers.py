@@ -6,26 +6,17 @@ import asyncio
 import logging
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import Any, Final, NamedTuple, Protocol, final
+from typing import Protocol, final
 
 from odradek.base.errors import ProtocolViolation
 from odradek.broker.quorum.voters import controller_address
 from odradek.net.peer_client import Address, PeerClient
 from odradek.protocol.message import Message
-from odradek.protocol.messages import add_raft_voter as wire_add
-from odradek.protocol.messages import begin_quorum_epoch as wire_begin
-from odradek.protocol.messages import end_quorum_epoch as wire_end
-from odradek.protocol.messages import fetch as wire_fetch
-from odradek.protocol.messages import fetch_snapshot as wire_snapshot
-from odradek.protocol.messages import remove_raft_voter as wire_remove
-from odradek.protocol.messages import update_raft_voter as wire_update
-from odradek.protocol.messages import vote as wire_vote
 from odradek.protocol.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from odradek.raft import messages
 from odradek.raft.effects import SendRequest
 from odradek.raft.events import RequestFailed, ResponseReceived
 from odradek.raft.messages import PeerRequest, PeerResponse
-from odradek.raft.wire import begin_quorum_epoch, end_quorum_epoch, fetch, fetch_snapshot, vote, voter_changes
 from odradek.raft.wire.common import Dialect
 
 log = logging.getLogger("odradek.broker.raft_peers")
@@ -42,92 +33,14 @@ class Replica(Protocol):
     async def respond(self, request: PeerRequest) -> PeerResponse: ...
 
 
-class Codec(NamedTuple):
-    """One API between replicas: its classes on the wire, and the way from and to them. The functions agree on the type of their message."""
-
-    request_type: type[Message]
-    response_type: type[Message]
-    encode_request: Callable[[Any, int, Dialect], Message]
-    decode_request: Callable[[Any, Dialect], PeerRequest]
-    encode_response: Callable[[Any, int, Dialect], Message]
-    decode_response: Callable[[Any, Dialect], Any]
-
-
-CODECS: Final[dict[type, Codec]] = {
-    messages.VoteRequest: Codec(
-        wire_vote.VoteRequest,
-        wire_vote.VoteResponse,
-        lambda request, version, dialect: vote.encode_request(request, dialect),
-        vote.decode_request,
-        vote.encode_response,
-        vote.decode_response,
-    ),
-    messages.BeginQuorumEpochRequest: Codec(
-        wire_begin.BeginQuorumEpochRequest,
-        wire_begin.BeginQuorumEpochResponse,
-        lambda request, version, dialect: begin_quorum_epoch.encode_request(request, dialect),
-        begin_quorum_epoch.decode_request,
-        begin_quorum_epoch.encode_response,
-        begin_quorum_epoch.decode_response,
-    ),
-    messages.EndQuorumEpochRequest: Codec(
-        wire_end.EndQuorumEpochRequest,
-        wire_end.EndQuorumEpochResponse,
-        lambda request, version, dialect: end_quorum_epoch.encode_request(request, dialect),
-        end_quorum_epoch.decode_request,
-        end_quorum_epoch.encode_response,
-        end_quorum_epoch.decode_response,
-    ),
-    messages.FetchRequest: Codec(
-        wire_fetch.FetchRequest,
-        wire_fetch.FetchResponse,
-        fetch.encode_request,
-        fetch.decode_request,
-        fetch.encode_response,
-        fetch.decode_response,
-    ),
-    messages.FetchSnapshotRequest: Codec(
-        wire_snapshot.FetchSnapshotRequest,
-        wire_snapshot.FetchSnapshotResponse,
-        lambda request, version, dialect: fetch_snapshot.encode_request(request, dialect),
-        fetch_snapshot.decode_request,
-        fetch_snapshot.encode_response,
-        fetch_snapshot.decode_response,
-    ),
-    messages.AddVoterRequest: Codec(
-        wire_add.AddRaftVoterRequest,
-        wire_add.AddRaftVoterResponse,
-        lambda request, version, dialect: voter_changes.encode_add_request(request, dialect),
-        voter_changes.decode_add_request,
-        voter_changes.encode_add_response,
-        voter_changes.decode_change_response,
-    ),
-    messages.RemoveVoterRequest: Codec(
-        wire_remove.RemoveRaftVoterRequest,
-        wire_remove.RemoveRaftVoterResponse,
-        lambda request, version, dialect: voter_changes.encode_remove_request(request, dialect),
-        voter_changes.decode_remove_request,
-        voter_changes.encode_remove_response,
-        voter_changes.decode_change_response,
-    ),
-    messages.UpdateVoterRequest: Codec(
-        wire_update.UpdateRaftVoterRequest,
-        wire_update.UpdateRaftVoterResponse,
-        lambda request, version, dialect: voter_changes.encode_update_request(request, dialect),
-        voter_changes.decode_update_request,
-        voter_changes.encode_update_response,
-        voter_changes.decode_update_response,
-    ),
-}
-CODEC_OF_MESSAGE: Final[dict[type[Message], Codec]] = {codec.request_type: codec for codec in CODECS.values()}
-
-
 async def respond(replica: Replica, message: Message, version: int) -> Message:
     """The response of this node's replica to a request of another one.
 
     Raises:
         RequestRefused: the request is meant for another cluster or another partition.
     """
+    from odradek.raft.wire.codecs import CODEC_OF_MESSAGE
+
     codec = CODEC_OF_MESSAGE[type(message)]
     response = await replica.respond(codec.decode_request(message, replica.dialect))
     return codec.encode_response(response, version, replica.dialect)
@@ -167,6 +80,9 @@ class RaftPeers:
         address = controller_address(effect.node_id, effect.endpoints, (self.dialect.listener_name,), self._known_addresses)
         timeout_s = self._request_timeout_ms / 1000
         try:
+            from odradek.raft.wire import voter_changes
+            from odradek.raft.wire.codecs import CODECS
+
             if isinstance(effect.request, messages.VersionsRequest):
                 versions = await self._client.request(
                     address, ApiVersionsRequest, lambda _: voter_changes.encode_versions_request(), ApiVersionsResponse, timeout_s

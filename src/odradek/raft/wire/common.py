@@ -3,15 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import NamedTuple, Protocol, TypeVar
+from typing import Protocol, TypeVar
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import ProtocolViolation, RequestRefused
 from odradek.base.identifiers import METADATA_TOPIC_NAME
+from odradek.base.quick_tuple import NamedTuple
 from odradek.raft.messages import NO_LEADER, KnownLeader
 from odradek.raft.voters import VoterEndpoint
 
 LEADER_ENDPOINTS_VERSION_MIN = 1
+# `controller.quorum.fetch.max.bytes`; a batch that is larger comes whole.
+RESPONSE_BYTES_MAX = 1 << 20
+# `controller.quorum.fetch.snapshot.max.bytes`
+PART_BYTES_MAX = 1 << 20
 
 
 class Dialect(NamedTuple):

@@ -11,14 +11,12 @@ from odradek.protocol.messages import fetch as wire
 from odradek.raft.log_outline import OffsetAndEpoch
 from odradek.raft.messages import FetchRequest, FetchResponse
 from odradek.raft.voters import VoterKey
-from odradek.raft.wire.common import Dialect, check_cluster, known_leader, leader_endpoint, requested, responded
+from odradek.raft.wire.common import RESPONSE_BYTES_MAX, Dialect, check_cluster, known_leader, leader_endpoint, requested, responded
 
 # Before it topics have names, and no node of a supported release asks that way.
 VERSION_MIN = 13
 LEADER_ENDPOINTS_VERSION_MIN = 17
 REPLICA_STATE_VERSION_MIN = 15
-# `controller.quorum.fetch.max.bytes`; a batch that is larger comes whole.
-RESPONSE_BYTES_MAX = 1 << 20
 
 
 def encode_request(request: FetchRequest, version: int, dialect: Dialect) -> wire.FetchRequest:

@@ -10,6 +10,7 @@ from odradek.raft.messages import FetchSnapshotRequest, FetchSnapshotResponse
 from odradek.raft.voters import VoterKey
 from odradek.raft.wire.common import (
     LEADER_ENDPOINTS_VERSION_MIN,
+    PART_BYTES_MAX,
     Dialect,
     check_cluster,
     known_leader,
@@ -18,9 +19,6 @@ from odradek.raft.wire.common import (
     requested,
     responded,
 )
-
-# `controller.quorum.fetch.snapshot.max.bytes`
-PART_BYTES_MAX = 1 << 20
 
 
 def encode_request(request: FetchSnapshotRequest, dialect: Dialect) -> wire.FetchSnapshotRequest:
