@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 from collections.abc import Iterator
 
 import pytest
@@ -15,6 +16,7 @@ from odradek.broker.replicas.large_writes import LargeWrites
 from odradek.broker.replicas.leader_session import FETCH_VERSION
 from odradek.broker.replicas.replica_copier import FetchedPartition, ReplicaCopier
 from odradek.broker.replicas.replication_throttle import ReplicationThrottle
+from odradek.protocol.internal_records.metadata import PartitionChangeRecord
 from odradek.protocol.messages.fetch import (
     AbortedTransaction,
     EpochEndOffset,
@@ -101,6 +103,44 @@ def test_log_that_the_disk_leaves_cut_by_half_takes_nothing_more(monkeypatch: py
 
     assert log.is_offline
     assert copying.request() is None
+
+
+def half_cut(monkeypatch: pytest.MonkeyPatch) -> Copying:
+    """Two records, of which the second had to go; there was no room for that."""
+    copying = Copying()
+    copying.take_partition(records=batch_at(0, 1) + batch_at(1, 2))
+    copying.request()
+
+    def fail(file: object, size: int) -> None:
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(type(copying.node.partition("orders").log.segments.active.log.file()), "truncate", fail)
+        copying.take_partition(diverging_epoch=EpochEndOffset(epoch=1, end_offset=1))
+    return copying
+
+
+def test_log_that_a_shortage_leaves_cut_by_half_takes_nothing_from_behind_the_cut(monkeypatch: pytest.MonkeyPatch) -> None:
+    copying = half_cut(monkeypatch)
+    copying.node.clock.advance(60_000)
+    copying.request()
+
+    copying.take_partition(records=batch_at(2))
+
+    request = copying.request()
+    assert request is not None
+    assert request.topics[0].partitions[0].fetch_offset == 1
+    copying.take_partition(records=batch_at(1))
+    assert copying.node.partition("orders").log.log_end_offset == 2
+
+
+def test_log_that_a_shortage_leaves_cut_by_half_is_cut_to_the_end_before_it_leads(monkeypatch: pytest.MonkeyPatch) -> None:
+    partition = half_cut(monkeypatch).node.partition("orders")
+    assert partition.registration is not None
+
+    partition.apply(partition.registration.changed_by(PartitionChangeRecord(leader=NODE_ID)))
+
+    assert (partition.is_leader, partition.log.is_offline, partition.leader_epoch_start_offset) == (True, False, 1)
 
 
 def test_deleted_records_are_deleted_here_too() -> None:

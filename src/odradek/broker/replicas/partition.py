@@ -153,9 +153,10 @@ class Partition:
         """Take over what the cluster has agreed on: lead or follow in `registration.leader_epoch`.
 
         Raises:
-            StorageFailure: the log could not be cut at a hole, so the partition cannot follow.
+            StorageFailure: the log could not be cut at a hole, or an earlier cut not be finished, so the partition cannot be used.
         """
         assert registration.leader_epoch >= self.leader_epoch, "the leader epoch of a partition never goes back"
+        self.log.finish_cut()
         is_new_epoch = registration.leader_epoch > self.leader_epoch
         # Before the controller has heard that this node was gone, it may lead still, as it did in the life before.
         is_chosen_anew = is_new_epoch and self.registration is not None

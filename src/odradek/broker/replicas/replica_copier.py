@@ -167,6 +167,9 @@ class ReplicaCopier:
         if followed is None or partition is None or partition.leader_epoch != followed.leader_epoch:
             # It has another leader meanwhile, or the same one anew: what it said before may not hold any more.
             return
+        if partition.log.is_half_cut:
+            self._finish_cut(followed, partition, now_ms)
+            return
         if fetched.error_code == OFFSET_OUT_OF_RANGE:
             self._session.delay(followed, now_ms)
             self.out_of_range.append(followed)
@@ -212,6 +215,15 @@ class ReplicaCopier:
             throttle.on_copied(partition, int(fetched.end - fetched.start))
             if not throttle.may_fetch(partition):
                 self._session.hold(followed, now_ms + THROTTLED_MS)
+
+    def _finish_cut(self, followed: FollowedPartition, partition: Partition, now_ms: i64) -> None:
+        """The response is of no use: it was asked for from where the log ended before the cut."""
+        try:
+            partition.log.finish_cut()
+        except StorageFailure as error:
+            self._refused(followed, partition, error, now_ms)
+            return
+        self._session.taken(followed, partition)
 
     def _refused(self, followed: FollowedPartition, partition: Partition, error: Exception, now_ms: i64) -> None:
         self._session.delay(followed, now_ms)

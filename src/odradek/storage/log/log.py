@@ -245,7 +245,7 @@ class Log:
 
     @property
     def is_offline(self) -> bool:
-        """Whether the disk has failed, or the log was deleted: it takes nothing more."""
+        """Whether the disk has failed, the log was deleted or `is_half_cut`: it takes nothing."""
         return self._writer.is_offline
 
     @property
@@ -428,8 +428,9 @@ class Log:
         """Cut off everything from `offset` on; False if the log does not reach that far.
 
         Raises:
-            StorageFailure: the disk refused; the log is offline, or has to be cut again (`NoRoom`).
+            StorageFailure: the disk refused; the log is offline, after `NoRoom` only if it `is_half_cut`.
         """
+        self.finish_cut()
         self._forget_cleaning(offset)
         try:
             return self._truncation.truncate_to(offset)
@@ -442,11 +443,22 @@ class Log:
         Raises:
             StorageFailure: as `truncate_to`.
         """
+        self.finish_cut()
         self._forget_cleaning(offset)
-        try:
-            self._truncation.truncate_fully_and_start_at(offset, log_start_offset)
-        except OSError as error:
-            raise self._writer.side_file_failed(error) from error
+        self._truncation.truncate_fully_and_start_at(offset, log_start_offset)
+
+    @property
+    def is_half_cut(self) -> bool:
+        """Whether a cut has stopped for want of room or descriptors: files, epochs and producers may disagree until `finish_cut`."""
+        return self._writer.unfinished_cut is not None
+
+    def finish_cut(self) -> None:
+        """Bring a log that `is_half_cut` to the end of that cut, and back into use.
+
+        Raises:
+            StorageFailure: as `truncate_to`.
+        """
+        self._writer.finish_cut()
 
     def _forget_cleaning(self, offset: int) -> None:
         """What a cleaner knows of the log from `offset` on is not true any more."""
@@ -465,11 +477,9 @@ class Log:
         Raises:
             StorageFailure: as `truncate_to`.
         """
+        self.finish_cut()
         self._forget_cleaning(offset)
-        try:
-            self._truncation.begin_behind_remote(offset, log_start_offset, leader_epochs, producers)
-        except OSError as error:
-            raise self._writer.side_file_failed(error) from error
+        self._truncation.begin_behind_remote(offset, log_start_offset, leader_epochs, producers)
 
     def delete_records_before(self, offset: int) -> bool:
         """Move the log start to `offset`; whole segments below it go with the next retention. False if it is there already.
@@ -569,6 +579,7 @@ class Log:
         Raises:
             StorageFailure: the disk refused.
         """
+        self.finish_cut()
         self.tail.write_staged()
         try:
             self._writer.cut_torn_tail()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 from typing import final
 
 from odradek.storage.errors import OffsetOutOfRange
@@ -56,10 +57,15 @@ class LogTruncation:
             return False
         if self._segments.first.base_offset > offset:
             self.truncate_fully_and_start_at(offset, None)
-            return True
+        else:
+            self._writer.cut(partial(self._cut_end, offset))
+        return True
+
+    def _cut_end(self, offset: int) -> None:
+        tail = self._tail
         self._flusher.truncations_count += 1
         self._take_recovery_point_back(offset)
-        self.remove_segments([segment for segment in self._segments if segment.base_offset > offset])
+        self._remove([segment for segment in self._segments if segment.base_offset > offset])
         self._segments.active.truncate_to(offset, self._location.clock.now_ms())
         self._leader_epochs.truncate_from_end(offset)
         self._leader_epochs.write_changes()
@@ -72,15 +78,17 @@ class LogTruncation:
             log_end_offset=offset,
             now_ms=self._location.clock.now_ms(),
         )
-        return True
 
     def truncate_fully_and_start_at(self, offset: int, log_start_offset: int | None) -> None:
         """As `Log.truncate_fully_and_start_at`."""
+        self._tail.write_staged()
+        self._writer.cut(partial(self._cut_all, offset, log_start_offset))
+
+    def _cut_all(self, offset: int, log_start_offset: int | None) -> None:
         tail = self._tail
-        tail.write_staged()
         self._flusher.truncations_count += 1
         self._take_recovery_point_back(offset)
-        self.remove_segments(list(self._segments))
+        self._remove(list(self._segments))
         self._segments.add(self._location.new_segment(offset, self._writer.configuration))
         self._writer.names_version += 1
         self._leader_epochs.clear()
@@ -100,7 +108,13 @@ class LogTruncation:
         self, offset: int, log_start_offset: int, leader_epochs: Sequence[EpochStart], producers: Sequence[ProducerEntry]
     ) -> None:
         """As `Log.begin_behind_remote`."""
-        self.truncate_fully_and_start_at(offset, log_start_offset)
+        self._tail.write_staged()
+        self._writer.cut(partial(self._begin_with, offset, log_start_offset, leader_epochs, producers))
+
+    def _begin_with(
+        self, offset: int, log_start_offset: int, leader_epochs: Sequence[EpochStart], producers: Sequence[ProducerEntry]
+    ) -> None:
+        self._cut_all(offset, log_start_offset)
         for entry in leader_epochs:
             if entry.start_offset < offset:
                 self._leader_epochs.assign(entry.epoch, entry.start_offset)
@@ -126,17 +140,20 @@ class LogTruncation:
 
     def remove_segments(self, segments: list[Segment]) -> None:
         """As `Log.remove_segments`."""
-        self._flusher.removals_count += 1
         try:
-            for segment in segments:
-                paths = segment.mark(DELETED_SUFFIX)
-                self._segments.remove(segment.base_offset)
-                for path in paths:
-                    self._location.delete_later(path, self._writer.configuration)
-                # An open file would keep its room on the disk; who reads it just now has it open for himself.
-                segment.close()
-                snapshot = self._producers.mark_snapshot_deleted(segment.base_offset)
-                if snapshot is not None:
-                    self._location.delete_later(snapshot, self._writer.configuration)
+            self._remove(segments)
         except OSError as error:
             raise self._writer.side_file_failed(error) from error
+
+    def _remove(self, segments: list[Segment]) -> None:
+        self._flusher.removals_count += 1
+        for segment in segments:
+            paths = segment.mark(DELETED_SUFFIX)
+            self._segments.remove(segment.base_offset)
+            for path in paths:
+                self._location.delete_later(path, self._writer.configuration)
+            # An open file would keep its room on the disk; who reads it just now has it open for himself.
+            segment.close()
+            snapshot = self._producers.mark_snapshot_deleted(segment.base_offset)
+            if snapshot is not None:
+                self._location.delete_later(snapshot, self._writer.configuration)

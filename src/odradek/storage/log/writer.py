@@ -10,6 +10,7 @@ entries, aborted transactions and leader epochs wait in memory, and the recovery
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import final
 
 from odradek.base.error_numbers import INVALID_PRODUCER_EPOCH, TRANSACTION_COORDINATOR_FENCED
@@ -62,6 +63,7 @@ class LogWriter:
         "names_version",
         "paths_to_sync",
         "tail",
+        "unfinished_cut",
     )
 
     def __init__(self, location: LogLocation, configuration: LogConfiguration, loaded: LoadedLog) -> None:
@@ -77,6 +79,8 @@ class LogWriter:
         self._is_torn = False
         self._was_short = False
         self.is_offline = False
+        # What takes the log from half of a cut to its end. Until that has been done the log is offline, but not for good.
+        self.unfinished_cut: Callable[[], None] | None = None
         # Until the turn in which a write did not fit is over: a later batch must not get the offsets that its responses name already.
         self.is_refusing = False
         self.paths_to_sync: tuple[str, ...] = () if loaded.is_settled else _paths_cut_at(loaded.segments, loaded.recovery_point)
@@ -200,6 +204,28 @@ class LogWriter:
             self._unwritten().completed.append(completed)
             self.tail.is_owner_waiting = True
         self.tail.stage_as_is(batches, position, header)
+
+    def cut(self, steps: Callable[[], None]) -> None:
+        """Take the `steps` of a cut, which can be repeated from the first wherever they have failed. Nothing may be staged.
+
+        Raises:
+            StorageFailure: the disk refused, and the log is offline; after `NoRoom` until `finish_cut`.
+        """
+        try:
+            steps()
+        except OSError as error:
+            if not is_shortage(error):
+                raise self.fail(error) from error
+            self.go_offline()
+            self.unfinished_cut = steps
+            raise self.side_file_failed(error) from error
+
+    def finish_cut(self) -> None:
+        """As `Log.finish_cut`."""
+        steps, self.unfinished_cut = self.unfinished_cut, None
+        if steps is not None:
+            self.is_offline = False
+            self.cut(steps)
 
     def attach_active(self, log_end_offset: int) -> None:
         """Go on at `log_end_offset` in the last segment, after the log was cut."""
@@ -374,6 +400,7 @@ class LogWriter:
     def go_offline(self) -> None:
         """Take nothing more; what is not written is dropped."""
         self.is_offline = True
+        self.unfinished_cut = None
         self.tail.is_ready = False
         self._take_back()
 

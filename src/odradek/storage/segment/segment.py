@@ -12,6 +12,7 @@ last one stopped. Invariant: everything up to `end.written_size` consists of who
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from errno import EIO
 from typing import NamedTuple, final
 
 from odradek.base.errors import CorruptRecords
@@ -305,7 +306,11 @@ class Segment:
             file = self.log.file()
             file.truncate(position)
             # A power cut could bring back what was cut off, behind leader epochs that say it is another leader's.
-            file.fsync()
+            try:
+                file.fsync()
+            except OSError as error:
+                # Whatever it says, this is no shortage that passes: what was written before may be lost.
+                raise OSError(EIO, f"the cut of {self.log.path} is not on the disk: {error}") from error
             self.end.size = self.end.written_size = position
         if not self.size:
             self.end.created_ms = now_ms
