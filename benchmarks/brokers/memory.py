@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import mmap
 import threading
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Final
@@ -20,6 +21,8 @@ _PART_BYTES: Final = 64 << 20
 # What is free at any time: more than a broker takes between two looks, less than the machine gives away within a second.
 _AHEAD_BYTES: Final = 4 * _PART_BYTES
 _LOOK_S: Final = 0.005
+# Linux gives free memory away two seconds after some became free, and then all there is. What was freed earlier must have had its turn.
+_SETTLING_S: Final = 2.5
 
 
 @contextmanager
@@ -30,6 +33,8 @@ def memory_at_hand(size: int) -> Iterator[None]:
     """
     count = min(size, int(free_bytes() * _FREE_SHARE_MAX)) // _PART_BYTES
     parts = [_written_part() for _ in range(count)]
+    if parts:
+        time.sleep(_SETTLING_S)
     free_bytes_min = free_bytes() + _AHEAD_BYTES
     is_over = threading.Event()
 
