@@ -22,8 +22,8 @@ from tests.support import reference_kafka
 
 PARTITIONS: Final = 4
 MEASURED_S: Final = 6.0
-# The slowest hundredth of them has to be more than a handful.
-PACED_S: Final = 16.0
+# By the number of producers. The slowest hundredth of the commits has to be more than a handful.
+PACED_S: Final = {1: 40.0, 10: 16.0}
 # Transactions a second of all producers, by their number: less than the slower of two brokers does as fast as it goes.
 PACED_RATE: Final = {1: 20.0, 10: 100.0}
 # A just-in-time compiler knows nothing of transactions yet when it is warm for records.
@@ -40,7 +40,8 @@ def _transactions(session: Session, producers: int, transaction_version: int) ->
     _warmed(session, broker)
     outcome = _committed(session, broker, producers, transaction_version, session.effort.seconds(MEASURED_S))
     # A broker that refuses fewer requests gets more of them: what a commit takes is compared at a pace that both keep.
-    paced = _committed(session, broker, producers, transaction_version, session.effort.seconds(PACED_S), PACED_RATE[producers])
+    paced_s = session.effort.seconds(PACED_S[producers])
+    paced = _committed(session, broker, producers, transaction_version, paced_s, PACED_RATE[producers])
     figures = {
         "transactions": outcome.committed / outcome.elapsed_s,
         "commit p99": paced.commits.percentile_ns(99) / 1e6,
