@@ -7,19 +7,38 @@ from __future__ import annotations
 
 import sys
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Final, final
+
+from benchmarks.report.comparison import Metric, RowResult
 
 # Among the figures of a run: the share of the time, in percent.
 STOLEN: Final = "stolen"
 STOLEN_PERCENT_MAX: Final = 1.5
 # Where the slowest hundredth counts: a hundredth of the time that the host takes would be all of it.
 STOLEN_OF_TAIL_PERCENT_MAX: Final = 0.3
+# Beyond these even the best attempt says more of the host than of a broker.
+SPOILING_PERCENT: Final = 5.0
+SPOILING_OF_TAIL_PERCENT: Final = 1.0
 ATTEMPTS_MAX: Final = 3
 # What takes longer meets good and bad moments anyway.
 REPEATED_SECONDS_MAX: Final = 60.0
 # Of one call: on a host that is never quiet the benchmark comes to its end too.
 ALL_REPEATED_SECONDS_MAX: Final = 900.0
+
+
+def has_tail(metrics: Iterable[Metric]) -> bool:
+    """Whether a p99 has a floor."""
+    return any(metric.floor is not None and metric.name.endswith("p99") for metric in metrics)
+
+
+def most_stolen(row: RowResult) -> float:
+    """The share of the time that the most disturbed measurement of `row` has lost, of whichever broker."""
+    return max((run.get(STOLEN, 0.0) for runs in row.figures.values() for run in runs), default=0.0)
+
+
+def is_spoilt(row: RowResult) -> bool:
+    return most_stolen(row) > (SPOILING_OF_TAIL_PERCENT if has_tail(row.metrics) else SPOILING_PERCENT)
 
 
 @final

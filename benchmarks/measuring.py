@@ -16,7 +16,7 @@ from benchmarks.brokers import processes
 from benchmarks.brokers.candidates import Broker
 from benchmarks.brokers.odradek_install import NotMeasurable
 from benchmarks.brokers.session import Session, settle
-from benchmarks.disturbance import Undisturbed
+from benchmarks.disturbance import Undisturbed, has_tail
 from benchmarks.report.comparison import RowResult
 from benchmarks.rows.row import Row
 from odradek.base.errors import CorruptRecords, ProtocolViolation
@@ -80,7 +80,7 @@ def _measured_once(
         lambda: settle(broker for each in sessions for broker in each.brokers),
         lambda: row.measure(session),
         may_repeat=any(metric.floor is not None for metric in row.metrics),
-        is_of_tail=any(metric.floor is not None and metric.name.endswith("p99") for metric in row.metrics),
+        is_of_tail=has_tail(row.metrics),
     )
 
 

@@ -6,6 +6,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
+from benchmarks.disturbance import is_spoilt, most_stolen
 from benchmarks.report.comparison import COMMIT, BoundResult, Origin, Report
 from benchmarks.report.diagram import svg
 from benchmarks.report.file import report_as_json, report_from_json
@@ -20,7 +21,7 @@ Both brokers run on one machine beside the load, one combined node each, with de
 divided by the other's in the same run, as median (minimum–maximum): above 1 is better for throughput and rates, below 1 for time, CPU and
 memory. A floor is met when every run meets it, a goal when the median does, by three digits of the ratio. CPU is the processor time of the
 broker, kernel included; where a load has a pace, the clock of a request starts when it is due. A measurement during which the host of
-the machine took processors away is made again, on either broker; not so in rows from before commit 929c0a02.
+the machine took processors away is made again, on either broker.
 
 | Command | |
 |---|---|
@@ -38,7 +39,7 @@ def document(report: Report) -> str:
     """The whole page."""
     parts = ["# Performance beside Apache Kafka\n", _made_with(report), _METHOD.format(runs=report.runs, name=NAME)]
     for against in report.against:
-        parts.append(f"## Against {against}\n\n{_summary(report, against)}\n")
+        parts.append(f"## Against {against}\n\n{_summary(report, against)}{_spoilt(report)}\n")
         parts.append(markdown_table(report, against))
         if against == report.against[0]:
             parts.append(f"![how many times better]({NAME}.svg)\n")
@@ -76,6 +77,11 @@ def _summary(report: Report, against: str) -> str:
         f"{counts[BoundResult.FLOOR]} more the floor, "
         f"{counts[BoundResult.BELOW]} are below it and {counts[BoundResult.UNKNOWN]} were not compared."
     )
+
+
+def _spoilt(report: Report) -> str:
+    rows = [f"`{row.row}` ({most_stolen(row):.1f} %)" for row in report.rows if is_spoilt(row)]
+    return f"\nThe host took too much of the time from a measurement of {', '.join(rows)}: take these with care." if rows else ""
 
 
 def _not_measured(report: Report) -> str:

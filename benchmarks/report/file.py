@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from dataclasses import asdict, replace
 from typing import Any
 
+from benchmarks.disturbance import is_spoilt, most_stolen
 from benchmarks.report.comparison import Better, Metric, Origin, Report, RowResult
 
 
@@ -73,9 +74,12 @@ def report_from_json(text: str) -> Report:
 
 
 def with_rows_again(report: Report, later: Report) -> Report:
-    """`report` with the rows that `later` has measured again instead of its own. The head is that of `later`; rows that stay say theirs."""
-    again = {row.row: row for row in later.rows}
-    known = {row.row for row in report.rows}
+    """`report` with the rows that `later` has measured again instead of its own. The head is that of `later`; rows that stay say theirs.
+
+    A row that the host has spoilt replaces only one that has lost more, whatever the figures of both.
+    """
+    known = {row.row: most_stolen(row) for row in report.rows}
+    again = {row.row: row for row in later.rows if not is_spoilt(row) or most_stolen(row) < known.get(row.row, 0.0)}
     rows = [again.get(row.row) or replace(row, origin=report.origin_of(row)) for row in report.rows]
     return replace(
         report,

@@ -12,9 +12,9 @@ _TEN_PRODUCERS: Final = "one thread: two fifths is Python's objects, a third the
 _THREE_NODES: Final = "three nodes and the load share two processors"
 
 LIMITS: Final[Mapping[str, str]] = {
-    "killed-5gb": "importing 600 modules; timed from when the disk has caught up with the load, which can take seconds more",
+    "killed-5gb": "importing modules; timed from when the disk has caught up with the load, which can take seconds more",
     "partitions-10000": "four `stat` calls and the objects of each log, 2.5 KB",
-    "start": "importing 600 modules",
+    "start": "importing modules: four fifths of the time",
     "idle": "the interpreter and its modules",
     "produce-16k": "the kernel: taking bytes from the socket, first writes to pages of the page cache",
     "produce-1m": "two copies of a megabyte in the kernel, and one thread",

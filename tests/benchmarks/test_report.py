@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
 from xml.etree import ElementTree
@@ -176,6 +177,25 @@ def test_rows_measured_again_replace_earlier_ones_and_the_others_keep_their_orig
     assert both.runs == 5, "the most that any row has"
     assert both.import_times == report.import_times
     assert "| Machine |\n|---|---|---|---|\n| all | " in document(report)
+
+
+@pytest.mark.parametrize(
+    ("figure", "stolen_before", "stolen", "is_taken", "is_named"),
+    [("memory", 0, 4, True, False), ("memory", 0, 6, False, False), ("p99", 0, 2, False, False), ("p99", 9, 2, True, True)],
+)
+def test_row_that_the_host_has_spoilt_replaces_only_a_worse_one_and_is_named(
+    report: Report, figure: str, stolen_before: float, stolen: float, is_taken: bool, is_named: bool
+) -> None:
+    def having_lost(percent: float) -> Report:
+        figures: dict[str, list[Mapping[str, float]]] = {"Odradek": [{figure: 1.0}], "Kafka": [{figure: 2.0, "stolen": percent}]}
+        return replace(report, rows=[RowResult("small", "Idle", "none", (less(figure, "ms", 1.0),), figures)])
+
+    later = having_lost(stolen)
+
+    both = with_rows_again(having_lost(stolen_before), later)
+
+    assert (both.rows[0] is later.rows[0]) == is_taken
+    assert ("`small` (2.0 %): take these with care" in document(both)) == is_named
 
 
 def test_rows_are_chosen_by_name_and_by_beginning_in_the_order_of_the_table() -> None:
