@@ -106,3 +106,22 @@ def test_what_comes_behind_a_cut_is_not_taken_for_clean_after_a_crash() -> None:
 
     assert recovered is not None
     assert (recovered.first_dirty_offset, recovered.log_end_offset) == (2, 11)
+
+
+@pytest.mark.parametrize("seed", range(40))
+def test_segment_that_a_cut_has_removed_does_not_come_back_behind_the_records_that_follow_the_cut(seed: int) -> None:
+    """Nothing would tell its records from the leader's: by the epochs they are those that came later."""
+    disk = SimulatedDisk(ManualClock(START_MS).now_ms)
+    shelf = Shelf(small_segments(segment_bytes=800), disk.mount())
+    shelf.filesystem.fsync_directory("/")
+    for value in ("kept", "cut" * 200, "gone" * 100):
+        shelf.append(value)
+    shelf.log.flush()
+    assert shelf.log.segments.base_offsets == [0, 2]
+    shelf.log.truncate_to(1)
+    shelf.append("new", leader_epoch=2)
+
+    disk.crash(CrashKind.POWER, random.Random(seed))
+    shelf.filesystem = disk.mount()
+
+    assert [value for _, value in read_values(shelf.open(recovery_point=1))] in ([b"kept"], [b"kept", b"new"]), f"seed {seed}"

@@ -65,7 +65,7 @@ class LogTruncation:
         tail = self._tail
         self._flusher.truncations_count += 1
         self._take_recovery_point_back(offset)
-        self._remove([segment for segment in self._segments if segment.base_offset > offset])
+        self._remove_for_good([segment for segment in self._segments if segment.base_offset > offset])
         self._segments.active.truncate_to(offset, self._location.clock.now_ms())
         self._leader_epochs.truncate_from_end(offset)
         self._leader_epochs.write_changes()
@@ -88,7 +88,7 @@ class LogTruncation:
         tail = self._tail
         self._flusher.truncations_count += 1
         self._take_recovery_point_back(offset)
-        self._remove(list(self._segments))
+        self._remove_for_good(list(self._segments))
         self._segments.add(self._location.new_segment(offset, self._writer.configuration))
         self._writer.names_version += 1
         self._leader_epochs.clear()
@@ -97,6 +97,11 @@ class LogTruncation:
         tail.log_start_offset = offset if log_start_offset is None else log_start_offset
         self._writer.attach_active(offset)
         tail.high_watermark = max(offset, int(tail.log_start_offset))
+
+    def _remove_for_good(self, segments: list[Segment]) -> None:
+        """Before others get their offsets: a power cut could bring them back, behind leader epochs that say they are another leader's."""
+        self._remove(segments)
+        self._location.filesystem.fsync_directory(self._location.directory)
 
     def _take_recovery_point_back(self, offset: int) -> None:
         """Before anything is cut: a recovery between the two looks at more than it has to, not at less."""
