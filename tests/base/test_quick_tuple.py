@@ -12,7 +12,7 @@ from odradek.base import quick_tuple
 
 
 def place_of(base: Any) -> Any:
-    class Place(base):  # type: ignore[misc]
+    class Place(base):  # type: ignore[misc]  # the base is what is compared
         """Where somebody listens."""
 
         host: str
@@ -50,7 +50,7 @@ def test_default_cannot_slip_to_a_later_field() -> None:
 
         class Wrong(quick_tuple.NamedTuple):
             port: int = 9092
-            host: str  # type: ignore[misc]
+            host: str  # type: ignore[misc]  # the mistake that has to be refused
 
 
 def test_class_with_another_base_is_sent_to_typing() -> None:
