@@ -7,8 +7,6 @@ another one. That can cost more than all that a broker does with the page, and i
 from __future__ import annotations
 
 import mmap
-import threading
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Final
@@ -17,47 +15,36 @@ from benchmarks.brokers.processes import free_bytes
 
 # Of what is free, so that nothing else has to go.
 _FREE_SHARE_MAX: Final = 0.5
-_PART_BYTES: Final = 64 << 20
-# What is free at any time: more than a broker takes between two looks, less than the machine gives away within a second.
-_AHEAD_BYTES: Final = 4 * _PART_BYTES
-_LOOK_S: Final = 0.005
-# Linux gives free memory away two seconds after some became free, and then all there is. What was freed earlier must have had its turn.
-_SETTLING_S: Final = 2.5
+# A huge page, and the least that Linux gives to its host (free page reporting).
+BLOCK_BYTES: Final = 2 << 20
+# Of madvise(2); Python has no name for it. Said of a part of a huge page, it has that taken apart at once.
+_COLD: Final = 20
 
 
 @contextmanager
 def memory_at_hand(size: int) -> Iterator[None]:
-    """Write to so much free memory, and free it again as fast as others take it while the block runs.
+    """Write to so much free memory, and free it but for one page of each huge one, which is kept while the block runs.
 
-    Who takes pages gets those that were free last. At a pace of its own, whatever is faster than that would meet pages that are gone.
+    The host gets only blocks that are free as a whole, and who takes pages gets those of broken blocks first.
     """
-    count = min(size, int(free_bytes() * _FREE_SHARE_MAX)) // _PART_BYTES
-    parts = [_written_part() for _ in range(count)]
-    if parts:
-        time.sleep(_SETTLING_S)
-    free_bytes_min = free_bytes() + _AHEAD_BYTES
-    is_over = threading.Event()
-
-    def free_each() -> None:
-        while parts and not is_over.wait(_LOOK_S):
-            while parts and free_bytes() < free_bytes_min:
-                parts.pop().close()
-        for part in parts:
-            part.close()
-
-    thread = threading.Thread(target=free_each, name="memory at hand")
-    thread.start()
-    try:
+    size = min(size, int(free_bytes() * _FREE_SHARE_MAX)) // BLOCK_BYTES * BLOCK_BYTES
+    if size == 0:
         yield
-    finally:
-        is_over.set()
-        thread.join()
+        return
+    # Shared memory, which is the default, has no huge pages.
+    with mmap.mmap(-1, size, mmap.MAP_PRIVATE) as memory:
+        with suppress(OSError):  # a system without huge pages: the measurement takes the memory as it comes
+            _break_blocks(memory)
+        yield
 
 
-def _written_part() -> mmap.mmap:
-    part = mmap.mmap(-1, _PART_BYTES)
-    with suppress(AttributeError, OSError):  # not every system has huge pages; it takes longer then
-        part.madvise(mmap.MADV_HUGEPAGE)
-    for position in range(0, _PART_BYTES, mmap.PAGESIZE):
-        part[position] = 1
-    return part
+def _break_blocks(memory: mmap.mmap) -> None:
+    starts = range(0, len(memory), BLOCK_BYTES)
+    memory.madvise(mmap.MADV_HUGEPAGE)
+    for start in starts:
+        memory[start] = 1
+    # Or the system would fill them up again.
+    memory.madvise(mmap.MADV_NOHUGEPAGE)
+    for start in starts:
+        memory.madvise(_COLD, start, mmap.PAGESIZE)
+        memory.madvise(mmap.MADV_DONTNEED, start + mmap.PAGESIZE, BLOCK_BYTES - mmap.PAGESIZE)

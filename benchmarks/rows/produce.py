@@ -27,7 +27,7 @@ PACED_S: Final = 20.0
 WRITTEN_BYTES_MAX: Final = GIGABYTE
 # The broker is warm; its connections are new.
 WARM_S: Final = 0.25
-# The same bytes pass through buffers, and the warming writes too.
+# For each replica. The same bytes pass through buffers, and the warming writes too.
 MEMORY_BYTES: Final = 2 * WRITTEN_BYTES_MAX
 SMALL_VALUE_BYTES: Final = 100
 BATCH_BYTES: Final = 16 * 1024
@@ -70,8 +70,8 @@ def produced(
             rate=rate,
             checked_positions=produce_error_positions(topic),
         )
-        # At a pace little is written, and who looks after that memory would be in the way of the requests.
-        with memory_at_hand(MEMORY_BYTES if rate == 0 else 0):
+        # At a pace little is written.
+        with memory_at_hand(MEMORY_BYTES * max(1, len(broker.replicas)) if rate == 0 else 0):
             outcome = session.run_load(broker, plan)
         topics.check_record_count(broker, topic, PARTITIONS, outcome.responses_total * record_count)
     finally:
