@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import tracemalloc
+from pathlib import Path
+
 from odradek.base.error_codes import ErrorCode
 from odradek.records.builder import encode_batch
 from odradek.records.control import ControlType
 from odradek.records.end_marker import encode_end_marker
 from odradek.records.record import Record
+from odradek.storage.files.filesystem import RealFileSystem
 from odradek.storage.segment.transaction_index import AbortedTransaction
 from tests.storage.building import START_MS, Shelf, idempotent, small_segments
 
@@ -48,6 +52,28 @@ def test_last_stable_offset_waits_until_the_marker_is_replicated() -> None:
     assert shelf.log.last_stable_offset == 0
     shelf.log.high_watermark = 2
     assert shelf.log.last_stable_offset == 2
+
+
+def test_log_that_nobody_reads_keeps_nothing_of_replicated_transactions(tmp_path: Path) -> None:
+    shelf = Shelf(filesystem=RealFileSystem(), path=str(tmp_path / "orders-0"))
+    log = shelf.log
+
+    def commit(sequences: range) -> None:
+        for sequence in sequences:
+            shelf.append_batch(transactional(sequence, 1))
+            shelf.append_batch(marker(ControlType.COMMIT, 1))
+            log.advance_high_watermark(log.log_end_offset)
+
+    commit(range(10))
+    tracemalloc.start()
+    try:
+        commit(range(10, 3_000))
+        kept_bytes, _ = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+
+    assert log.log_end_offset == 6_000
+    assert kept_bytes < 50_000
 
 
 def test_aborted_transaction_is_in_the_index_with_the_last_stable_offset_of_its_time() -> None:

@@ -218,7 +218,11 @@ class Log:
 
     def advance_high_watermark(self, offset: int) -> bool:
         """Move the high watermark forward to `offset`, which the log has; says whether it moved."""
-        return self.tail.advance_high_watermark(offset)
+        if not self.tail.advance_high_watermark(offset):
+            return False
+        # Not only when a reader asks for the last stable offset: a follower has none.
+        self.producers.forget_replicated(offset)
+        return True
 
     @property
     def last_stable_offset(self) -> int:
