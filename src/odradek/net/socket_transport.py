@@ -16,7 +16,7 @@ import logging
 import os
 import socket
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Final, final
 
@@ -43,6 +43,7 @@ COPY_SIZE_MAX: Final = 256 << 10
 # A range of a file up to this size is read, and sent with the bytes around it: two system calls instead of five.
 READ_SIZE_MAX: Final = 8 << 10
 MSG_MORE: Final[int] = getattr(socket, "MSG_MORE", 0)
+TCP: Final[int] = socket.IPPROTO_TCP
 CORK: Final[int] = getattr(socket, "TCP_CORK", 0)
 # A larger range of a file is many packets anyway, and fills the socket: each time the cork would have to be taken out and put in again.
 CORKED_SIZE_MAX: Final = 128 << 10
@@ -142,11 +143,13 @@ class SocketTransport:
             self._pause_reading()
             return
         view = connection.receive_view()
-        if view is not None and self._has_fixed_buffers and len(view) >= RECEIVE_SIZE:
+        is_shared = view is None
+        if view is None:
+            view = self._receive_buffer[:FRONT_SIZE] if connection.is_behind_large else self._receive_buffer
+        elif self._has_fixed_buffers and len(view) >= RECEIVE_SIZE:
             self._let_buffers_grow()
-        shared = self._receive_buffer[:FRONT_SIZE] if view is None and connection.is_behind_large else self._receive_buffer
         try:
-            size = self._socket.recv_into(shared if view is None else view)
+            size = self._socket.recv_into(view)
         except (BlockingIOError, InterruptedError):
             return
         except OSError as error:
@@ -157,8 +160,8 @@ class SocketTransport:
             return
         self.last_active_turn = self._turn.turns_count
         try:
-            if view is None:
-                connection.feed(bytes(self._receive_buffer[:size]))
+            if is_shared:
+                connection.feed(view[:size].tobytes())
             else:
                 del view
                 connection.received_into_view(size)
@@ -245,15 +248,14 @@ class SocketTransport:
                     self._cork(True)
                 if not self._send_file_range(first, self._msg_more if is_more_behind else 0):
                     return False
-                del outgoing[0]
+                outgoing.pop(0)
             elif isinstance(first, SentMark):
                 first.on_sent()
                 del outgoing[0]
             else:
                 if first.pieces is None:
                     return True
-                outgoing[0:1] = first.pieces
-                connection.outgoing_size += sum([piece.size if isinstance(piece, FileRange) else len(piece) for piece in first.pieces])
+                _take_place_of_first(connection, first.pieces)
         return True
 
     def _cork(self, is_corked: bool) -> None:
@@ -263,7 +265,7 @@ class SocketTransport:
         Each wakes the peer, which costs more than all else in a small fetch.
         """
         try:
-            self._socket.setsockopt(socket.IPPROTO_TCP, CORK, int(is_corked))
+            self._socket.setsockopt(TCP, CORK, int(is_corked))
         except OSError:
             if not is_corked:
                 raise
@@ -309,7 +311,10 @@ class SocketTransport:
         self.last_active_turn = self._turn.turns_count
         connection.outgoing_size -= sent
         if sent == size:
-            del outgoing[: len(parts)]
+            if len(parts) == len(outgoing):
+                outgoing.clear()
+            else:
+                del outgoing[: len(parts)]
             self._begun = None
             return True
         if isinstance(data, bytes):
@@ -467,6 +472,16 @@ class SocketTransport:
             )
         connection.closed()
         self._on_closed(self)
+
+
+def _take_place_of_first(connection: FrameConnection, pieces: Sequence[bytes | FileRange]) -> None:
+    """The response that was held at the front is there."""
+    if len(pieces) == 1:
+        connection.outgoing[0] = pieces[0]
+    else:
+        connection.outgoing[0:1] = pieces
+    for piece in pieces:
+        connection.outgoing_size += piece.size if isinstance(piece, FileRange) else len(piece)
 
 
 def _read_if_small(part: FileRange) -> bytes | FileRange:

@@ -20,6 +20,7 @@ NOBODY: Final[i64] = -1
 CONSTANT_SIZE: Final[i64] = 3
 # The size -1 as a signed varint.
 NULL_SIZE: Final[u8] = 1
+_CRC32C: Final = crc32c
 
 
 @final
@@ -92,7 +93,7 @@ def batch_around(
     write_i32_be(out, i32(ATTRIBUTES_POSITION + len(covered) - LENGTH_END))
     write_i32_be(out, i32(leader_epoch))
     out.append(u8(CURRENT_MAGIC))
-    checksum: i64 = crc32c(covered)
+    checksum: i64 = _CRC32C(covered)
     out.append(u8((checksum >> 24) & 0xFF))
     out.append(u8((checksum >> 16) & 0xFF))
     out.append(u8((checksum >> 8) & 0xFF))

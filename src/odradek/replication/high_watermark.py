@@ -8,10 +8,8 @@ sync follows its own log end; the rule is the same one.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 
-
-def next_high_watermark(current: int, log_end_offsets_in_sync: Iterable[int], *, in_sync_count: int, replicas_min_in_sync: int) -> int:
+def next_high_watermark(current: int, log_end_offsets_in_sync: list[int], *, in_sync_count: int, replicas_min_in_sync: int) -> int:
     """The high watermark after a log end moved.
 
     `log_end_offsets_in_sync` has the leader's own and those of every follower that counts; `replicas_min_in_sync` is effective,

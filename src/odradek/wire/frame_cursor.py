@@ -88,7 +88,7 @@ class FrameCursor:
         if size < 0:
             return None
         position = self.take(size)
-        return self.data[position : position + size].decode(errors="replace")
+        return self.data[position : position + size].decode("utf-8", "replace")
 
     def skip_client_id(self) -> None:
         """As `client_id`, for those who do not ask."""

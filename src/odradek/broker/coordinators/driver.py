@@ -65,6 +65,8 @@ class CoordinatorDriver(Generic[AnyShard]):
         self._perform = perform or _refuse_effect
         self._runners: dict[int, ShardRunner[AnyShard]] = {}
         self._image = EMPTY_IMAGE
+        # Of the topic; 0 while it does not exist.
+        self._partitions_count = 0
         self._timer: Cancellable | None = None
         self._armed_for_ms = 0
         self._listens_until_ms = 0
@@ -121,8 +123,7 @@ class CoordinatorDriver(Generic[AnyShard]):
 
     def partition_index_of(self, key: str) -> int | None:
         """The partition that keeps `key`; None while the topic does not exist."""
-        topic = self._image.topics.by_name.get(self.topic)
-        return None if topic is None else partition_of(key, len(topic.partitions))
+        return None if self._partitions_count == 0 else partition_of(key, self._partitions_count)
 
     def runner_at(self, index: int) -> ShardRunner[AnyShard] | None:
         """The runner of a partition that this node coordinates."""
@@ -161,6 +162,8 @@ class CoordinatorDriver(Generic[AnyShard]):
     def on_metadata_update(self, delta: MetadataDelta, image: MetadataImage) -> None:
         """Load what is led newly, give up what is not led any more, and tell the others of the change."""
         self._image = image
+        topic = image.topics.by_name.get(self.topic)
+        self._partitions_count = 0 if topic is None else len(topic.partitions)
         if self._is_closed:
             return
         led = {partition.index: partition for partition in self._led()}

@@ -54,6 +54,8 @@ class Partition:
 
     __slots__ = (
         "_follow_up",
+        "_in_sync_count",
+        "_in_sync_min",
         "_purgatory",
         "_transaction_guards",
         "fetched_bytes",
@@ -113,6 +115,8 @@ class Partition:
         self.produce_rules = _RULES.of(log.configuration)
         # Whether `acks=all` can be promised: `min.insync.replicas`, but never more than there are replicas.
         self.has_enough_in_sync = True
+        self._in_sync_count = 1
+        self._in_sync_min = 1
         # While this node leads a partition with other replicas.
         self.followers: Followers | None = None
         # By producer id: that another broker is being asked about its transaction. A marker of the producer takes the guard away.
@@ -262,7 +266,9 @@ class Partition:
     def _count_in_sync(self) -> None:
         registration = self.registration
         if registration is not None:
-            wanted = effective_min_in_sync(self.log.configuration.min_insync_replicas, len(registration.replicas))
+            wanted = self._in_sync_min = effective_min_in_sync(self.log.configuration.min_insync_replicas, len(registration.replicas))
+            # Of one replica the in-sync set is empty while it is fenced.
+            self._in_sync_count = 1 if len(registration.replicas) == 1 else len(registration.isr)
             self.has_enough_in_sync = wanted <= 1 or len(registration.isr) >= wanted
 
     @property
@@ -278,24 +284,16 @@ class Partition:
 
     def advance_high_watermark(self) -> bool:
         """Move the high watermark to where the in-sync replicas allow; only the leader does, or an only replica. Whether it moved."""
-        registration = self.registration
-        assert registration is not None
+        assert self.registration is not None
         assert self.is_leader or self._is_between_own_leaderships
         log = self.log
         before = log.high_watermark
-        # Of one replica the in-sync set is empty while it is fenced.
-        in_sync_count = 1 if len(registration.replicas) == 1 else len(registration.isr)
         log_ends = [int(log.tail.promised_end())]
         if self.followers is not None:
             log_ends += self.followers.end_offsets()
-        elif in_sync_count > 1:
+        elif self._in_sync_count > 1:
             return False
-        after = next_high_watermark(
-            before,
-            log_ends,
-            in_sync_count=in_sync_count,
-            replicas_min_in_sync=effective_min_in_sync(log.configuration.min_insync_replicas, len(registration.replicas)),
-        )
+        after = next_high_watermark(before, log_ends, in_sync_count=self._in_sync_count, replicas_min_in_sync=self._in_sync_min)
         if after == before:
             return False
         log.advance_high_watermark(after)

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Iterable, Iterator
-from typing import Final, Protocol, final
+from typing import Protocol, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import StorageFailure
@@ -35,8 +35,6 @@ log = logging.getLogger("odradek.broker.partitions")
 
 # What the metadata have where a directory belongs as long as none is known.
 NO_DIRECTORIES = frozenset({UNASSIGNED_DIRECTORY, MIGRATING_DIRECTORY})
-# Of a topic that this node does not have.
-_NO_PARTITIONS: Final[dict[int, Partition]] = {}
 
 
 class LogStore(Protocol):
@@ -119,15 +117,18 @@ class PartitionRegistry:
 
     def get(self, topic: str, index: int) -> Partition | None:
         """The partition, if this node holds it and can use it."""
-        return self._by_name.get(topic, _NO_PARTITIONS).get(index)
+        partitions = self._by_name.get(topic)
+        return None if partitions is None else partitions.get(index)
 
     def by_encoded_name(self, topic: bytes, index: int) -> Partition | None:
         """As `get`, by the name in UTF-8."""
-        return self._by_encoded_name.get(topic, _NO_PARTITIONS).get(index)
+        partitions = self._by_encoded_name.get(topic)
+        return None if partitions is None else partitions.get(index)
 
     def by_id(self, topic_id: bytes, index: int) -> Partition | None:
         """The partition, if this node holds it and can use it."""
-        return self._by_id.get(topic_id, _NO_PARTITIONS).get(index)
+        partitions = self._by_id.get(topic_id)
+        return None if partitions is None else partitions.get(index)
 
     def __iter__(self) -> Iterator[Partition]:
         return iter([partition for partitions in self._by_name.values() for partition in partitions.values()])

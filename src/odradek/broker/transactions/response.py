@@ -23,7 +23,7 @@ PRODUCER_FENCED_VERSION_MIN: Final = 2
 
 def code_for(version: int, code: ErrorCode) -> ErrorCode:
     """What `code` is for a client of this version of either API."""
-    return ErrorCode.INVALID_PRODUCER_EPOCH if code is ErrorCode.PRODUCER_FENCED and version < PRODUCER_FENCED_VERSION_MIN else code
+    return ErrorCode.INVALID_PRODUCER_EPOCH if version < PRODUCER_FENCED_VERSION_MIN and code is ErrorCode.PRODUCER_FENCED else code
 
 
 def encode_end_response(request: EndRequest, response: Response) -> bytes:

@@ -24,7 +24,7 @@ from odradek.storage.files.descriptors import DescriptorReserve
 Outcome = TypeVar("Outcome")
 
 # How many buffers one writev takes (IOV_MAX of Linux and the BSDs).
-GATHER_PARTS_MAX = 1024
+GATHER_PARTS_MAX: Final = 1024
 READ_WITHOUT_WAITING: Final[int] = getattr(os, "RWF_NOWAIT", 0)
 TEMPORARY_SUFFIX = ".tmp"
 # What is shorter is read in one go: what is in a log's directory beside segments and indexes nearly always is.
@@ -246,6 +246,9 @@ class RealFile:
                 written += os.write(self._descriptor, view[written:])
 
     def append_gathered(self, parts: Sequence[bytes | memoryview]) -> None:
+        if 0 < len(parts) <= GATHER_PARTS_MAX:
+            self._append_some(parts)
+            return
         for first in range(0, len(parts), GATHER_PARTS_MAX):
             self._append_some(parts[first : first + GATHER_PARTS_MAX])
 
@@ -253,7 +256,9 @@ class RealFile:
         if not self._calls.can_write_gathered:
             self.append(b"".join(parts))
             return
-        size = sum(map(len, parts))
+        size = 0
+        for part in parts:
+            size += len(part)
         written = os.writev(self._descriptor, parts)
         if written < size:
             self.append(memoryview(b"".join(parts))[written:])

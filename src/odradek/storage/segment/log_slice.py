@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import final
+from typing import Final, final
 
 from odradek.base.errors import Misuse
 from odradek.storage.files.filesystem import File
 
 # Pages so far from each other are asked for: what lies between two that are in memory was read with them.
-LOOKED_AT_EVERY_BYTES = 256 << 10
+LOOKED_AT_EVERY_BYTES: Final = 256 << 10
 
 
 class EmptyFile:

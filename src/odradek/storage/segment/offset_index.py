@@ -17,8 +17,9 @@ from odradek.storage.segment.index_entries import IndexEntries
 
 ENTRY_SIZE: Final = 8
 _ENTRY = Struct(">ii")
-_KEY = Struct(">i")
-_POSITION_IN_ENTRY = 4
+_PACK: Final = _ENTRY.pack
+_KEY: Final = Struct(">i")
+_POSITION_IN_ENTRY: Final = 4
 
 
 class OffsetIndex:
@@ -32,7 +33,7 @@ class OffsetIndex:
 
     def append(self, last_offset: int, position: int) -> None:
         """Note that the batch which ends with `last_offset` begins at `position`; both have grown since the last entry."""
-        self.entries.append(_ENTRY.pack(last_offset - self._base_offset, position))
+        self.entries.append(_PACK(last_offset - self._base_offset, position))
 
     def last_entry(self) -> tuple[int, int]:
         """The last offset and its position; the base offset and 0 in an empty index."""

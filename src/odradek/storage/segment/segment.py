@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from errno import EIO
-from typing import NamedTuple, final
+from typing import Final, NamedTuple, final
 
 from odradek.base.errors import CorruptRecords
 from odradek.base.identifiers import NO_OFFSET, NO_TIMESTAMP
@@ -41,7 +41,7 @@ from odradek.storage.segment.transaction_index import TransactionIndex
 RECORDS_LOOKED_AT_MAX = 200_000
 BYTES_LOOKED_AT_MAX = 64 << 20
 # As many readers as read at different positions of one segment and still need no search.
-REMEMBERED_POSITIONS_MAX = 32
+REMEMBERED_POSITIONS_MAX: Final = 32
 
 
 class TimestampAt(NamedTuple):

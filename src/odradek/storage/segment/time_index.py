@@ -17,6 +17,7 @@ from odradek.storage.segment.index_entries import IndexEntries
 
 ENTRY_SIZE: Final = 12
 _ENTRY = Struct(">qi")
+_PACK: Final = _ENTRY.pack
 _TIMESTAMP = Struct(">q")
 _OFFSET = Struct(">i")
 _OFFSET_IN_ENTRY = 8
@@ -36,7 +37,7 @@ class TimeIndex:
         """Note that `timestamp` was reached at `offset`; nothing happens unless it is later than the last entry."""
         if timestamp <= self.last_entry()[0]:
             return False
-        self.entries.append(_ENTRY.pack(timestamp, offset - self._base_offset))
+        self.entries.append(_PACK(timestamp, offset - self._base_offset))
         self._last = (timestamp, offset)
         return True
 
