@@ -117,6 +117,8 @@ def report_of(rows: Sequence[Row], options: argparse.Namespace, module: str, com
     try:
         results = measure_rows(rows, sessions, options.runs)
         imports = import_times(command, directory / "imports") if any(row.name == "start" for row in rows) else []
+    except KeyboardInterrupt:
+        raise NotMeasurable("interrupted before there was anything to report") from None
     finally:
         for session in sessions:
             session.close()
