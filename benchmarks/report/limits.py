@@ -17,7 +17,7 @@ LIMITS: Final[Mapping[str, str]] = {
     "start": "importing modules: four fifths of the time",
     "idle": "the interpreter and its modules",
     "produce-16k": "the kernel: taking bytes from the socket, first writes to pages of the page cache",
-    "produce-1m": "two copies in the kernel on one thread; pages that the host has taken back can halve a run, which then misses the floor",
+    "produce-1m": "two copies in the kernel on one thread",
     "produce-single": "one thread, of which the kernel has two fifths",
     "produce-single-100": "two system calls a request, which every broker makes, and the load, which makes them too",
     "latency": "waking a processor that sleeps, with cold caches; the request itself is four system calls",
