@@ -27,6 +27,9 @@ PACED_S: Final = 20.0
 WRITTEN_BYTES_MAX: Final = GIGABYTE
 # The broker is warm; its connections are new.
 WARM_S: Final = 0.25
+# A follower of Apache Kafka that asks for a new topic before its leader has it waits a second (`replica.fetch.backoff.ms`). At a pace, that
+# second would be all of the slowest hundredth.
+REPLICATED_WARM_S: Final = 2.0
 # For each replica. The same bytes pass through buffers, and the warming writes too.
 MEMORY_BYTES: Final = 2 * WRITTEN_BYTES_MAX
 SMALL_VALUE_BYTES: Final = 100
@@ -65,7 +68,7 @@ def produced(
             connections=connections,
             in_flight=in_flight,
             measured_s=session.effort.seconds(measured_s),
-            warm_s=WARM_S,
+            warm_s=REPLICATED_WARM_S if rate > 0 and len(broker.replicas) > 1 else WARM_S,
             requests_max=max(1, WRITTEN_BYTES_MAX // len(batch)),
             rate=rate,
             checked_positions=produce_error_positions(topic),
