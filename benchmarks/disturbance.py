@@ -7,9 +7,12 @@ from __future__ import annotations
 
 import sys
 import time
+from collections import deque
 from collections.abc import Callable, Iterable, Mapping
-from typing import Final, final
+from dataclasses import dataclass
+from typing import Final, Generic, TypeVar, final
 
+from benchmarks.brokers import processes
 from benchmarks.report.comparison import Metric, RowResult
 
 # Among the figures of a run: the share of the time, in percent.
@@ -25,6 +28,50 @@ ATTEMPTS_MAX: Final = 3
 REPEATED_SECONDS_MAX: Final = 60.0
 # Of one call: on a host that is never quiet the benchmark comes to its end too.
 ALL_REPEATED_SECONDS_MAX: Final = 900.0
+
+Outcome = TypeVar("Outcome")
+
+
+@dataclass(frozen=True, slots=True)
+class Part(Generic[Outcome]):
+    """A part of a measurement: how long it took, and how much of that the host has taken."""
+
+    outcome: Outcome
+    elapsed_s: float
+    stolen_s: float
+
+
+def stolen_percent(parts: Iterable[Part[Outcome]]) -> float:
+    """Of all of them together."""
+    parts = list(parts)
+    elapsed_s = sum(part.elapsed_s for part in parts)
+    return 100 * sum(part.stolen_s for part in parts) / elapsed_s if elapsed_s > 0 else 0.0
+
+
+def quiet_parts(
+    measure: Callable[[int], Outcome],
+    count: int,
+    *,
+    is_of_tail: bool,
+    stolen_s: Callable[[], float] = processes.stolen_s,
+    now_s: Callable[[], float] = time.monotonic,
+) -> list[Part[Outcome]]:
+    """`measure` of each number below `count`. A disturbed part is made again behind the others, until all have had `ATTEMPTS_MAX` on
+    an average: a host that is never quiet for a minute is so for many seconds.
+    """
+    stolen_max = STOLEN_OF_TAIL_PERCENT_MAX if is_of_tail else STOLEN_PERCENT_MAX
+    best: dict[int, Part[Outcome]] = {}
+    due = deque(range(count))
+    for _ in range(ATTEMPTS_MAX * count):
+        if not due:
+            break
+        number = due.popleft()
+        began_s, stolen_before_s = now_s(), stolen_s()
+        part = Part(measure(number), now_s() - began_s, stolen_s() - stolen_before_s)
+        best[number] = min(best.get(number, part), part, key=lambda attempt: stolen_percent([attempt]))
+        if stolen_percent([part]) > stolen_max:
+            due.append(number)
+    return list(best.values())
 
 
 def has_tail(metrics: Iterable[Metric]) -> bool:
@@ -53,13 +100,18 @@ class Undisturbed:
     def measured(
         self, prepare: Callable[[], None], measure: Callable[[], Mapping[str, float]], *, may_repeat: bool, is_of_tail: bool = False
     ) -> dict[str, float]:
-        """The figures of `measure`, with what was stolen meanwhile; `prepare` comes before each attempt."""
+        """The figures of `measure`, with what was stolen meanwhile; `prepare` comes before each attempt.
+
+        What says itself how much was stolen has repeated its own parts (`quiet_parts`).
+        """
         stolen_max = STOLEN_OF_TAIL_PERCENT_MAX if is_of_tail else STOLEN_PERCENT_MAX
         attempts: list[dict[str, float]] = []
         while True:
             prepare()
             began_s, stolen_before_s = self._now_s(), self._stolen_s()
             figures = measure()
+            if STOLEN in figures:
+                return dict(figures)
             elapsed_s = self._now_s() - began_s
             stolen = 100 * (self._stolen_s() - stolen_before_s) / elapsed_s if elapsed_s > 0 else 0.0
             attempts.append({**figures, STOLEN: stolen})

@@ -7,6 +7,7 @@ up to 0.8 % too high, never too low. Times are integer nanoseconds.
 from __future__ import annotations
 
 import math
+from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
@@ -43,6 +44,14 @@ class LatencyHistogram:
             if reached >= rank:
                 return min(last_of_bucket(bucket), self.maximum_ns)
         raise AssertionError("the counts do not add up to their total")
+
+
+def merged(histograms: Sequence[LatencyHistogram]) -> LatencyHistogram:
+    """All latencies of several measurements."""
+    counts: Counter[int] = Counter()
+    for histogram in histograms:
+        counts.update(dict(histogram.counts))
+    return LatencyHistogram(sorted(counts.items()), max(histogram.maximum_ns for histogram in histograms))
 
 
 def bucket_of(value_ns: int) -> int:

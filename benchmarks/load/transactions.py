@@ -72,7 +72,7 @@ _MARKED_ERROR: Final = -1
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TransactionPlan:
     """One measurement. `rate` is how many transactions a second all producers together begin on an average, after pauses as of many that
-    know nothing of each other; 0: the next as soon as the last is committed.
+    know nothing of each other; 0: the next as soon as the last is committed. Plans with the same `seed` have the same pauses.
     """
 
     topic: str
@@ -82,6 +82,7 @@ class TransactionPlan:
     measured_s: float
     warm_s: float = 1.0
     rate: float = 0
+    seed: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -109,7 +110,8 @@ def run_transactions(broker: Broker, plan: TransactionPlan, *, processor: int | 
         command = [str(compiled(TRANSACTIONS_PROGRAM)), *_arguments(broker, plan, positions), "--frames", str(frames)]
         if plan.rate > 0:
             count = 1 + int((plan.warm_s + plan.measured_s) * plan.rate / plan.producer_count) * 2
-            pauses.write_bytes(b"".join(pauses_ns(plan.rate / plan.producer_count, index, count).tobytes() for index in range(len(names))))
+            seeds = range(plan.seed * plan.producer_count, (plan.seed + 1) * plan.producer_count)
+            pauses.write_bytes(b"".join(pauses_ns(plan.rate / plan.producer_count, seed, count).tobytes() for seed in seeds))
             command += ["--pauses", str(pauses)]
         try:
             done = subprocess.run(

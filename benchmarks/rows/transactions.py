@@ -6,24 +6,34 @@ Afterwards the partitions must hold what was committed: the records, and one mar
 from __future__ import annotations
 
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import replace
 from typing import Final
 
 from benchmarks import topics
 from benchmarks.brokers.candidates import Broker
+from benchmarks.brokers.memory import memory_at_hand
 from benchmarks.brokers.odradek_install import NotMeasurable
 from benchmarks.brokers.session import Session
+from benchmarks.disturbance import STOLEN, Part, quiet_parts, stolen_percent
+from benchmarks.latency_histogram import merged
 from benchmarks.load.group_frames import OF_TRANSACTION, await_coordinator
 from benchmarks.load.transactions import RECORDS, VALUE_BYTES, TransactionOutcome, TransactionPlan, run_transactions
 from benchmarks.report.comparison import less, more
 from benchmarks.rows.clients import CLIENT_SECONDS_MAX, TOOL_JAVA_OPTIONS, librdkafka_outcome, tool_figures
-from benchmarks.rows.row import KAFKA_TOOL, LIBRDKAFKA, OWN_LOAD, Row
+from benchmarks.rows.row import GIGABYTE, KAFKA_TOOL, LIBRDKAFKA, OWN_LOAD, Row
 from tests.support import reference_kafka
 
 PARTITIONS: Final = 4
 MEASURED_S: Final = 6.0
 # By the number of producers. The slowest hundredth of the commits has to be more than a handful.
 PACED_S: Final = {1: 40.0, 10: 16.0}
+# So long is each part of that. Broker and topic are warm; the connections are new.
+PART_S: Final = 2.0
+PART_WARM_S: Final = 0.25
+# More than the faster broker writes as fast as it goes.
+MEMORY_BYTES: Final = 2 * GIGABYTE
 # Transactions a second of all producers, by their number: less than the slower of two brokers does as fast as it goes.
 PACED_RATE: Final = {1: 20.0, 10: 100.0}
 # A just-in-time compiler knows nothing of transactions yet when it is warm for records.
@@ -38,16 +48,20 @@ TOOL_TRANSACTION_MS: Final = 10
 def _transactions(session: Session, producers: int, transaction_version: int) -> Mapping[str, float]:
     broker = session.broker()
     _warmed(session, broker)
-    outcome = _committed(session, broker, producers, transaction_version, session.effort.seconds(MEASURED_S))
+    with memory_at_hand(MEMORY_BYTES):
+        measured_s = session.effort.seconds(MEASURED_S)
+        (unpaced,) = quiet_parts(lambda _: _committed(session, broker, producers, transaction_version, measured_s), 1, is_of_tail=False)
+    outcome = unpaced.outcome
     # A broker that refuses fewer requests gets more of them: what a commit takes is compared at a pace that both keep.
-    paced_s = session.effort.seconds(PACED_S[producers])
-    paced = _committed(session, broker, producers, transaction_version, paced_s, PACED_RATE[producers])
+    paced = _paced(session, broker, producers, transaction_version)
+    commits = merged([part.outcome.commits for part in paced])
     figures = {
         "transactions": outcome.committed / outcome.elapsed_s,
-        "commit p99": paced.commits.percentile_ns(99) / 1e6,
-        "commit p50": paced.commits.percentile_ns(50) / 1e6,
+        "commit p99": commits.percentile_ns(99) / 1e6,
+        "commit p50": commits.percentile_ns(50) / 1e6,
         "asked again": outcome.retried / outcome.committed,
         "load CPU": outcome.own_cpu_s / outcome.elapsed_s,
+        STOLEN: stolen_percent([unpaced, *paced]),
     }
     if outcome.broker_cpu_s is not None:
         figures["CPU per transaction"] = outcome.broker_cpu_s / outcome.committed * 1e6
@@ -63,28 +77,50 @@ def _warmed(session: Session, broker: Broker) -> None:
     session.prepared("transactions", prepare)
 
 
-def _committed(
-    session: Session, broker: Broker, producers: int, transaction_version: int, measured_s: float, rate: float = 0
-) -> TransactionOutcome:
-    """The outcome of the load; `rate` is of all producers, 0 as fast as they go.
+def _committed(session: Session, broker: Broker, producers: int, transaction_version: int, measured_s: float) -> TransactionOutcome:
+    """The outcome of producers that go as fast as they can."""
+    plan = _plan(session, producers, transaction_version, measured_s)
+    with _counted_topic(session, broker, plan.topic) as run:
+        return run(plan)
 
-    Raises:
-        NotMeasurable: a response was not as expected, or the log does not hold what was committed.
-    """
-    topic = session.fresh_name("transactional")
-    topics.create_topic(broker, topic, PARTITIONS)
-    plan = TransactionPlan(
-        topic=topic,
+
+def _paced(session: Session, broker: Broker, producers: int, transaction_version: int) -> list[Part[TransactionOutcome]]:
+    """The outcomes of short parts, each with pauses of its own."""
+    plan = replace(_plan(session, producers, transaction_version, PART_S), rate=PACED_RATE[producers])
+    count = round(session.effort.seconds(PACED_S[producers]) / PART_S)
+    with _counted_topic(session, broker, plan.topic) as run:
+        # The first writes to a log open its files.
+        run(replace(plan, warm_s=0))
+        return quiet_parts(lambda number: run(replace(plan, warm_s=PART_WARM_S, seed=number)), count, is_of_tail=True)
+
+
+def _plan(session: Session, producers: int, transaction_version: int, measured_s: float) -> TransactionPlan:
+    return TransactionPlan(
+        topic=session.fresh_name("transactional"),
         partition_count=PARTITIONS,
         producer_count=producers,
         transaction_version=transaction_version,
         measured_s=measured_s,
-        rate=rate,
     )
-    outcome = run_transactions(broker, plan, processor=session.effort.load_processor)
-    _check_marked(broker, topic, outcome.committed_total * (RECORDS + 1))
+
+
+@contextmanager
+def _counted_topic(session: Session, broker: Broker, topic: str) -> Iterator[Callable[[TransactionPlan], TransactionOutcome]]:
+    """Make the topic, give what runs loads on it, and remove it.
+
+    Raises:
+        NotMeasurable: a response was not as expected, or the log does not hold what was committed.
+    """
+    outcomes: list[TransactionOutcome] = []
+
+    def run(plan: TransactionPlan) -> TransactionOutcome:
+        outcomes.append(run_transactions(broker, plan, processor=session.effort.load_processor))
+        return outcomes[-1]
+
+    topics.create_topic(broker, topic, PARTITIONS)
+    yield run
+    _check_marked(broker, topic, sum(outcome.committed_total for outcome in outcomes) * (RECORDS + 1))
     topics.delete_topics(broker, [topic])
-    return outcome
 
 
 def _check_marked(broker: Broker, topic: str, expected: int) -> None:

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 import pytest
 
-from benchmarks.disturbance import ALL_REPEATED_SECONDS_MAX, REPEATED_SECONDS_MAX, STOLEN, Undisturbed
+from benchmarks.disturbance import ALL_REPEATED_SECONDS_MAX, REPEATED_SECONDS_MAX, STOLEN, Undisturbed, quiet_parts, stolen_percent
 
 
 class Host:
@@ -21,6 +21,17 @@ class Host:
 
     def measured(self, *, may_repeat: bool = True, is_of_tail: bool = False) -> dict[str, float]:
         return self._undisturbed.measured(lambda: None, self._attempt, may_repeat=may_repeat, is_of_tail=is_of_tail)
+
+    def parts(self, count: int) -> tuple[list[tuple[int, float]], float]:
+        """The number of each part with that of its attempt, and what they have lost."""
+        parts = quiet_parts(
+            lambda number: (number, self._attempt()["number"]),
+            count,
+            is_of_tail=True,
+            stolen_s=lambda: self._stolen_s,
+            now_s=lambda: self._now_s,
+        )
+        return [part.outcome for part in parts], stolen_percent(parts)
 
     def _attempt(self) -> dict[str, float]:
         self.attempts_count += 1
@@ -39,6 +50,20 @@ def test_first_quiet_attempt_counts_or_the_least_disturbed_of_three(percents: li
 
 def test_slowest_hundredth_asks_for_a_quieter_host() -> None:
     assert Host([1.0, 0.2]).measured(is_of_tail=True)["number"] == 2
+
+
+def test_disturbed_part_is_made_again_behind_the_others() -> None:
+    assert Host([0.0, 4.0, 0.1, 2.0, 0.2]).parts(3) == ([(0, 1), (1, 5), (2, 3)], pytest.approx(0.1))
+
+
+def test_parts_end_on_a_host_that_is_never_quiet_and_the_least_disturbed_count() -> None:
+    assert Host([5.0, 5.0, 2.0, 6.0, 3.0, 4.0]).parts(2) == ([(0, 3), (1, 6)], pytest.approx(3.0))
+
+
+def test_measurement_that_has_repeated_its_own_parts_is_made_once() -> None:
+    figures = iter([{STOLEN: 9.0}])
+
+    assert Undisturbed(lambda: 0.0).measured(lambda: None, lambda: next(figures), may_repeat=True) == {STOLEN: 9.0}
 
 
 def test_long_measurement_and_one_without_a_floor_are_made_once() -> None:

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from benchmarks.latency_histogram import SUB_BUCKETS, LatencyHistogram, bucket_of, last_of_bucket
+from benchmarks.latency_histogram import SUB_BUCKETS, LatencyHistogram, bucket_of, last_of_bucket, merged
 
 HOUR_NS = 3_600_000_000_000
 
@@ -67,3 +67,9 @@ def test_empty_histogram_has_no_percentile() -> None:
 def test_percentile_of_zero_percent_is_refused() -> None:
     with pytest.raises(ValueError, match="not a percentage"):
         histogram_of([1]).percentile_ns(0)
+
+
+def test_merged_histograms_have_the_latencies_of_all() -> None:
+    both = merged([LatencyHistogram([(3, 1), (9, 2)], 9), LatencyHistogram([(1, 4), (9, 1), (20, 1)], 20)])
+
+    assert both == LatencyHistogram([(1, 4), (3, 1), (9, 3), (20, 1)], 20)
