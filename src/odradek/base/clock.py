@@ -3,11 +3,7 @@
 from __future__ import annotations
 
 import time
-from typing import Final, Protocol
-
-# Found without looking into the module's names, which costs as much as the call.
-_WALL_NS: Final = time.time_ns
-_MONOTONIC_NS: Final = time.monotonic_ns
+from typing import Protocol
 
 
 class Clock(Protocol):
@@ -28,10 +24,10 @@ class SystemClock:
     __slots__ = ()
 
     def now_ms(self) -> int:
-        return _WALL_NS() // 1_000_000
+        return time.time_ns() // 1_000_000
 
     def monotonic_ms(self) -> int:
-        return _MONOTONIC_NS() // 1_000_000
+        return time.monotonic_ns() // 1_000_000
 
 
 class ManualClock:
