@@ -33,7 +33,7 @@ def memory_at_hand(size: int) -> Iterator[None]:
         return
     # Shared memory, which is the default, has no huge pages.
     with mmap.mmap(-1, size, mmap.MAP_PRIVATE) as memory:
-        with suppress(OSError):  # a system without huge pages: the measurement takes the memory as it comes
+        with suppress(AttributeError, OSError):  # a system without huge pages: the measurement takes the memory as it comes
             _break_blocks(memory)
         yield
 
