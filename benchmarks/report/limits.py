@@ -8,7 +8,7 @@ from typing import Final
 _CLIENT: Final = "the client: the node needs less than a quarter of a processor"
 _CODEC: Final = "the interpreter: the request goes through the generated codec and a handler"
 _ONE_PRODUCER: Final = "one request at a time, each of which has to wake the other side"
-_TEN_PRODUCERS: Final = "one thread: two fifths is Python's objects, a third the kernel with five writes to logs for a transaction"
+_TEN_PRODUCERS: Final = "one thread, of which the kernel has two fifths; the slowest commits wait for the transaction of another producer"
 _THREE_NODES: Final = "three nodes and the load share two processors"
 
 LIMITS: Final[Mapping[str, str]] = {
@@ -16,9 +16,9 @@ LIMITS: Final[Mapping[str, str]] = {
     "partitions-10000": "four `stat` calls and the objects of each log, 2.5 KB",
     "start": "importing modules: four fifths of the time",
     "idle": "the interpreter and its modules",
-    "produce-16k": "the kernel: taking bytes from the socket, first writes to pages of the page cache",
+    "produce-16k": "one thread, of which the kernel has three fifths: writing to the page cache, waking the producer",
     "produce-1m": "two copies in the kernel on one thread",
-    "produce-single": "one thread, of which the kernel has two fifths",
+    "produce-single": "one thread, of which the kernel has half",
     "produce-single-100": "two system calls a request, which every broker makes, and the load, which makes them too",
     "latency": "waking a processor that sleeps, with cold caches; the request itself is four system calls",
     "produce-flush": "the disk: one fsync of a log for all who wait",
@@ -56,7 +56,7 @@ LIMITS: Final[Mapping[str, str]] = {
     "cluster-produce-16k": _THREE_NODES,
     "cluster-produce-1m": "the same, and every byte is written three times",
     "cluster-produce-single": _THREE_NODES,
-    "cluster-latency": _THREE_NODES,
+    "cluster-latency": f"{_THREE_NODES}; timed from a new topic's first second, which can make Apache Kafka's p99 far too long",
     "tls-produce": "client and node share two processors, and each runs OpenSSL",
     "tls-fetch-1m": "OpenSSL, and the load, which has to decrypt as much with Python",
     "tls-fetch-64k": "the same, and the interpreter of the load",
