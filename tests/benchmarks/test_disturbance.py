@@ -53,11 +53,17 @@ def test_slowest_hundredth_asks_for_a_quieter_host() -> None:
 
 
 def test_disturbed_part_is_made_again_behind_the_others() -> None:
-    assert Host([0.0, 4.0, 0.1, 2.0, 0.2]).parts(3) == ([(0, 1), (1, 5), (2, 3)], pytest.approx(0.1))
+    attempts, stolen = Host([0.0, 4.0, 0.1, 2.0, 0.2]).parts(3)
+
+    assert attempts == [(0, 1), (1, 5), (2, 3)]
+    assert stolen == pytest.approx(0.1)
 
 
 def test_parts_end_on_a_host_that_is_never_quiet_and_the_least_disturbed_count() -> None:
-    assert Host([5.0, 5.0, 2.0, 6.0, 3.0, 4.0]).parts(2) == ([(0, 3), (1, 6)], pytest.approx(3.0))
+    attempts, stolen = Host([5.0, 5.0, 2.0, 6.0, 3.0, 4.0]).parts(2)
+
+    assert attempts == [(0, 3), (1, 6)]
+    assert stolen == pytest.approx(3.0)
 
 
 def test_measurement_that_has_repeated_its_own_parts_is_made_once() -> None:
