@@ -66,20 +66,17 @@ def write_partitions(out: BytesWriter, transaction: Transaction, is_flexible: bo
     if transaction.state is TransactionState.EMPTY:
         write_length(out, -1, is_flexible)
         return
-    partitions = list(transaction.partitions)
-    if len(partitions) > 1:
-        partitions.sort()
-    ends = [end for end in range(1, len(partitions) + 1) if end == len(partitions) or partitions[end][0] != partitions[end - 1][0]]
-    write_length(out, len(ends), is_flexible)
-    start = 0
-    for end in ends:
-        write_name(out, partitions[start][0].encode(), is_flexible)
-        write_length(out, end - start, is_flexible)
-        for position in range(start, end):
-            write_i32_be(out, i32(partitions[position][1]))
+    by_topic: dict[str, list[int]] = {}
+    for topic, index in sorted(transaction.partitions):
+        by_topic.setdefault(topic, []).append(index)
+    write_length(out, len(by_topic), is_flexible)
+    for topic, indexes in by_topic.items():
+        write_name(out, topic.encode(), is_flexible)
+        write_length(out, len(indexes), is_flexible)
+        for index in indexes:
+            write_i32_be(out, i32(index))
         if is_flexible:
             out.append(0)
-        start = end
 
 
 def write_name(out: BytesWriter, name: bytes, is_flexible: bool) -> None:
