@@ -10,7 +10,6 @@ import time
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
-from functools import partial
 from typing import Final, Generic, TypeVar, final
 
 from benchmarks.brokers import processes
@@ -49,36 +48,30 @@ def stolen_percent(parts: Iterable[Part[Outcome]]) -> float:
     return 100 * sum(part.stolen_s for part in parts) / elapsed_s if elapsed_s > 0 else 0.0
 
 
-def _timed(measure: Callable[[], Outcome], stolen_s: Callable[[], float], now_s: Callable[[], float]) -> Part[Outcome]:
-    began_s, stolen_before_s = now_s(), stolen_s()
-    outcome = measure()
-    return Part(outcome, now_s() - began_s, stolen_s() - stolen_before_s)
-
-
-def _is_quiet(part: Part[Outcome], *, is_of_tail: bool) -> bool:
-    return stolen_percent([part]) <= (STOLEN_OF_TAIL_PERCENT_MAX if is_of_tail else STOLEN_PERCENT_MAX)
-
-
 def quiet_parts(
     measure: Callable[[int], Outcome],
     count: int,
     *,
     is_of_tail: bool,
+    may_repeat: Callable[[Part[Outcome]], bool] = lambda _: True,
     stolen_s: Callable[[], float] = processes.stolen_s,
     now_s: Callable[[], float] = time.monotonic,
 ) -> list[Part[Outcome]]:
     """`measure` of each number below `count`. A disturbed part is made again behind the others, until all have had `ATTEMPTS_MAX` on
-    an average: a host that is never quiet for a minute is so for many seconds.
+    an average: a host that is never quiet for a minute is so for many seconds. `may_repeat` is asked before, and can forbid it.
     """
+    stolen_percent_max = STOLEN_OF_TAIL_PERCENT_MAX if is_of_tail else STOLEN_PERCENT_MAX
     best: dict[int, Part[Outcome]] = {}
     due = deque(range(count))
-    for _ in range(ATTEMPTS_MAX * count):
-        if not due:
-            break
+    attempts_left = ATTEMPTS_MAX * count
+    while due:
         number = due.popleft()
-        part = _timed(partial(measure, number), stolen_s, now_s)
+        began_s, stolen_before_s = now_s(), stolen_s()
+        outcome = measure(number)
+        part = Part(outcome, now_s() - began_s, stolen_s() - stolen_before_s)
+        attempts_left -= 1
         best[number] = min(best.get(number, part), part, key=lambda attempt: stolen_percent([attempt]))
-        if not _is_quiet(part, is_of_tail=is_of_tail):
+        if stolen_percent([part]) > stolen_percent_max and len(due) < attempts_left and may_repeat(part):
             due.append(number)
     return list(best.values())
 
@@ -113,16 +106,18 @@ class Undisturbed:
 
         What says itself how much was stolen has repeated its own parts (`quiet_parts`).
         """
-        attempts: list[dict[str, float]] = []
-        while True:
+
+        def prepared_for_another(whole: Part[Mapping[str, float]]) -> bool:
+            has_time = whole.elapsed_s <= REPEATED_SECONDS_MAX and self._repeated_s + whole.elapsed_s <= ALL_REPEATED_SECONDS_MAX
+            if STOLEN in whole.outcome or not may_repeat or not has_time:
+                return False
+            self._repeated_s += whole.elapsed_s
+            print(f"the host took {stolen_percent([whole]):.1f} % of the time: once more", file=sys.stderr, flush=True)
             prepare()
-            whole = _timed(measure, self._stolen_s, self._now_s)
-            if STOLEN in whole.outcome:
-                return dict(whole.outcome)
-            elapsed_s, stolen = whole.elapsed_s, stolen_percent([whole])
-            attempts.append({**whole.outcome, STOLEN: stolen})
-            has_time = elapsed_s <= REPEATED_SECONDS_MAX and self._repeated_s + elapsed_s <= ALL_REPEATED_SECONDS_MAX
-            if _is_quiet(whole, is_of_tail=is_of_tail) or not may_repeat or not has_time or len(attempts) == ATTEMPTS_MAX:
-                return min(attempts, key=lambda attempt: attempt[STOLEN])
-            self._repeated_s += elapsed_s
-            print(f"the host took {stolen:.1f} % of the time: once more", file=sys.stderr, flush=True)
+            return True
+
+        prepare()
+        (best,) = quiet_parts(
+            lambda _: measure(), 1, is_of_tail=is_of_tail, may_repeat=prepared_for_another, stolen_s=self._stolen_s, now_s=self._now_s
+        )
+        return {STOLEN: stolen_percent([best]), **best.outcome}

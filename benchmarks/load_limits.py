@@ -23,7 +23,7 @@ from benchmarks.load.generator import SINK_PROGRAM, LoadOutcome, LoadPlan, compi
 from benchmarks.load.request_frames import batch_of_size, fetch_frames, produce_frames, single_record_batch
 from benchmarks.report.comparison import Report
 from benchmarks.report.file import report_from_json
-from benchmarks.rows import fetch, produce
+from benchmarks.rows import fetch, paced, produce
 from benchmarks.rows.row import MEBIBYTE, MEGABYTE
 
 SHARE_MAX: Final = 0.8
@@ -94,8 +94,8 @@ LOADS: Final = (
         row="latency",
         metric="p99",
         frames=_produced(produce.PACED_VALUE_BYTES),
-        connections=produce.PACED_CONNECTIONS,
-        in_flight=produce.PACED_IN_FLIGHT,
+        connections=paced.PACED_CONNECTIONS,
+        in_flight=paced.PACED_IN_FLIGHT,
         rate=produce.PACED_RATE,
         figure=lambda outcome: outcome.latencies.percentile_ns(99) / 1e6,
     ),

@@ -15,19 +15,11 @@ from benchmarks.brokers.candidates import Broker
 from benchmarks.brokers.clusters import NODE_IDS, Cluster, ClusterNode
 from benchmarks.brokers.odradek_install import NotMeasurable
 from benchmarks.brokers.session import Session
+from benchmarks.disturbance import STOLEN
 from benchmarks.load.request_frames import batch_of_size, single_record_batch
 from benchmarks.report.comparison import less, more
-from benchmarks.rows.produce import (
-    BATCH_BYTES,
-    LARGE_BATCH_BYTES,
-    PACED_CONNECTIONS,
-    PACED_IN_FLIGHT,
-    PACED_S,
-    PACED_VALUE_BYTES,
-    SMALL_VALUE_BYTES,
-    paced_figures,
-    produced,
-)
+from benchmarks.rows.paced import PACED_CONNECTIONS
+from benchmarks.rows.produce import BATCH_BYTES, LARGE_BATCH_BYTES, SMALL_VALUE_BYTES, latencies, produced
 from benchmarks.rows.row import MEBIBYTE, MEGABYTE, ONE_CONNECTION, OWN_LOAD, Row
 from odradek.protocol.messages.describe_quorum import (
     DescribeQuorumRequest,
@@ -61,18 +53,9 @@ def _single(session: Session) -> Mapping[str, float]:
 
 
 def _paced(session: Session) -> Mapping[str, float]:
-    outcome = produced(
-        session,
-        session.broker(),
-        single_record_batch(PACED_VALUE_BYTES),
-        1,
-        connections=PACED_CONNECTIONS,
-        in_flight=PACED_IN_FLIGHT,
-        rate=PACED_RATE,
-        measured_s=PACED_S,
-    )
-    figures = paced_figures(outcome)
-    return {"p50": figures["p50"], "p99": figures["p99"]}
+    figures = latencies(session, PACED_RATE)
+    # The processor time would be that of the leader alone.
+    return {name: figures[name] for name in ("p50", "p99", STOLEN)}
 
 
 def _idle(session: Session) -> Mapping[str, float]:

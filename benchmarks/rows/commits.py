@@ -22,15 +22,15 @@ from benchmarks.load.group_frames import (
     commit_until_coordinated,
 )
 from benchmarks.report.comparison import less, more
-from benchmarks.rows.produce import PACED_S, paced_figures, request_figures
+from benchmarks.rows.paced import PACED_IN_FLIGHT, PART_S, PART_WARM_S, paced_figures, paced_parts
+from benchmarks.rows.produce import request_figures
 from benchmarks.rows.row import OWN_LOAD, Row
 
 GROUPS: Final = 1000
 CONNECTIONS: Final = 10
 COMMITS_PER_S: Final = 1000.0
-# Enough that a pause of two seconds does not stop the commits that are due.
-PACED_IN_FLIGHT: Final = 200
 MEASURED_S: Final = 4.0
+WARM_S: Final = 1.0
 IN_FLIGHT: Final = 5
 # A just-in-time compiler knows nothing of commits yet when it is warm for records.
 WARMED_S: Final = 10.0
@@ -45,15 +45,13 @@ def _groups_of(session: Session, broker: Broker) -> tuple[str, list[str]]:
         topics.create_topic(broker, topic, 1)
         await_coordinator(broker, groups[0], OF_GROUP)
         commit_until_coordinated(broker, groups, topic, 0)
-        _committing(session, broker, topic, groups, measured_s=WARMED_S, in_flight=IN_FLIGHT)
+        _committing(session, broker, topic, groups, session.effort.seconds(WARMED_S))
 
     session.prepared(topic, prepare)
     return topic, groups
 
 
-def _committing(
-    session: Session, broker: Broker, topic: str, groups: list[str], *, measured_s: float, in_flight: int, rate: float = 0
-) -> LoadOutcome:
+def _committing(session: Session, broker: Broker, topic: str, groups: list[str], measured_s: float, rate: float = 0) -> LoadOutcome:
     """Commit an offset that was not there before, for every group in turn, and ask for it afterwards.
 
     Raises:
@@ -63,8 +61,9 @@ def _committing(
     plan = LoadPlan(
         frames=commit_frames(groups, topic, offset),
         connections=CONNECTIONS,
-        in_flight=in_flight,
-        measured_s=session.effort.seconds(measured_s),
+        in_flight=PACED_IN_FLIGHT if rate > 0 else IN_FLIGHT,
+        measured_s=measured_s,
+        warm_s=PART_WARM_S if rate > 0 else WARM_S,
         rate=rate,
         checked_positions=commit_error_positions(topic),
         has_own_frames=True,
@@ -78,13 +77,13 @@ def _committing(
 def _paced(session: Session) -> Mapping[str, float]:
     broker = session.broker()
     topic, groups = _groups_of(session, broker)
-    return paced_figures(_committing(session, broker, topic, groups, measured_s=PACED_S, in_flight=PACED_IN_FLIGHT, rate=COMMITS_PER_S))
+    return paced_figures(paced_parts(session.effort, lambda _: _committing(session, broker, topic, groups, PART_S, COMMITS_PER_S)))
 
 
 def _flat_out(session: Session) -> Mapping[str, float]:
     broker = session.broker()
     topic, groups = _groups_of(session, broker)
-    return request_figures(_committing(session, broker, topic, groups, measured_s=MEASURED_S, in_flight=IN_FLIGHT))
+    return request_figures(_committing(session, broker, topic, groups, session.effort.seconds(MEASURED_S)))
 
 
 ROWS: Final = (

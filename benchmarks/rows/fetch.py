@@ -9,6 +9,8 @@ from __future__ import annotations
 import os
 import time
 from collections.abc import Callable, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
@@ -16,6 +18,7 @@ from benchmarks import topics
 from benchmarks.brokers.candidates import Broker
 from benchmarks.brokers.odradek_install import NotMeasurable
 from benchmarks.brokers.session import Session
+from benchmarks.disturbance import STOLEN, Part
 from benchmarks.load.generator import LoadOutcome, LoadPlan, OffsetWalk, RunningLoad
 from benchmarks.load.request_frames import (
     FETCH_VERSION,
@@ -26,10 +29,10 @@ from benchmarks.load.request_frames import (
     fetch_offset_position,
     produce_error_positions,
     produce_frames,
-    single_record_batch,
 )
 from benchmarks.report.comparison import less, more
-from benchmarks.rows.produce import PACED_CONNECTIONS, PACED_IN_FLIGHT, PACED_RATE, PACED_S, PACED_VALUE_BYTES, paced_figures
+from benchmarks.rows.paced import PART_S, PART_WARM_S, paced_figures, paced_parts
+from benchmarks.rows.produce import counted_topic, paced_plan
 from benchmarks.rows.row import GIGABYTE, MEBIBYTE, MEGABYTE, OWN_LOAD, Row
 from odradek.protocol.messages.fetch import FetchResponse
 from odradek.records.batch import check_crc, iterate_batches
@@ -124,43 +127,29 @@ def _beside_cold_reads(session: Session) -> Mapping[str, float]:
     records_per_batch = session.prepared(history, lambda: filled_log(session, broker, history, 1, log_bytes))
     segments = sorted(broker.data_directory.glob(f"{history}-0/*.log"))
     forget(segments, is_written_first=True)
-    topic = session.fresh_name("beside")
-    topics.create_topic(broker, topic, PARTITIONS)
-    measured_s = session.effort.seconds(PACED_S)
-    reader = RunningLoad(broker, _one_reader(fetch_plan(broker, history, 1, records_per_batch, MEBIBYTE, measured_s + 1)))
-    writer = RunningLoad(
-        broker,
-        LoadPlan(
-            frames=produce_frames(topic, PARTITIONS, single_record_batch(PACED_VALUE_BYTES)),
-            connections=PACED_CONNECTIONS,
-            in_flight=PACED_IN_FLIGHT,
-            measured_s=measured_s,
-            rate=PACED_RATE,
-            checked_positions=produce_error_positions(topic),
-        ),
+    # It outlasts the producer, which begins a moment later.
+    reading = replace(
+        fetch_plan(broker, history, 1, records_per_batch, MEBIBYTE, PART_S + 2 * PART_WARM_S), connections=1, warm_s=PART_WARM_S
     )
-    while writer.is_running:
-        # What was read once is warm; forgetting it again and again keeps the history as cold as one that does not fit into memory.
-        time.sleep(COLD_STEP_S)
-        forget(segments)
-    written, read = writer.finish(), reader.finish()
-    check_fetched(read, MEBIBYTE)
-    topics.check_record_count(broker, topic, PARTITIONS, written.responses_total)
-    topics.delete_topics(broker, [topic])
-    figures = paced_figures(written)
-    return {"p99": figures["p99"], "p50": figures["p50"], "cold reading": read.response_bytes / read.measured_s / MEGABYTE}
 
+    def beside_reader(write: Callable[[], LoadOutcome]) -> tuple[LoadOutcome, LoadOutcome]:
+        reader = RunningLoad(broker, reading)
+        with ThreadPoolExecutor(1) as pool:
+            written = pool.submit(write)
+            while reader.is_running:
+                # What was read once is warm; forgetting it again and again keeps the history as cold as one that does not fit into memory.
+                time.sleep(COLD_STEP_S)
+                forget(segments)
+        read = reader.finish()
+        check_fetched(read, MEBIBYTE)
+        return written.result(), read
 
-def _one_reader(plan: LoadPlan) -> LoadPlan:
-    return LoadPlan(
-        frames=plan.frames,
-        connections=1,
-        in_flight=1,
-        measured_s=plan.measured_s,
-        warm_s=0.5,
-        checked_positions=plan.checked_positions,
-        walk=plan.walk,
-    )
+    with counted_topic(session, broker, 1) as (topic, run):
+        parts = paced_parts(session.effort, lambda _: beside_reader(lambda: run(paced_plan(topic))))
+    figures = paced_figures([Part(part.outcome[0], part.elapsed_s, part.stolen_s) for part in parts])
+    reads = [part.outcome[1] for part in parts]
+    cold_reading = sum(read.response_bytes for read in reads) / sum(read.measured_s for read in reads) / MEGABYTE
+    return {name: figures[name] for name in ("p99", "p50", STOLEN)} | {"cold reading": cold_reading}
 
 
 def forget(files: list[Path], *, is_written_first: bool = False) -> None:

@@ -5,7 +5,8 @@ Every row counts afterwards: the ends of the partitions must have grown by exact
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
 from typing import Final
 
 from benchmarks import topics
@@ -15,21 +16,17 @@ from benchmarks.brokers.session import Session
 from benchmarks.load.generator import LoadOutcome, LoadPlan
 from benchmarks.load.request_frames import batch_of_size, compressed_batch, produce_error_positions, produce_frames, single_record_batch
 from benchmarks.report.comparison import less, more
+from benchmarks.rows.paced import PACED_CONNECTIONS, PACED_IN_FLIGHT, PART_S, PART_WARM_S, paced_figures, paced_parts
 from benchmarks.rows.row import GIGABYTE, MEGABYTE, OWN_LOAD, Row
 from odradek.records.compression import Codec
 
 PARTITIONS: Final = 4
 MEASURED_S: Final = 5.0
-# Long enough that a moment which the machine spends on others does not decide about the slowest hundredth.
-PACED_S: Final = 20.0
 # What one measurement may write, beside its warming: more would be decided by the disk, because the kernel begins to write behind when a
 # tenth of the free memory is dirty. The faster broker would be there first.
 WRITTEN_BYTES_MAX: Final = GIGABYTE
 # The broker is warm; its connections are new.
 WARM_S: Final = 0.25
-# A follower of Apache Kafka that asks for a new topic before its leader has it waits a second (`replica.fetch.backoff.ms`). At a pace, that
-# second would be all of the slowest hundredth.
-REPLICATED_WARM_S: Final = 2.0
 # For each replica. The same bytes pass through buffers, and the warming writes too.
 MEMORY_BYTES: Final = 2 * WRITTEN_BYTES_MAX
 SMALL_VALUE_BYTES: Final = 100
@@ -37,9 +34,6 @@ BATCH_BYTES: Final = 16 * 1024
 LARGE_BATCH_BYTES: Final = 1_000_000
 PACED_VALUE_BYTES: Final = 1024
 PACED_RATE: Final = 1000.0
-# Enough that a pause of two seconds does not stop the requests that are due.
-PACED_CONNECTIONS: Final = 10
-PACED_IN_FLIGHT: Final = 200
 COMPRESSED_RECORDS: Final = 150
 
 
@@ -52,34 +46,67 @@ def produced(
     connections: int,
     in_flight: int,
     configs: Mapping[str, str] | None = None,
-    rate: float = 0,
-    measured_s: float = MEASURED_S,
 ) -> LoadOutcome:
-    """Produce one batch over and over to a topic made for it, count what arrived, and remove it.
+    """Produce one batch over and over, as fast as it goes, to a topic made for it.
 
     Raises:
         NotMeasurable: a request was refused, or the log does not hold what was acknowledged.
     """
-    topic = session.fresh_name("produce")
-    topics.create_topic(broker, topic, PARTITIONS, configs)
-    try:
+    with counted_topic(session, broker, record_count, configs) as (topic, run):
         plan = LoadPlan(
             frames=produce_frames(topic, PARTITIONS, batch),
             connections=connections,
             in_flight=in_flight,
-            measured_s=session.effort.seconds(measured_s),
-            warm_s=REPLICATED_WARM_S if rate > 0 and len(broker.replicas) > 1 else WARM_S,
+            measured_s=session.effort.seconds(MEASURED_S),
+            warm_s=WARM_S,
             requests_max=max(1, WRITTEN_BYTES_MAX // len(batch)),
-            rate=rate,
             checked_positions=produce_error_positions(topic),
         )
-        # At a pace little is written.
-        with memory_at_hand(MEMORY_BYTES * max(1, len(broker.replicas)) if rate == 0 else 0):
-            outcome = session.run_load(broker, plan)
-        topics.check_record_count(broker, topic, PARTITIONS, outcome.responses_total * record_count)
+        with memory_at_hand(MEMORY_BYTES * max(1, len(broker.replicas))):
+            return run(plan)
+
+
+@contextmanager
+def counted_topic(
+    session: Session, broker: Broker, record_count: int, configs: Mapping[str, str] | None = None
+) -> Iterator[tuple[str, Callable[[LoadPlan], LoadOutcome]]]:
+    """Make a topic, give its name and what runs loads of `record_count` records a request on it, count what arrived, and remove it.
+
+    Raises:
+        NotMeasurable: a request was refused, or the log does not hold what was acknowledged.
+    """
+    outcomes: list[LoadOutcome] = []
+
+    def run(plan: LoadPlan) -> LoadOutcome:
+        outcomes.append(session.run_load(broker, plan))
+        return outcomes[-1]
+
+    topic = session.fresh_name("produce")
+    topics.create_topic(broker, topic, PARTITIONS, configs)
+    try:
+        yield topic, run
+        topics.check_record_count(broker, topic, PARTITIONS, sum(outcome.responses_total for outcome in outcomes) * record_count)
     finally:
         topics.delete_topics(broker, [topic])
-    return outcome
+
+
+def paced_plan(topic: str, rate: float = PACED_RATE) -> LoadPlan:
+    """One part of a measurement of latency."""
+    return LoadPlan(
+        frames=produce_frames(topic, PARTITIONS, single_record_batch(PACED_VALUE_BYTES)),
+        connections=PACED_CONNECTIONS,
+        in_flight=PACED_IN_FLIGHT,
+        measured_s=PART_S,
+        warm_s=PART_WARM_S,
+        rate=rate,
+        checked_positions=produce_error_positions(topic),
+    )
+
+
+def latencies(session: Session, rate: float = PACED_RATE) -> Mapping[str, float]:
+    """Of single records at `rate` requests a second."""
+    with counted_topic(session, session.broker(), 1) as (topic, run):
+        return paced_figures(paced_parts(session.effort, lambda _: run(paced_plan(topic, rate))))
 
 
 def throughput_figures(outcome: LoadOutcome, batch_bytes: int) -> dict[str, float]:
@@ -121,29 +148,6 @@ def _single(session: Session, connections: int, in_flight: int) -> Mapping[str, 
 def _single_interpreted(session: Session) -> Mapping[str, float]:
     batch = single_record_batch(SMALL_VALUE_BYTES)
     return request_figures(produced(session, session.variant_broker("pure"), batch, 1, connections=10, in_flight=5))
-
-
-def _paced(session: Session) -> Mapping[str, float]:
-    batch = single_record_batch(PACED_VALUE_BYTES)
-    outcome = produced(
-        session,
-        session.broker(),
-        batch,
-        1,
-        connections=PACED_CONNECTIONS,
-        in_flight=PACED_IN_FLIGHT,
-        rate=PACED_RATE,
-        measured_s=PACED_S,
-    )
-    return paced_figures(outcome)
-
-
-def paced_figures(outcome: LoadOutcome) -> dict[str, float]:
-    """Latencies from when each request was due, in milliseconds."""
-    figures = {name: outcome.latencies.percentile_ns(percent) / 1e6 for name, percent in (("p50", 50), ("p99", 99), ("p999", 99.9))}
-    if outcome.broker_cpu_s is not None:
-        figures["CPU per request"] = outcome.broker_cpu_s / outcome.responses * 1e6
-    return figures
 
 
 def _flushed(session: Session) -> Mapping[str, float]:
@@ -194,7 +198,7 @@ ROWS: Final = (
         title="Latency of 1 KiB records at 1,000 requests/s",
         load=f"{OWN_LOAD}: {PACED_CONNECTIONS} connections, 1,000 requests/s, the clock starts when a request is due",
         metrics=(less("p99", "ms", 0.8, 0.4), less("p50", "ms"), less("p999", "ms"), less("CPU per request", "µs")),
-        measure=_paced,
+        measure=latencies,
     ),
     Row(
         name="produce-flush",

@@ -22,6 +22,7 @@ from benchmarks.load.group_frames import OF_TRANSACTION, await_coordinator
 from benchmarks.load.transactions import RECORDS, VALUE_BYTES, TransactionOutcome, TransactionPlan, run_transactions
 from benchmarks.report.comparison import less, more
 from benchmarks.rows.clients import CLIENT_SECONDS_MAX, TOOL_JAVA_OPTIONS, librdkafka_outcome, tool_figures
+from benchmarks.rows.paced import PART_S, PART_WARM_S, paced_parts
 from benchmarks.rows.row import GIGABYTE, KAFKA_TOOL, LIBRDKAFKA, OWN_LOAD, Row
 from tests.support import reference_kafka
 
@@ -29,9 +30,6 @@ PARTITIONS: Final = 4
 MEASURED_S: Final = 6.0
 # By the number of producers. The slowest hundredth of the commits has to be more than a handful.
 PACED_S: Final = {1: 40.0, 10: 16.0}
-# So long is each part of that. Broker and topic are warm; the connections are new.
-PART_S: Final = 2.0
-PART_WARM_S: Final = 0.25
 # More than the faster broker writes as fast as it goes.
 MEMORY_BYTES: Final = 2 * GIGABYTE
 # Transactions a second of all producers, by their number: less than the slower of two brokers does as fast as it goes.
@@ -86,12 +84,9 @@ def _committed(session: Session, broker: Broker, producers: int, transaction_ver
 
 def _paced(session: Session, broker: Broker, producers: int, transaction_version: int) -> list[Part[TransactionOutcome]]:
     """The outcomes of short parts, each with pauses of its own."""
-    plan = replace(_plan(session, producers, transaction_version, PART_S), rate=PACED_RATE[producers])
-    count = round(session.effort.seconds(PACED_S[producers]) / PART_S)
+    plan = replace(_plan(session, producers, transaction_version, PART_S), rate=PACED_RATE[producers], warm_s=PART_WARM_S)
     with _counted_topic(session, broker, plan.topic) as run:
-        # The first writes to a log open its files.
-        run(replace(plan, warm_s=0))
-        return quiet_parts(lambda number: run(replace(plan, warm_s=PART_WARM_S, seed=number)), count, is_of_tail=True)
+        return paced_parts(session.effort, lambda number: run(replace(plan, seed=number)), PACED_S[producers])
 
 
 def _plan(session: Session, producers: int, transaction_version: int, measured_s: float) -> TransactionPlan:

@@ -1,0 +1,44 @@
+"""Loads at a pace, of which the slowest hundredth counts: they are timed in short parts, so that a busy host spoils only some of them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Final, TypeVar
+
+from benchmarks.brokers.session import Effort
+from benchmarks.disturbance import STOLEN, Part, quiet_parts, stolen_percent
+from benchmarks.latency_histogram import merged
+from benchmarks.load.generator import LoadOutcome
+
+# Long enough that a moment which the machine spends on others does not decide about the slowest hundredth.
+PACED_S: Final = 20.0
+PART_S: Final = 2.0
+# Broker and topic are warm; the connections are new.
+PART_WARM_S: Final = 0.25
+# Enough that a pause of two seconds does not stop the requests that are due.
+PACED_CONNECTIONS: Final = 10
+PACED_IN_FLIGHT: Final = 200
+
+Outcome = TypeVar("Outcome")
+
+
+def paced_parts(effort: Effort, measure: Callable[[int], Outcome], total_s: float = PACED_S) -> list[Part[Outcome]]:
+    """`measure` takes `PART_S` and is given the number of its part. Before the first it runs once and does not count.
+
+    The first writes to a log open its files, and a follower of Apache Kafka that asks for a new topic before its leader has it waits a
+    second (`replica.fetch.backoff.ms`), which would be all of the slowest hundredth.
+    """
+    count = max(1, round(effort.seconds(total_s) / PART_S))
+    measure(count)
+    return quiet_parts(measure, count, is_of_tail=True)
+
+
+def paced_figures(parts: Sequence[Part[LoadOutcome]]) -> dict[str, float]:
+    """Of all requests together: latencies from when each was due, in milliseconds, and microseconds of the broker for each."""
+    outcomes = [part.outcome for part in parts]
+    latencies = merged([outcome.latencies for outcome in outcomes])
+    figures = {name: latencies.percentile_ns(percent) / 1e6 for name, percent in (("p50", 50), ("p99", 99), ("p999", 99.9))}
+    cpu_s = [outcome.broker_cpu_s for outcome in outcomes if outcome.broker_cpu_s is not None]
+    if len(cpu_s) == len(outcomes):
+        figures["CPU per request"] = sum(cpu_s) / latencies.total * 1e6
+    return figures | {STOLEN: stolen_percent(parts)}
