@@ -135,14 +135,14 @@ def _beside_cold_reads(session: Session) -> Mapping[str, float]:
     def beside_reader(write: Callable[[], LoadOutcome]) -> tuple[LoadOutcome, LoadOutcome]:
         reader = RunningLoad(broker, reading)
         with ThreadPoolExecutor(1) as pool:
-            written = pool.submit(write)
-            while reader.is_running:
-                # What was read once is warm; forgetting it again and again keeps the history as cold as one that does not fit into memory.
-                time.sleep(COLD_STEP_S)
-                forget(segments)
-        read = reader.finish()
+            forgetting = pool.submit(_keep_cold, segments, reader)
+            try:
+                written = write()
+            finally:
+                read = reader.finish()
+        forgetting.result()
         check_fetched(read, MEBIBYTE)
-        return written.result(), read
+        return written, read
 
     with counted_topic(session, broker, 1) as (topic, run):
         parts = paced_parts(session.effort, lambda _: beside_reader(lambda: run(paced_plan(topic))))
@@ -150,6 +150,17 @@ def _beside_cold_reads(session: Session) -> Mapping[str, float]:
     reads = [part.outcome[1] for part in parts]
     cold_reading = sum(read.response_bytes for read in reads) / sum(read.measured_s for read in reads) / MEGABYTE
     return {name: figures[name] for name in ("p99", "p50", STOLEN)} | {"cold reading": cold_reading}
+
+
+def _keep_cold(files: list[Path], reader: RunningLoad) -> None:
+    """What was read once is warm; forgetting it again and again keeps the history as cold as one that does not fit into memory.
+
+    Each time takes a processor for up to 15 ms, a twentieth of all the time, so this thread gives way to everybody.
+    """
+    os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
+    while reader.is_running:
+        time.sleep(COLD_STEP_S)
+        forget(files)
 
 
 def forget(files: list[Path], *, is_written_first: bool = False) -> None:

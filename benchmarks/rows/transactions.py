@@ -15,7 +15,7 @@ from benchmarks import topics
 from benchmarks.brokers.candidates import Broker
 from benchmarks.brokers.memory import memory_at_hand
 from benchmarks.brokers.odradek_install import NotMeasurable
-from benchmarks.brokers.session import Session
+from benchmarks.brokers.session import Session, settle
 from benchmarks.disturbance import STOLEN, Part, quiet_parts, stolen_percent
 from benchmarks.latency_histogram import merged
 from benchmarks.load.group_frames import OF_TRANSACTION, await_coordinator
@@ -50,6 +50,8 @@ def _transactions(session: Session, producers: int, transaction_version: int) ->
         measured_s = session.effort.seconds(MEASURED_S)
         (unpaced,) = quiet_parts(lambda _: _committed(session, broker, producers, transaction_version, measured_s), 1, is_of_tail=False)
     outcome = unpaced.outcome
+    # The faster broker has more to delete and to write behind.
+    settle(session.brokers)
     # A broker that refuses fewer requests gets more of them: what a commit takes is compared at a pace that both keep.
     paced = _paced(session, broker, producers, transaction_version)
     commits = merged([part.outcome.commits for part in paced])
