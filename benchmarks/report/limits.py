@@ -6,7 +6,6 @@ from collections.abc import Mapping
 from typing import Final
 
 _CLIENT: Final = "the client: the node needs less than a quarter of a processor"
-_CODEC: Final = "the interpreter: the request goes through the generated codec and a handler"
 _ONE_PRODUCER: Final = "one request at a time, each of which has to wake the other side"
 _TEN_PRODUCERS: Final = "one thread, of which the kernel has two fifths; the slowest commits wait for the transaction of another producer"
 _THREE_NODES: Final = "three nodes and the load share two processors"
@@ -27,8 +26,8 @@ LIMITS: Final[Mapping[str, str]] = {
     "fetch-1m": "the load, which copies every byte, and one thread; a sixth is owed to Reno on loopback, where Apache Kafka has BBR",
     "fetch-64k": "the kernel, above all waking the consumer; half is outside of it",
     "cold-history": "broker, disk and both loads share two processors",
-    "list-offsets": _CODEC,
-    "offset-for-leader-epoch": _CODEC,
+    "list-offsets": "one thread; requests for a time go through the generated codec and a handler",
+    "offset-for-leader-epoch": "the interpreter: the request goes through the generated codec and a handler",
     "group-classic": "waiting that the protocol asks for: `group.initial.rebalance.delay.ms`, waited for twice by Apache Kafka; heartbeats",
     "group-consumer": "waiting that the protocol asks for: a second between two assignments (`group.consumer.assignment.interval.ms`)",
     "commits-paced": "a batch for each commit; for p99, as for the latency of records",

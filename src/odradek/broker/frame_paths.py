@@ -14,6 +14,7 @@ from odradek.broker.coordinators.parts import CoordinatorParts
 from odradek.broker.fetch.cold_reads import ColdReads
 from odradek.broker.fetch.gate import FetchGate
 from odradek.broker.fetch.guarded_reads import GuardedReads
+from odradek.broker.fetch.offsets_path import ListOffsetsPath
 from odradek.broker.fetch.path import FetchParts, FetchPath
 from odradek.broker.fetch.read_replicas import read_replicas
 from odradek.broker.fetch.sessions import FetchSessionCache
@@ -51,6 +52,7 @@ def frame_paths(node: Node, parts: CoordinatorParts, conversions: Conversions) -
         **limited,
         api_keys.PRODUCE: produce,
         api_keys.FETCH: fetch,
+        api_keys.LIST_OFFSETS: ListOffsetsPath(parts.partitions),
         api_keys.OFFSET_COMMIT: CommitPath(node.groups, parts.metadata),
         api_keys.ADD_PARTITIONS_TO_TXN: AddPartitionsToTxnPath(node.transactions, parts.metadata),
         api_keys.END_TXN: EndTxnPath(node.transactions),

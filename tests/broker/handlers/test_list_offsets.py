@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from odradek.base.error_codes import ErrorCode
+from odradek.broker.fetch.offsets_path import EARLIEST, LATEST
 from odradek.broker.handlers import list_offsets
 from odradek.config.topic.log_configuration import LogConfiguration
 from odradek.protocol.internal_records.metadata import PartitionChangeRecord
@@ -59,8 +60,8 @@ def test_each_name_of_an_offset_is_resolved(node: SmallNode) -> None:
     by_name = {name: ask(node, name) for name in (-1, -2, -3, -4, -5, -6)}
 
     assert {name: (found.timestamp, found.offset, found.leader_epoch) for name, found in by_name.items()} == {
-        list_offsets.LATEST: (-1, 4, 4),
-        list_offsets.EARLIEST: (-1, 1, 4),
+        LATEST: (-1, 4, 4),
+        EARLIEST: (-1, 1, 4),
         list_offsets.MAX_TIMESTAMP: (1_002, 2, 4),
         list_offsets.EARLIEST_LOCAL: (-1, 1, 4),
         list_offsets.LATEST_TIERED: (-1, -1, -1),
@@ -85,7 +86,7 @@ def test_empty_partition_has_a_beginning_and_an_end_but_no_time() -> None:
 def test_latest_offset_is_what_a_consumer_can_read_and_the_log_end_for_others(node: SmallNode) -> None:
     node.partition("orders").log.append(batch_of(b"4", timestamp=9_000), 4, 0)
 
-    assert [ask(node, list_offsets.LATEST, replica_id=it).offset for it in (CONSUMER, FOLLOWER, DEBUGGER)] == [4, 5, 5]
+    assert [ask(node, LATEST, replica_id=it).offset for it in (CONSUMER, FOLLOWER, DEBUGGER)] == [4, 5, 5]
     assert [ask(node, 9_000, replica_id=it).offset for it in (CONSUMER, FOLLOWER)] == [-1, 4]
 
 
@@ -157,9 +158,9 @@ def test_consumer_gets_a_retriable_error_while_a_new_leader_does_not_know_its_en
     """KIP-207: before version 5 in words of old."""
     node = node_whose_high_watermark_trails()
 
-    assert ask(node, list_offsets.LATEST).error_code == ErrorCode.OFFSET_NOT_AVAILABLE
-    assert ask(node, list_offsets.LATEST, version=4).error_code == ErrorCode.LEADER_NOT_AVAILABLE
+    assert ask(node, LATEST).error_code == ErrorCode.OFFSET_NOT_AVAILABLE
+    assert ask(node, LATEST, version=4).error_code == ErrorCode.LEADER_NOT_AVAILABLE
     assert ask(node, 1_001).error_code == ErrorCode.OFFSET_NOT_AVAILABLE
     assert ask(node, 1_000).offset == 0
-    assert ask(node, list_offsets.EARLIEST).offset == 0
-    assert ask(node, list_offsets.LATEST, replica_id=FOLLOWER).offset == 2
+    assert ask(node, EARLIEST).offset == 0
+    assert ask(node, LATEST, replica_id=FOLLOWER).offset == 2

@@ -6,7 +6,7 @@ at -5 and -6. Any other time is looked up in the log; what a consumer cannot rea
 store, that is looked up there, in threads; after the time of the request, or `remote.list.offsets.request.timeout.ms`, the result is
 REQUEST_TIMED_OUT.
 
-As in Kafka, -3 is the largest timestamp among the segments on the disk.
+As in Kafka, -3 is the largest timestamp among the segments on the disk. Most requests for -1 and -2 never come here (`fetch.offsets_path`).
 
 A new leader may not know yet how much of its log is committed: until its high watermark has reached the start of its leader epoch,
 consumers get a retriable error (KIP-207).
@@ -36,6 +36,7 @@ from typing import TYPE_CHECKING, Final
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import OdradekError, StorageFailure
 from odradek.base.identifiers import NO_LEADER_EPOCH, NO_OFFSET, NO_TIMESTAMP
+from odradek.broker.fetch.offsets_path import CONSUMER_REPLICA_ID, EARLIEST, LATEST
 from odradek.broker.fetch.plan import READ_COMMITTED
 from odradek.broker.replicas.partition import Partition
 from odradek.broker.requests.context import RequestContext
@@ -56,8 +57,6 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("odradek.broker.list_offsets")
 
-LATEST: Final = -1
-EARLIEST: Final = -2
 MAX_TIMESTAMP: Final = -3
 EARLIEST_LOCAL: Final = -4
 LATEST_TIERED: Final = -5
@@ -68,7 +67,6 @@ VERSION_MIN_BY_NAME: Final[Mapping[int, int]] = MappingProxyType(
 )
 OFFSET_NOT_AVAILABLE_VERSION_MIN: Final = 5
 
-CONSUMER_REPLICA_ID: Final = -1
 DEBUGGING_REPLICA_ID: Final = -2
 NOWHERE: Final = TimestampAt(NO_TIMESTAMP, NO_OFFSET, NO_LEADER_EPOCH)
 
@@ -134,7 +132,7 @@ def _find(node: Node, topic: str, question: ListOffsetsPartition, request: ListO
 
 
 def _latest(partition: Partition, request: ListOffsetsRequest) -> TimestampAt | ErrorCode:
-    if request.replica_id == CONSUMER_REPLICA_ID and not _is_end_known(partition):
+    if request.replica_id == CONSUMER_REPLICA_ID and not partition.is_end_known:
         return ErrorCode.OFFSET_NOT_AVAILABLE
     return TimestampAt(NO_TIMESTAMP, _end(partition, request), partition.leader_epoch)
 
@@ -157,7 +155,7 @@ def _if_visible(partition: Partition, found: TimestampAt | None, request: ListOf
     """A record that was found, unless whoever asks cannot read it yet."""
     if found is not None and found.offset < _end(partition, request):
         return found
-    if request.replica_id == CONSUMER_REPLICA_ID and not _is_end_known(partition):
+    if request.replica_id == CONSUMER_REPLICA_ID and not partition.is_end_known:
         return ErrorCode.OFFSET_NOT_AVAILABLE
     return NOWHERE
 
@@ -168,10 +166,6 @@ def _end(partition: Partition, request: ListOffsetsRequest) -> int:
     if request.replica_id != CONSUMER_REPLICA_ID:
         return held.log_end_offset
     return held.last_stable_offset if request.isolation_level == READ_COMMITTED else held.high_watermark
-
-
-def _is_end_known(partition: Partition) -> bool:
-    return partition.leader_epoch_start_offset <= partition.log.high_watermark
 
 
 async def _when_found(

@@ -253,6 +253,11 @@ class Partition:
     # In-sync replicas and the high watermark
 
     @property
+    def is_end_known(self) -> bool:
+        """False while a new leader does not know yet how much of its log is committed (KIP-207)."""
+        return self.leader_epoch_start_offset <= self.log.high_watermark
+
+    @property
     def high_watermark(self) -> int:
         """The first offset that consumers do not see yet."""
         return self.log.high_watermark
