@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import sys
 from collections.abc import Mapping
 from dataclasses import asdict, replace
 from typing import Any
@@ -76,10 +77,13 @@ def report_from_json(text: str) -> Report:
 def with_rows_again(report: Report, later: Report) -> Report:
     """`report` with the rows that `later` has measured again instead of its own. The head is that of `later`; rows that stay say theirs.
 
-    A row that the host has spoilt replaces only one that has lost more, whatever the figures of both.
+    A row that the host has spoilt replaces only one that has lost more, whatever the figures of both; where it does not, that is said.
     """
     known = {row.row: most_stolen(row) for row in report.rows}
     again = {row.row: row for row in later.rows if not is_spoilt(row) or most_stolen(row) < known.get(row.row, 0.0)}
+    for row in later.rows:
+        if row.row in known and row.row not in again:
+            print(f"{row.row} stays as it was: the host took {most_stolen(row):.1f} % of a later measurement", file=sys.stderr)
     rows = [again.get(row.row) or replace(row, origin=report.origin_of(row)) for row in report.rows]
     return replace(
         report,

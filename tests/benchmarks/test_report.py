@@ -184,7 +184,7 @@ def test_rows_measured_again_replace_earlier_ones_and_the_others_keep_their_orig
     [("memory", 0, 4, True, False), ("memory", 0, 6, False, False), ("p99", 0, 2, False, False), ("p99", 9, 2, True, True)],
 )
 def test_row_that_the_host_has_spoilt_replaces_only_a_worse_one_and_is_named(
-    report: Report, figure: str, stolen_before: float, stolen: float, is_taken: bool, is_named: bool
+    report: Report, figure: str, stolen_before: float, stolen: float, is_taken: bool, is_named: bool, capsys: pytest.CaptureFixture[str]
 ) -> None:
     def having_lost(percent: float) -> Report:
         figures: dict[str, list[Mapping[str, float]]] = {"Odradek": [{figure: 1.0}], "Kafka": [{figure: 2.0, "stolen": percent}]}
@@ -195,6 +195,7 @@ def test_row_that_the_host_has_spoilt_replaces_only_a_worse_one_and_is_named(
     both = with_rows_again(having_lost(stolen_before), later)
 
     assert (both.rows[0] is later.rows[0]) == is_taken
+    assert ("small stays as it was" in capsys.readouterr().err) != is_taken
     assert ("`small` (2.0 %): take these with care" in document(both)) == is_named
 
 
