@@ -18,6 +18,7 @@ import time
 from collections.abc import Callable
 from typing import Final, Protocol, final
 
+from odradek.net.staying_awake import AWAKE_S_MAX, StayingAwake
 from odradek.net.turn import Turn
 
 if sys.platform == "linux":
@@ -75,12 +76,13 @@ def readiness_of(loop: asyncio.AbstractEventLoop, turn: Turn) -> Readiness:
 class EpollReadiness:
     """The epoll of a node. A descriptor is removed before it is closed."""
 
-    __slots__ = ("_epoll", "_host", "_loop", "_loop_descriptor", "_readers", "_turn", "_writers", "is_wanted")
+    __slots__ = ("_awake", "_epoll", "_host", "_loop", "_loop_descriptor", "_readers", "_turn", "_writers", "is_wanted")
 
     def __init__(self, loop: asyncio.AbstractEventLoop, turn: Turn, epoll: Epoll | None = None) -> None:
         """Without `epoll` it is one of the system's. One that is given hangs below the loop, which knows its descriptor."""
         self._loop = loop
         self._turn = turn
+        self._awake = StayingAwake()
         self._epoll: Epoll = select.epoll() if epoll is None else epoll
         self._readers: dict[int, Callback] = {}
         self._writers: dict[int, Callback] = {}
@@ -142,7 +144,7 @@ class EpollReadiness:
         # Not the loop's `time`, which is the same clock behind a call of Python: this is asked behind every turn.
         deadline_s = time.monotonic() + timeout_s
         while True:
-            ready = self._epoll.poll(timeout_s, READY_MAX)
+            ready = self._wait(timeout_s)
             if not ready:
                 return False
             if self._call_each(ready):
@@ -153,6 +155,20 @@ class EpollReadiness:
                 timeout_s = deadline_s - time.monotonic()
                 if timeout_s <= 0:
                     return False
+
+    def _wait(self, timeout_s: float) -> list[tuple[int, int]]:
+        """Those who are ready within `timeout_s`; that begins a moment later where a request was looked for in vain (`staying_awake`)."""
+        if self._turn.is_request_expected and timeout_s != 0:
+            self._turn.is_request_expected = False
+            if self._awake.decide():
+                until_s = time.monotonic() + AWAKE_S_MAX
+                ready = self._epoll.poll(0, READY_MAX)
+                while not ready and time.monotonic() < until_s:
+                    ready = self._epoll.poll(0, READY_MAX)
+                self._awake.note(has_come=bool(ready))
+                if ready:
+                    return ready
+        return self._epoll.poll(timeout_s, READY_MAX)
 
     def call_ready(self) -> None:
         """Call everybody who is ready now, end the turn, and look again.

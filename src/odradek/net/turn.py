@@ -41,7 +41,7 @@ class Flushable(Protocol):
 class Turn:
     """Gathers what happened between two looks at the sockets. One per event loop."""
 
-    __slots__ = ("_afterwards", "_call_soon", "_ending", "_hooks", "_is_scheduled", "_touched", "turns_count")
+    __slots__ = ("_afterwards", "_call_soon", "_ending", "_hooks", "_is_scheduled", "_touched", "is_request_expected", "turns_count")
 
     def __init__(self, call_soon: Callable[[Callable[[], None]], object]) -> None:
         self._call_soon = call_soon
@@ -51,6 +51,8 @@ class Turn:
         self._is_scheduled = False
         self._ending = False
         self.turns_count = 0
+        # Whether a peer is likely to answer its response with the next request; taken back by whoever waits for that (`staying_awake`).
+        self.is_request_expected = False
 
     def add_hook(self, hook: Callable[[], None]) -> None:
         """Run `hook` at the end of every turn, before anything is sent, in the order of adding."""

@@ -87,6 +87,10 @@ class AppendTurn:
         """Do `work` behind the responses of this turn and before the next request; what it stages is written at once."""
         self._turn.after_sending(work)
 
+    def expect_request(self) -> None:
+        """A client of this turn is likely to send its next request as soon as it has the response."""
+        self._turn.is_request_expected = True
+
     @property
     def turns_count(self) -> int:
         """The number of the turn that is under way."""

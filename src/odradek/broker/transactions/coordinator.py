@@ -74,6 +74,10 @@ class TransactionCoordinator(LazyCoordinator["TransactionShard"]):
         transaction = None if shard is None else shard.get(transactional_id)
         return transaction is not None and transaction.is_epoch_exhausted
 
+    def expect_next_step(self) -> None:
+        """A producer is in the middle of a transaction, whose requests come one upon the response to the other."""
+        self._parts.appends.expect_request()
+
     def peek(self, transactional_id: str) -> TransactionShard:
         """The shard that keeps `transactional_id`, for reading at once.
 

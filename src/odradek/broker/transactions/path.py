@@ -104,6 +104,7 @@ class AddPartitionsToTxnPath(FramePath):
         asked = request.producer
         producer = (int(asked.producer_id), int(asked.producer_epoch))
         partitions = request.partitions()
+        self._transactions.expect_next_step()
         response = DeferredResponse(connection, lambda response: encode_join_response(request, response))
         return response.wait_for(
             self._transactions.decide(

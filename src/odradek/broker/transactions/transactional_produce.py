@@ -65,6 +65,7 @@ class TransactionalProduce(TransactionGate):
 
         Its connection's next request waits so long. False where the transaction knows of all.
         """
+        self._transactions.expect_next_step()
         elsewhere = self._transactions.elsewhere.broker_of(frame.transactional_id or "")
         if frame.version < IMPLICIT_JOIN_VERSION_MIN and (
             elsewhere is None or not self._configuration[TRANSACTION_PARTITION_VERIFICATION_ENABLE]
