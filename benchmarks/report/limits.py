@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Final
 
 _CLIENT: Final = "the client: the node needs less than a quarter of a processor"
-_ONE_PRODUCER: Final = "one request at a time, each of which has to wake the other side"
+_ONE_PRODUCER: Final = "one request at a time, whose response has to wake the producer"
 _TEN_PRODUCERS: Final = "one thread, of which the kernel has two fifths; the slowest commits wait for the transaction of another producer"
 _THREE_NODES: Final = "three nodes and the load share two processors"
 
@@ -25,7 +25,7 @@ LIMITS: Final[Mapping[str, str]] = {
     "interpreted": "the interpreter",
     "fetch-1m": "the load, which copies every byte, and one thread; a sixth is owed to Reno on loopback, where Apache Kafka has BBR",
     "fetch-64k": "the kernel, above all waking the consumer; half is outside of it",
-    "cold-history": "broker, disk and both loads share two processors",
+    "cold-history": "a producer waits while the loop sends a mebibyte; the history is read at two thirds of Apache Kafka's speed",
     "list-offsets": "one thread; requests for a time go through the generated codec and a handler",
     "offset-for-leader-epoch": "the interpreter: the request goes through the generated codec and a handler",
     "group-classic": "waiting that the protocol asks for: `group.initial.rebalance.delay.ms`, waited for twice by Apache Kafka; heartbeats",
@@ -55,7 +55,7 @@ LIMITS: Final[Mapping[str, str]] = {
     "cluster-produce-16k": _THREE_NODES,
     "cluster-produce-1m": "the same, and every byte is written three times",
     "cluster-produce-single": _THREE_NODES,
-    "cluster-latency": f"{_THREE_NODES}; timed from a new topic's first second, which can make Apache Kafka's p99 far too long",
+    "cluster-latency": _THREE_NODES,
     "tls-produce": "client and node share two processors, and each runs OpenSSL",
     "tls-fetch-1m": "OpenSSL, and the load, which has to decrypt as much with Python",
     "tls-fetch-64k": "the same, and the interpreter of the load",
