@@ -138,9 +138,9 @@ def batch(*values: bytes, codec: Codec = Codec.LZ4, sequence: int = -1) -> bytes
     )
 
 
-def send(connection: FrameConnection, batches: Sequence[tuple[str, bytes]], acks: int = -1) -> None:
+def send(connection: FrameConnection, batches: Sequence[tuple[str, bytes]], acks: int = -1, transactional_id: str | None = None) -> None:
     data = [TopicProduceData(name=topic, partition_data=[PartitionProduceData(0, records)]) for topic, records in batches]
-    frame = request_frame(ProduceRequest(acks=acks, timeout_ms=500, topic_data=data), VERSION, b"client")
+    frame = request_frame(ProduceRequest(transactional_id, acks=acks, timeout_ms=500, topic_data=data), VERSION, b"client")
     connection.feed(len(frame).to_bytes(4, "big") + frame)
 
 
