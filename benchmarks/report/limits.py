@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Final
 
 _CLIENT: Final = "the client: the node needs less than a quarter of a processor"
-_ONE_PRODUCER: Final = "one request at a time, whose response has to wake the producer"
+_ONE_PRODUCER: Final = "one request at a time; the slowest commits wait for the host to wake a processor"
 _TEN_PRODUCERS: Final = "one thread, of which the kernel has two fifths; the slowest commits wait for the transaction of another producer"
 _THREE_NODES: Final = "three nodes and the load share two processors"
 
@@ -26,7 +26,7 @@ LIMITS: Final[Mapping[str, str]] = {
     "fetch-1m": "the load, which copies every byte, and one thread; a sixth is owed to Reno on loopback, where Apache Kafka has BBR",
     "fetch-64k": "the kernel, above all waking the consumer; half is outside of it",
     "cold-history": "a producer waits while the loop sends a mebibyte; the history is read at two thirds of Apache Kafka's speed",
-    "list-offsets": "one thread; requests for a time go through the generated codec and a handler",
+    "list-offsets": "the figure is of the handler, which has requests for a time; this load is served from the frame, far faster",
     "offset-for-leader-epoch": "the interpreter: the request goes through the generated codec and a handler",
     "group-classic": "waiting that the protocol asks for: `group.initial.rebalance.delay.ms`, waited for twice by Apache Kafka; heartbeats",
     "group-consumer": "waiting that the protocol asks for: a second between two assignments (`group.consumer.assignment.interval.ms`)",
