@@ -7,10 +7,10 @@ import random
 from types import SimpleNamespace
 from typing import Any
 
-from odradek.base.identifiers import TopicPartition, Uuid
+from odradek.base.identifiers import LATEST_TIMESTAMP, TopicPartition, Uuid
 from odradek.client.core.cluster import Cluster, PartitionDescription, TopicDescription
 from odradek.client.core.fetch_session import FetchSession, FetchSettings
-from odradek.client.core.offset_calls import LATEST_TIMESTAMP, ListOffsets
+from odradek.client.core.offset_calls import ListOffsets
 from odradek.client.topic_leaders import TopicLeaders
 from odradek.protocol.messages.fetch import FetchPartition, FetchResponse
 from odradek.protocol.messages.list_offsets import ListOffsetsRequest

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import random
 from base64 import urlsafe_b64decode, urlsafe_b64encode
-from typing import NewType
+from typing import Final, NewType
 
 from odradek.base.quick_tuple import NamedTuple
 
@@ -31,6 +31,18 @@ NO_OFFSET = -1
 NO_LEADER_EPOCH = -1
 NO_PRODUCER_ID = -1
 NO_TIMESTAMP = -1
+
+# Times of ListOffsets that are names; `broker.handlers.list_offsets` says what each stands for.
+LATEST_TIMESTAMP: Final = -1
+EARLIEST_TIMESTAMP: Final = -2
+MAX_TIMESTAMP: Final = -3
+EARLIEST_LOCAL_TIMESTAMP: Final = -4
+LATEST_TIERED_TIMESTAMP: Final = -5
+EARLIEST_PENDING_UPLOAD_TIMESTAMP: Final = -6
+
+# The replica ids of those who are no follower. The second gets a response from followers too, with the end of their own log.
+CONSUMER_REPLICA_ID: Final = -1
+DEBUGGING_REPLICA_ID: Final = -2
 
 
 class TopicPartition(NamedTuple):

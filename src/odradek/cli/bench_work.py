@@ -15,13 +15,12 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Final, final
 
-from odradek.base.identifiers import TopicPartition
+from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, TopicPartition
 from odradek.cli.latencies import Latencies
 from odradek.cli.pace import Pace
 from odradek.cli.problems import CommandFailed
 from odradek.cli.written_topic import find_topic
 from odradek.client.consumer import Consumer
-from odradek.client.core.offset_calls import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP
 from odradek.client.delivery import Delivery
 from odradek.client.producer import BufferFull, Producer
 from odradek.config.client.consumer_settings import CONSUMER_SETTINGS

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from odradek.base.identifiers import TopicPartition
+from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, TopicPartition
 from odradek.cli.moments import Place
 from odradek.client.consumer import Consumer
-from odradek.client.core.offset_calls import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP
 
 
 async def offsets_of(consumer: Consumer, where: Place) -> Mapping[TopicPartition, int]:

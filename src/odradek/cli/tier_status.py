@@ -7,14 +7,13 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 from odradek.base.error_codes import ErrorCode
-from odradek.base.identifiers import TopicPartition
+from odradek.base.identifiers import EARLIEST_LOCAL_TIMESTAMP, TopicPartition
 from odradek.cli.cluster_command import Report, add_cluster_arguments, add_watch_argument, listing, look
 from odradek.cli.durations import local_text
 from odradek.cli.recovery_line import bytes_text
 from odradek.cli.table import JSON, Row
 from odradek.cli.tier_metadata import read_remote_logs
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.core.offset_calls import EARLIEST_LOCAL_TIMESTAMP
 from odradek.client.core.topic_calls import TopicSetting
 from odradek.config.topic.settings import REMOTE_LOG_COPY_DISABLE, REMOTE_STORAGE_ENABLE
 from odradek.storage.tiered.remote_log import RemoteLog

@@ -9,9 +9,9 @@ from dataclasses import dataclass
 from typing import final
 
 from odradek.base.error_codes import ErrorCode
-from odradek.base.identifiers import TopicPartition
+from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, TopicPartition
 from odradek.client.core.fetch_calls import PARTITION_BYTES_MAX, FetchBatches, FetchedBatches, IsolationLevel, RememberedLeaders
-from odradek.client.core.offset_calls import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, ListOffsets
+from odradek.client.core.offset_calls import ListOffsets
 from odradek.client.core.reading_plan import OffsetRange, ReadingPlan
 from odradek.client.errors import Refused
 from odradek.client.requester import Deadline, Requester

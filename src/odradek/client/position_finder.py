@@ -8,15 +8,8 @@ from collections.abc import Callable, Iterable
 from typing import Final, final
 
 from odradek.base.error_codes import ErrorCode
-from odradek.base.identifiers import TopicPartition
-from odradek.client.core.offset_calls import (
-    EARLIEST_TIMESTAMP,
-    LATEST_TIMESTAMP,
-    UNKNOWN_OFFSET,
-    CommittedByPartition,
-    FetchOffsets,
-    ListOffsets,
-)
+from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, TopicPartition
+from odradek.client.core.offset_calls import UNKNOWN_OFFSET, CommittedByPartition, FetchOffsets, ListOffsets
 from odradek.client.core.positions import NO_EPOCH, Positions
 from odradek.client.core.truncation import Truncation
 from odradek.client.errors import ClientError, Refused

@@ -7,8 +7,7 @@ from collections.abc import Iterable
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import Misuse
-from odradek.base.identifiers import TopicPartition
-from odradek.client.core.offset_calls import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP
+from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, TopicPartition
 from odradek.client.core.positions import PartitionState, Positions
 from odradek.client.errors import Refused
 from odradek.client.fetcher import Fetcher

@@ -19,11 +19,10 @@ from typing import Final, Self, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import StartRefused
-from odradek.base.identifiers import TopicPartition
+from odradek.base.identifiers import LATEST_TIMESTAMP, TopicPartition
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.consumer import Consumer
 from odradek.client.core.fetched_part import ConsumerRecord
-from odradek.client.core.offset_calls import LATEST_TIMESTAMP
 from odradek.client.core.topic_calls import NewTopic
 from odradek.client.errors import ClientError, Refused
 from odradek.client.producer import Producer

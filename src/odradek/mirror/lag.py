@@ -6,10 +6,9 @@ from contextlib import aclosing
 from dataclasses import dataclass
 from typing import Final, final
 
-from odradek.base.identifiers import TopicPartition
+from odradek.base.identifiers import EARLIEST_TIMESTAMP, TopicPartition
 from odradek.client.admin.admin import Admin
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.core.offset_calls import EARLIEST_TIMESTAMP
 from odradek.client.core.reading_plan import OffsetRange, ReadingPlan
 from odradek.client.partition_reader import PartitionReader
 from odradek.mirror.core.flow import Flow

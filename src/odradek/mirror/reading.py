@@ -8,11 +8,10 @@ from contextlib import aclosing
 from typing import Final
 
 from odradek.base.error_codes import ErrorCode
-from odradek.base.identifiers import TopicPartition
+from odradek.base.identifiers import LATEST_TIMESTAMP, TopicPartition
 from odradek.client.admin.admin import Admin
 from odradek.client.consumer import Consumer
 from odradek.client.core.fetched_part import ConsumerRecord
-from odradek.client.core.offset_calls import LATEST_TIMESTAMP
 from odradek.mirror.core.clusters import MirroredCluster
 from odradek.mirror.core.copied_offsets import CopiedOffsets, Run
 from odradek.mirror.core.flow import Flow

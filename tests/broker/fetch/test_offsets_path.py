@@ -5,7 +5,12 @@ from __future__ import annotations
 import pytest
 
 from odradek.base.errors import ProtocolViolation
-from odradek.broker.fetch.offsets_path import EARLIEST, LATEST, ListOffsetsPath
+from odradek.base.identifiers import (
+    EARLIEST_TIMESTAMP,
+    LATEST_TIMESTAMP,
+    MAX_TIMESTAMP,
+)
+from odradek.broker.fetch.offsets_path import ListOffsetsPath
 from odradek.broker.handlers import list_offsets
 from odradek.broker.requests.response_frame import encode_response
 from odradek.protocol.api_keys import LIST_OFFSETS
@@ -58,7 +63,7 @@ def by_path(node: SmallNode, frame: bytes) -> bytes | None:
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-@pytest.mark.parametrize("timestamp", [LATEST, EARLIEST])
+@pytest.mark.parametrize("timestamp", [LATEST_TIMESTAMP, EARLIEST_TIMESTAMP])
 def test_response_is_that_of_the_handler(node: SmallNode, version: int, timestamp: int) -> None:
     context = node.context(LIST_OFFSETS, version)
     requests = [asking(("orders", timestamp), ("payments", timestamp)), asking(("orders", timestamp), leader_epoch=4), asking()]
@@ -74,14 +79,14 @@ def test_response_is_that_of_the_handler(node: SmallNode, version: int, timestam
 @pytest.mark.parametrize(
     "asked",
     [
-        pytest.param(asking(("payments", LATEST), ("orders", 1_000)), id="time"),
-        pytest.param(asking(("orders", list_offsets.MAX_TIMESTAMP)), id="another name"),
-        pytest.param(asking(("orders", LATEST), replica_id=2), id="follower"),
-        pytest.param(asking(("orders", LATEST), ("orders", EARLIEST)), id="twice"),
-        pytest.param(asking(("nowhere", LATEST)), id="unknown topic"),
-        pytest.param(asking(("orders", LATEST), index=-1), id="unknown partition"),
-        pytest.param(asking(("copied", EARLIEST)), id="not the leader"),
-        pytest.param(asking(("orders", LATEST), leader_epoch=3), id="fenced"),
+        pytest.param(asking(("payments", LATEST_TIMESTAMP), ("orders", 1_000)), id="time"),
+        pytest.param(asking(("orders", MAX_TIMESTAMP)), id="another name"),
+        pytest.param(asking(("orders", LATEST_TIMESTAMP), replica_id=2), id="follower"),
+        pytest.param(asking(("orders", LATEST_TIMESTAMP), ("orders", EARLIEST_TIMESTAMP)), id="twice"),
+        pytest.param(asking(("nowhere", LATEST_TIMESTAMP)), id="unknown topic"),
+        pytest.param(asking(("orders", LATEST_TIMESTAMP), index=-1), id="unknown partition"),
+        pytest.param(asking(("copied", EARLIEST_TIMESTAMP)), id="not the leader"),
+        pytest.param(asking(("orders", LATEST_TIMESTAMP), leader_epoch=3), id="fenced"),
         pytest.param(ListOffsetsRequest(replica_id=-1, topics=[ListOffsetsTopic("orders", [])]), id="no partition"),
     ],
 )
@@ -92,13 +97,13 @@ def test_all_else_is_left_to_the_handler(node: SmallNode, asked: ListOffsetsRequ
 def test_end_that_a_new_leader_does_not_know_is_left_to_the_handler() -> None:
     node = node_whose_high_watermark_trails()
 
-    assert by_path(node, frame_of(asking(("orders", LATEST)), VERSIONS[-1])) is None
-    assert by_path(node, frame_of(asking(("orders", EARLIEST)), VERSIONS[-1])) is not None
+    assert by_path(node, frame_of(asking(("orders", LATEST_TIMESTAMP)), VERSIONS[-1])) is None
+    assert by_path(node, frame_of(asking(("orders", EARLIEST_TIMESTAMP)), VERSIONS[-1])) is not None
 
 
 @pytest.mark.parametrize("version", VERSIONS)
 def test_request_that_ends_early_cannot_be_read(node: SmallNode, version: int) -> None:
-    frame = frame_of(asking(("orders", LATEST), ("payments", EARLIEST)), version)
+    frame = frame_of(asking(("orders", LATEST_TIMESTAMP), ("payments", EARLIEST_TIMESTAMP)), version)
 
     for size in range(len(frame)):
         with pytest.raises(ProtocolViolation):

@@ -15,7 +15,7 @@ from functools import partial
 
 import pytest
 
-from odradek.broker.fetch.offsets_path import EARLIEST, LATEST
+from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP
 from odradek.broker.handlers import list_offsets, offset_for_leader_epoch
 from odradek.config.topic.log_configuration import LogConfiguration
 from odradek.protocol.message import Message
@@ -128,7 +128,7 @@ async def compare(seed: int) -> None:
             for isolation in (0, 1):
                 plain, tiered = await twins.fetched(offset, partition_bytes=partition_bytes, isolation=isolation)
                 assert tiered == plain, f"seed {seed}, offset {offset}, {partition_bytes} bytes, isolation level {isolation}"
-    for timestamp in [EARLIEST, LATEST, *range(FIRST_MS - 70, FIRST_MS + 10 * BATCHES_COUNT + 70, 7)]:
+    for timestamp in [EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, *range(FIRST_MS - 70, FIRST_MS + 10 * BATCHES_COUNT + 70, 7)]:
         for isolation in (0, 1):
             plain, tiered = await twins.found(timestamp, isolation)
             assert tiered == plain, f"seed {seed}, time {timestamp}, isolation level {isolation}"

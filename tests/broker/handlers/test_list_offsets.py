@@ -5,7 +5,14 @@ from __future__ import annotations
 import pytest
 
 from odradek.base.error_codes import ErrorCode
-from odradek.broker.fetch.offsets_path import EARLIEST, LATEST
+from odradek.base.identifiers import (
+    EARLIEST_LOCAL_TIMESTAMP,
+    EARLIEST_PENDING_UPLOAD_TIMESTAMP,
+    EARLIEST_TIMESTAMP,
+    LATEST_TIERED_TIMESTAMP,
+    LATEST_TIMESTAMP,
+    MAX_TIMESTAMP,
+)
 from odradek.broker.handlers import list_offsets
 from odradek.config.topic.log_configuration import LogConfiguration
 from odradek.protocol.internal_records.metadata import PartitionChangeRecord
@@ -60,12 +67,12 @@ def test_each_name_of_an_offset_is_resolved(node: SmallNode) -> None:
     by_name = {name: ask(node, name) for name in (-1, -2, -3, -4, -5, -6)}
 
     assert {name: (found.timestamp, found.offset, found.leader_epoch) for name, found in by_name.items()} == {
-        LATEST: (-1, 4, 4),
-        EARLIEST: (-1, 1, 4),
-        list_offsets.MAX_TIMESTAMP: (1_002, 2, 4),
-        list_offsets.EARLIEST_LOCAL: (-1, 1, 4),
-        list_offsets.LATEST_TIERED: (-1, -1, -1),
-        list_offsets.EARLIEST_PENDING_UPLOAD: (-1, -1, -1),
+        LATEST_TIMESTAMP: (-1, 4, 4),
+        EARLIEST_TIMESTAMP: (-1, 1, 4),
+        MAX_TIMESTAMP: (1_002, 2, 4),
+        EARLIEST_LOCAL_TIMESTAMP: (-1, 1, 4),
+        LATEST_TIERED_TIMESTAMP: (-1, -1, -1),
+        EARLIEST_PENDING_UPLOAD_TIMESTAMP: (-1, -1, -1),
     }
 
 
@@ -86,7 +93,7 @@ def test_empty_partition_has_a_beginning_and_an_end_but_no_time() -> None:
 def test_latest_offset_is_what_a_consumer_can_read_and_the_log_end_for_others(node: SmallNode) -> None:
     node.partition("orders").log.append(batch_of(b"4", timestamp=9_000), 4, 0)
 
-    assert [ask(node, LATEST, replica_id=it).offset for it in (CONSUMER, FOLLOWER, DEBUGGER)] == [4, 5, 5]
+    assert [ask(node, LATEST_TIMESTAMP, replica_id=it).offset for it in (CONSUMER, FOLLOWER, DEBUGGER)] == [4, 5, 5]
     assert [ask(node, 9_000, replica_id=it).offset for it in (CONSUMER, FOLLOWER)] == [-1, 4]
 
 
@@ -158,9 +165,9 @@ def test_consumer_gets_a_retriable_error_while_a_new_leader_does_not_know_its_en
     """KIP-207: before version 5 in words of old."""
     node = node_whose_high_watermark_trails()
 
-    assert ask(node, LATEST).error_code == ErrorCode.OFFSET_NOT_AVAILABLE
-    assert ask(node, LATEST, version=4).error_code == ErrorCode.LEADER_NOT_AVAILABLE
+    assert ask(node, LATEST_TIMESTAMP).error_code == ErrorCode.OFFSET_NOT_AVAILABLE
+    assert ask(node, LATEST_TIMESTAMP, version=4).error_code == ErrorCode.LEADER_NOT_AVAILABLE
     assert ask(node, 1_001).error_code == ErrorCode.OFFSET_NOT_AVAILABLE
     assert ask(node, 1_000).offset == 0
-    assert ask(node, EARLIEST).offset == 0
-    assert ask(node, LATEST, replica_id=FOLLOWER).offset == 2
+    assert ask(node, EARLIEST_TIMESTAMP).offset == 0
+    assert ask(node, LATEST_TIMESTAMP, replica_id=FOLLOWER).offset == 2

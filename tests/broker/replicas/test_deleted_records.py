@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from odradek.base.error_codes import ErrorCode
+from odradek.base.identifiers import EARLIEST_TIMESTAMP
 from odradek.protocol.messages.delete_records import (
     DeleteRecordsPartition,
     DeleteRecordsPartitionResult,
@@ -17,8 +18,6 @@ from tests.simulator.machine.disk import CrashKind
 from tests.simulator.machine.links import both_ways
 from tests.simulator.machine.world import World
 
-EARLIEST = -2
-
 
 async def delete_below(cluster: Cluster, offset: int, *, timeout_ms: int = 4_000) -> DeleteRecordsPartitionResult:
     leader = (await cluster.partition("orders")).leader_id
@@ -30,7 +29,7 @@ async def delete_below(cluster: Cluster, offset: int, *, timeout_ms: int = 4_000
 
 async def first_offset(cluster: Cluster) -> int:
     leader = (await cluster.partition("orders")).leader_id
-    topic = ListOffsetsTopic(name="orders", partitions=[ListOffsetsPartition(partition_index=0, timestamp=EARLIEST)])
+    topic = ListOffsetsTopic(name="orders", partitions=[ListOffsetsPartition(partition_index=0, timestamp=EARLIEST_TIMESTAMP)])
     client = cluster.world.client("reader", cluster.node(leader))
     response = await client.request(ListOffsetsRequest(topics=[topic]), ListOffsetsResponse, 7)
     return response.topics[0].partitions[0].offset

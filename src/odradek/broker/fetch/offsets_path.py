@@ -7,13 +7,13 @@ mypyc compiles this module; it also runs as it stands.
 
 from __future__ import annotations
 
-from typing import Final, final
+from typing import final
 
 from librt.strings import BytesWriter, read_i64_be, write_i16_be, write_i32_be, write_i64_be
 from mypy_extensions import i32, i64
 
 from odradek.base.error_codes import NO_ERROR
-from odradek.base.identifiers import NO_LEADER_EPOCH, NO_TIMESTAMP
+from odradek.base.identifiers import CONSUMER_REPLICA_ID, EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, NO_LEADER_EPOCH, NO_TIMESTAMP
 from odradek.broker.fetch.plan import READ_COMMITTED
 from odradek.broker.replicas.partition import Partition
 from odradek.broker.replicas.registry import PartitionRegistry
@@ -29,11 +29,6 @@ from odradek.protocol.field_versions import (
 )
 from odradek.wire.frame_cursor import FrameCursor
 from odradek.wire.frame_writing import finished_frame, write_length, write_string_size
-
-# Times that are names.
-LATEST: Final = -1
-EARLIEST: Final = -2
-CONSUMER_REPLICA_ID: Final = -1
 
 
 @final
@@ -106,13 +101,11 @@ class ListOffsetsPath(FramePath):
             if partition is None or partition in asked or partition.refusal(believed_epoch, is_leader_required=True) is not NO_ERROR:
                 return False
             asked.add(partition)
-            log = partition.log
-            if timestamp == EARLIEST:
-                found = log.earliest()
+            if timestamp == EARLIEST_TIMESTAMP:
+                found = partition.log.earliest()
                 _write_partition(out, version, partition, found.offset, found.leader_epoch)
-            elif timestamp == LATEST and partition.is_end_known:
-                offset = log.last_stable_offset if is_read_committed else log.high_watermark
-                _write_partition(out, version, partition, offset, partition.leader_epoch)
+            elif timestamp == LATEST_TIMESTAMP and partition.is_end_known:
+                _write_partition(out, version, partition, partition.consumer_end(is_read_committed), partition.leader_epoch)
             else:
                 return False
             _pass_tags(cursor, out, is_flexible)

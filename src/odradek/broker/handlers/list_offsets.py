@@ -35,8 +35,19 @@ from typing import TYPE_CHECKING, Final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import OdradekError, StorageFailure
-from odradek.base.identifiers import NO_LEADER_EPOCH, NO_OFFSET, NO_TIMESTAMP
-from odradek.broker.fetch.offsets_path import CONSUMER_REPLICA_ID, EARLIEST, LATEST
+from odradek.base.identifiers import (
+    CONSUMER_REPLICA_ID,
+    DEBUGGING_REPLICA_ID,
+    EARLIEST_LOCAL_TIMESTAMP,
+    EARLIEST_PENDING_UPLOAD_TIMESTAMP,
+    EARLIEST_TIMESTAMP,
+    LATEST_TIERED_TIMESTAMP,
+    LATEST_TIMESTAMP,
+    MAX_TIMESTAMP,
+    NO_LEADER_EPOCH,
+    NO_OFFSET,
+    NO_TIMESTAMP,
+)
 from odradek.broker.fetch.plan import READ_COMMITTED
 from odradek.broker.replicas.partition import Partition
 from odradek.broker.requests.context import RequestContext
@@ -57,17 +68,19 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("odradek.broker.list_offsets")
 
-MAX_TIMESTAMP: Final = -3
-EARLIEST_LOCAL: Final = -4
-LATEST_TIERED: Final = -5
-EARLIEST_PENDING_UPLOAD: Final = -6
 # From which version of the request on each name is one.
 VERSION_MIN_BY_NAME: Final[Mapping[int, int]] = MappingProxyType(
-    {LATEST: 1, EARLIEST: 1, MAX_TIMESTAMP: 7, EARLIEST_LOCAL: 8, LATEST_TIERED: 9, EARLIEST_PENDING_UPLOAD: 11}
+    {
+        LATEST_TIMESTAMP: 1,
+        EARLIEST_TIMESTAMP: 1,
+        MAX_TIMESTAMP: 7,
+        EARLIEST_LOCAL_TIMESTAMP: 8,
+        LATEST_TIERED_TIMESTAMP: 9,
+        EARLIEST_PENDING_UPLOAD_TIMESTAMP: 11,
+    }
 )
 OFFSET_NOT_AVAILABLE_VERSION_MIN: Final = 5
 
-DEBUGGING_REPLICA_ID: Final = -2
 NOWHERE: Final = TimestampAt(NO_TIMESTAMP, NO_OFFSET, NO_LEADER_EPOCH)
 
 
@@ -117,7 +130,7 @@ def _find(node: Node, topic: str, question: ListOffsetsPartition, request: ListO
         return refusal
     held = partition.log
     try:
-        if question.timestamp == LATEST:
+        if question.timestamp == LATEST_TIMESTAMP:
             return _latest(partition, request)
         named = _offset_with_name(held, question.timestamp)
         if named is not None:
@@ -139,14 +152,14 @@ def _latest(partition: Partition, request: ListOffsetsRequest) -> TimestampAt | 
 
 def _offset_with_name(held: Log, name: int) -> TimestampAt | None:
     """The offset that `name` stands for wherever a reader is; None if it stands for none."""
-    if name == EARLIEST:
+    if name == EARLIEST_TIMESTAMP:
         return held.earliest()
     is_tiered = held.configuration.remote_storage_enable
-    if name == EARLIEST_LOCAL:
+    if name == EARLIEST_LOCAL_TIMESTAMP:
         return held.earliest_local() if is_tiered else held.earliest()
-    if name == LATEST_TIERED:
+    if name == LATEST_TIERED_TIMESTAMP:
         return held.latest_remote() if is_tiered else NOWHERE
-    if name == EARLIEST_PENDING_UPLOAD:
+    if name == EARLIEST_PENDING_UPLOAD_TIMESTAMP:
         return held.earliest_pending_upload() if is_tiered else NOWHERE
     return None
 
@@ -162,10 +175,9 @@ def _if_visible(partition: Partition, found: TimestampAt | None, request: ListOf
 
 def _end(partition: Partition, request: ListOffsetsRequest) -> int:
     """Up to where the log is visible to whoever asks."""
-    held = partition.log
     if request.replica_id != CONSUMER_REPLICA_ID:
-        return held.log_end_offset
-    return held.last_stable_offset if request.isolation_level == READ_COMMITTED else held.high_watermark
+        return partition.log.log_end_offset
+    return partition.consumer_end(request.isolation_level == READ_COMMITTED)
 
 
 async def _when_found(

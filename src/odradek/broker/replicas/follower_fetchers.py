@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final, final
 from odradek.base.clock import Clock
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import ProtocolViolation, StorageFailure
+from odradek.base.identifiers import EARLIEST_TIMESTAMP
 from odradek.base.quick_dataclass import dataclass
 from odradek.broker.background import Background
 from odradek.broker.quorum.broker_peers import BrokerPeers
@@ -42,7 +43,6 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("odradek.broker.follower_fetchers")
 
-EARLIEST_TIMESTAMP: Final = -2
 # A leader that stops or dies has a successor by then: only what lasts longer is worth a warning.
 UNREACHED_MS_MIN: Final = 2_000
 

@@ -262,6 +262,10 @@ class Partition:
         """The first offset that consumers do not see yet."""
         return self.log.high_watermark
 
+    def consumer_end(self, is_read_committed: bool) -> int:
+        """The end of what a consumer sees; one that reads committed records only is held up by the first open transaction."""
+        return self.log.last_stable_offset if is_read_committed else self.log.high_watermark
+
     @property
     def low_watermark(self) -> int:
         """The smallest log start offset over the live replicas: what is below is deleted everywhere."""

@@ -13,10 +13,11 @@ import asyncio
 import logging
 from collections.abc import Callable
 from concurrent.futures import Executor
-from typing import Final, NamedTuple, final
+from typing import NamedTuple, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import OdradekError
+from odradek.base.identifiers import EARLIEST_LOCAL_TIMESTAMP, EARLIEST_PENDING_UPLOAD_TIMESTAMP
 from odradek.broker.quorum.broker_peers import BrokerPeers
 from odradek.broker.replicas.partition import Partition
 from odradek.protocol.messages.list_offsets import (
@@ -39,9 +40,6 @@ from odradek.storage.tiered.remote_segment import RemoteSegment
 from odradek.storage.tiered.store import IndexType, SegmentStore, StoreUnavailable
 
 log = logging.getLogger("odradek.broker.tiered_start")
-
-EARLIEST_LOCAL_TIMESTAMP: Final = -4
-EARLIEST_PENDING_UPLOAD_TIMESTAMP: Final = -6
 
 
 class LeaderOffset(NamedTuple):

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final, final
 from odradek.base.clock import Clock
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import CorruptRecords, OdradekError, ProtocolViolation
-from odradek.base.identifiers import Uuid
+from odradek.base.identifiers import CONSUMER_REPLICA_ID, LATEST_TIMESTAMP, Uuid
 from odradek.broker.background import Tasks
 from odradek.broker.quorum.broker_peers import BrokerPeers
 from odradek.broker.quorum.metadata_publisher import MetadataPublisher
@@ -50,8 +50,6 @@ READ_TIMEOUT_S: Final = 120.0
 PAUSE_S: Final = 0.5
 NO_SESSION_EPOCH: Final = -1
 ALL_IN_SYNC: Final = -1
-CONSUMER: Final = -1
-LATEST: Final = -1
 
 Identity = tuple[Uuid, int]
 
@@ -193,8 +191,12 @@ class MetadataTopic:
         """
         topic = self.topic
         assert topic is not None
-        asked = [ListOffsetsPartition(partition_index=index, timestamp=LATEST) for index, it in readings.items() if it.end_offset is None]
-        request = ListOffsetsRequest(replica_id=CONSUMER, topics=[ListOffsetsTopic(topic.name, asked)])
+        asked = [
+            ListOffsetsPartition(partition_index=index, timestamp=LATEST_TIMESTAMP)
+            for index, it in readings.items()
+            if it.end_offset is None
+        ]
+        request = ListOffsetsRequest(replica_id=CONSUMER_REPLICA_ID, topics=[ListOffsetsTopic(topic.name, asked)])
         response = await self._brokers.request(leader, ListOffsetsRequest, lambda _: request, ListOffsetsResponse, RESPONSE_TIMEOUT_S)
         for found in (partition for topic_response in response.topics for partition in topic_response.partitions):
             if found.error_code == ErrorCode.NONE:

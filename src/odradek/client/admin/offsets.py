@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import TYPE_CHECKING
 
-from odradek.base.identifiers import TopicPartition
+from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, TopicPartition
 from odradek.client.admin.group_lags import log_end_offsets
 from odradek.client.admin.topics import TopicOperations
 from odradek.client.core.keyed_call import Outcomes
-from odradek.client.core.offset_calls import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, UNKNOWN_OFFSET, CommittedByPartition, ListOffsets
+from odradek.client.core.offset_calls import UNKNOWN_OFFSET, CommittedByPartition, ListOffsets
 from odradek.client.core.replica_calls import ReadTimestamps
 from odradek.client.requester import Deadline
 

@@ -10,7 +10,7 @@ from itertools import groupby
 from typing import Final, final
 
 from odradek.base.error_codes import ERROR_TABLE, ErrorCode
-from odradek.base.identifiers import TopicPartition
+from odradek.base.identifiers import CONSUMER_REPLICA_ID, TopicPartition
 from odradek.base.quick_dataclass import dataclass
 from odradek.client.core.cluster import NO_LEADER_EPOCH
 from odradek.client.core.group_membership import GroupMembership
@@ -45,12 +45,7 @@ from odradek.protocol.messages.offset_fetch import (
     OffsetFetchResponseTopics,
 )
 
-LATEST_TIMESTAMP: Final = -1
-EARLIEST_TIMESTAMP: Final = -2
-# Where the part begins that is on the leader's disk; what is before it is in remote storage.
-EARLIEST_LOCAL_TIMESTAMP: Final = -4
 UNKNOWN_OFFSET: Final = -1
-CONSUMER_REPLICA_ID: Final = -1
 # How long a leader may look for an offset in remote storage (KIP-1075); as long as a client waits for a response.
 LOOKING_MS_MAX: Final = 30_000
 

@@ -9,12 +9,12 @@ from itertools import groupby
 from typing import Final, NamedTuple, final
 
 from odradek.base.error_codes import ErrorCode
-from odradek.base.identifiers import TopicPartition
+from odradek.base.identifiers import DEBUGGING_REPLICA_ID, LATEST_TIMESTAMP, TopicPartition
 from odradek.base.quick_dataclass import dataclass
 from odradek.client.core.cluster_calls import AT_CONTROLLER, WHOLE_CLUSTER
 from odradek.client.core.keyed_call import ApiResult, Ask, RetryRule, in_parts
 from odradek.client.core.lookups import ControllerLookup, KnownBroker, LeaderLookup, each_broker
-from odradek.client.core.offset_calls import AT_LEADER, LATEST_TIMESTAMP
+from odradek.client.core.offset_calls import AT_LEADER
 from odradek.client.core.topic_calls import CHANGE_TIMEOUT_MS
 from odradek.protocol.field_versions import ELECT_LEADERS_ELECTION_TYPE_SINCE, FETCH_TOPIC_TOPIC_UNTIL
 from odradek.protocol.message import Message
@@ -31,8 +31,6 @@ from odradek.protocol.messages.list_offsets import ListOffsetsPartition, ListOff
 from odradek.protocol.messages.list_partition_reassignments import ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse
 from odradek.records.header import HEADER_SIZE, parse_header
 
-# Whoever asks as this one is answered by followers too, with the end of their own log (`ListOffsetsRequest.DEBUGGING_REPLICA_ID`).
-DEBUGGING_REPLICA_ID: Final = -2
 _NEVER_AGAIN: Final = RetryRule()
 
 

@@ -11,9 +11,8 @@ from collections.abc import Iterator, Mapping
 from itertools import groupby
 from typing import Final, final
 
-from odradek.base.identifiers import TopicPartition
+from odradek.base.identifiers import CONSUMER_REPLICA_ID, TopicPartition
 from odradek.base.quick_dataclass import dataclass
-from odradek.client.core.offset_calls import CONSUMER_REPLICA_ID
 from odradek.client.core.positions import PartitionState
 from odradek.protocol.messages.offset_for_leader_epoch import (
     EpochEndOffset,

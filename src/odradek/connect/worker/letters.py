@@ -12,11 +12,10 @@ from dataclasses import dataclass
 from typing import Final, final
 
 from odradek.base.error_codes import ErrorCode
-from odradek.base.identifiers import TopicPartition
+from odradek.base.identifiers import LATEST_TIMESTAMP, TopicPartition
 from odradek.base.json_value import JsonObject, JsonValue
 from odradek.client.admin.admin import Admin
 from odradek.client.consumer import Consumer
-from odradek.client.core.offset_calls import LATEST_TIMESTAMP
 from odradek.client.errors import ClientError
 from odradek.connect.client_settings import ClientSettings
 from odradek.connect.converters.choice import converter_for
