@@ -20,6 +20,7 @@ from benchmarks.brokers import odradek_install
 from benchmarks.brokers.candidates import KAFKA_NAME, Candidate, KafkaCandidate, OdradekCandidate, candidate_at
 from benchmarks.brokers.odradek_install import InstalledOdradek, NotMeasurable
 from benchmarks.brokers.session import Effort, Session
+from benchmarks.disturbance import ATTEMPTS_MAX
 from benchmarks.measuring import measure_rows
 from benchmarks.report import machine
 from benchmarks.report.comparison import COMMIT, BoundResult, Report
@@ -85,6 +86,12 @@ def run_rows(
 def add_common_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--against", default="kafka", metavar="kafka,HOST:PORT", help="what to compare with; none measures Odradek alone")
     parser.add_argument("--runs", type=int, default=RUNS_DEFAULT, help=f"how often each row is measured in turns; default: {RUNS_DEFAULT}")
+    parser.add_argument(
+        "--attempts",
+        type=int,
+        default=ATTEMPTS_MAX,
+        help=f"how often a part of a load with a pace may be made until the host leaves it alone; default: {ATTEMPTS_MAX}",
+    )
     parser.add_argument("--quick", action="store_true", help="a quarter of the time and of the data, to try out; no figures to quote")
     parser.add_argument("--json", type=Path, metavar="FILE", help="write everything that was measured")
     parser.add_argument("--interpreted", action="store_true", help="measure Odradek without its compiled modules")
@@ -99,8 +106,8 @@ def report_of(rows: Sequence[Row], options: argparse.Namespace, module: str, com
     Raises:
         NotMeasurable: nothing can be compared as asked.
     """
-    if options.runs < 1:
-        raise NotMeasurable("--runs must be positive")
+    if options.runs < 1 or options.attempts < 1:
+        raise NotMeasurable("--runs and --attempts must be positive")
     odradek = _odradek(options)
     command = odradek.command
     processor = BROKER_PROCESSOR if options.pin else None
@@ -110,7 +117,7 @@ def report_of(rows: Sequence[Row], options: argparse.Namespace, module: str, com
         subject = pure
     others = _others(options.against, compared.kafka, processor)
     directory = Path(tempfile.mkdtemp(prefix="odradek-benchmark-", dir=options.directory))
-    effort = Effort(is_quick=options.quick, load_processor=LOAD_PROCESSOR if options.pin else None)
+    effort = Effort(is_quick=options.quick, attempts_max=options.attempts, load_processor=LOAD_PROCESSOR if options.pin else None)
     sessions = [Session(subject, directory / "odradek", effort, {"pure": pure})]
     sessions += [Session(other, directory / f"other-{index}", effort) for index, other in enumerate(others)]
     began = time.monotonic()

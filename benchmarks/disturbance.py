@@ -28,6 +28,7 @@ ATTEMPTS_MAX: Final = 3
 REPEATED_SECONDS_MAX: Final = 60.0
 # Of one call: on a host that is never quiet the benchmark comes to its end too.
 ALL_REPEATED_SECONDS_MAX: Final = 900.0
+TELLING_INTERVAL_S: Final = 60.0
 
 Outcome = TypeVar("Outcome")
 
@@ -53,17 +54,19 @@ def quiet_parts(
     count: int,
     *,
     is_of_tail: bool,
+    attempts_max: int = ATTEMPTS_MAX,
     may_repeat: Callable[[Part[Outcome]], bool] = lambda _: True,
     stolen_s: Callable[[], float] = processes.stolen_s,
     now_s: Callable[[], float] = time.monotonic,
 ) -> list[Part[Outcome]]:
-    """`measure` of each number below `count`. A disturbed part is made again behind the others, until all have had `ATTEMPTS_MAX` on
+    """`measure` of each number below `count`. A disturbed part is made again behind the others, until all have had `attempts_max` on
     an average: a host that is never quiet for a minute is so for many seconds. `may_repeat` is asked before, and can forbid it.
     """
     stolen_percent_max = STOLEN_OF_TAIL_PERCENT_MAX if is_of_tail else STOLEN_PERCENT_MAX
     best: dict[int, Part[Outcome]] = {}
     due = deque(range(count))
-    attempts_left = ATTEMPTS_MAX * count
+    attempts_left = attempts_max * count
+    told_s = now_s()
     while due:
         number = due.popleft()
         began_s, stolen_before_s = now_s(), stolen_s()
@@ -73,7 +76,15 @@ def quiet_parts(
         best[number] = min(best.get(number, part), part, key=lambda attempt: stolen_percent([attempt]))
         if stolen_percent([part]) > stolen_percent_max and len(due) < attempts_left and may_repeat(part):
             due.append(number)
+        if due and count > 1 and now_s() - told_s >= TELLING_INTERVAL_S:
+            told_s = now_s()
+            _tell(count, len(due), attempts_left, part.elapsed_s)
     return list(best.values())
+
+
+def _tell(count: int, due_count: int, attempts_left: int, part_s: float) -> None:
+    minutes = f"{due_count * part_s / 60:.0f} to {attempts_left * part_s / 60:.0f}"
+    print(f"{count - due_count} of {count} parts are done; {minutes} minutes more, as the host allows", file=sys.stderr, flush=True)
 
 
 def has_tail(metrics: Iterable[Metric]) -> bool:

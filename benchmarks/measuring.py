@@ -56,9 +56,11 @@ def _measure_row(row: Row, sessions: Sequence[Session], runs: int, settle: Settl
     for session in sessions:
         result.figures[session.name] = []
     for run in range(runs):
-        for session in sessions if run % 2 == 0 else list(reversed(sessions)):
-            figures: Mapping[str, float] = {}
-            if failures[session.name] < FAILURES_MAX:
+        ordered = sessions if run % 2 == 0 else list(reversed(sessions))
+        together = _measured_together(row, run, [session for session in ordered if failures[session.name] < FAILURES_MAX])
+        for session in ordered:
+            figures = together.get(session.name, {})
+            if not figures and failures[session.name] < FAILURES_MAX:
                 began = time.monotonic()
                 try:
                     figures = _measured_once(row, session, sessions, settle, undisturbed)
@@ -69,6 +71,21 @@ def _measure_row(row: Row, sessions: Sequence[Session], runs: int, settle: Settl
                     print(f"{row.name}, run {run + 1}, {session.name}: not measured: {failure}", file=sys.stderr, flush=True)
             result.figures[session.name].append(figures)
     return result
+
+
+def _measured_together(row: Row, run: int, sessions: Sequence[Session]) -> dict[str, Mapping[str, float]]:
+    """By the name of each session; nothing after a failure, of which nobody knows whose it is."""
+    if row.measure_together is None or len(sessions) < 2:
+        return {}
+    began = time.monotonic()
+    try:
+        found = list(zip(sessions, row.measure_together(sessions), strict=True))
+    except _EXPECTED as failure:
+        print(f"{row.name}, run {run + 1}: {failure}; each broker is measured alone", file=sys.stderr, flush=True)
+        return {}
+    for session, figures in found:
+        _tell(row, run, session, figures, time.monotonic() - began)
+    return {session.name: figures for session, figures in found}
 
 
 def _measured_once(

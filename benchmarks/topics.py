@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from typing import Final
 
 from benchmarks.brokers.candidates import Broker
 from benchmarks.brokers.odradek_install import NotMeasurable
+from odradek.base.identifiers import LATEST_TIMESTAMP
 from odradek.protocol.messages.create_partitions import CreatePartitionsRequest, CreatePartitionsResponse, CreatePartitionsTopic
 from odradek.protocol.messages.create_topics import (
     CreatableReplicaAssignment,
@@ -25,7 +27,6 @@ CREATE_PARTITIONS_VERSION: Final = 3
 DELETE_VERSION: Final = 6
 # A request may make 10,000 records at the most, and a topic is one more than its partitions.
 PARTITIONS_AT_ONCE: Final = 5000
-LATEST: Final = -1
 LEADERS_SECONDS_MAX: Final = 120
 ASK_INTERVAL_S: Final = 0.02
 
@@ -134,8 +135,18 @@ def check_record_count(broker: Broker, name: str, partition_count: int, expected
         raise NotMeasurable(f"{name} holds {found} records where {expected} were acknowledged")
 
 
+@contextmanager
+def temporary_topic(broker: Broker, name: str, partition_count: int, configs: Mapping[str, str] | None = None) -> Iterator[None]:
+    """A topic that is there within the block, however that ends."""
+    create_topic(broker, name, partition_count, configs)
+    try:
+        yield
+    finally:
+        delete_topics(broker, [name])
+
+
 def _ends(broker: Broker, name: str, partition_count: int) -> list[int] | None:
-    partitions = [ListOffsetsPartition(index, -1, LATEST) for index in range(partition_count)]
+    partitions = [ListOffsetsPartition(index, -1, LATEST_TIMESTAMP) for index in range(partition_count)]
     request = ListOffsetsRequest(replica_id=-1, topics=[ListOffsetsTopic(name=name, partitions=partitions)])
     client = broker.client()
     try:

@@ -23,6 +23,7 @@ from benchmarks import topics
 from benchmarks.brokers import processes
 from benchmarks.brokers.candidates import Broker, Candidate
 from benchmarks.brokers.odradek_install import NotMeasurable
+from benchmarks.disturbance import ATTEMPTS_MAX
 from benchmarks.load.generator import LoadOutcome, LoadPlan, OffsetWalk, run_load
 from benchmarks.load.request_frames import (
     batch_of_size,
@@ -51,9 +52,10 @@ Prepared = TypeVar("Prepared")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Effort:
-    """How long and how much: `quick` is for trying out, its figures are worth little."""
+    """How long and how much: `quick` is for trying out, its figures are worth little. `attempts_max` is that of `quiet_parts`."""
 
     is_quick: bool = False
+    attempts_max: int = ATTEMPTS_MAX
     load_processor: int | None = None
 
     def seconds(self, full: float) -> float:

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 from benchmarks.brokers.session import Effort
-from benchmarks.disturbance import STOLEN, Part, quiet_parts, stolen_percent
+from benchmarks.disturbance import STOLEN, Outcome, Part, quiet_parts, stolen_percent
 from benchmarks.latency_histogram import merged
 from benchmarks.load.generator import LoadOutcome
 
@@ -19,18 +19,29 @@ PART_WARM_S: Final = 0.25
 PACED_CONNECTIONS: Final = 10
 PACED_IN_FLIGHT: Final = 200
 
-Outcome = TypeVar("Outcome")
-
 
 def paced_parts(effort: Effort, measure: Callable[[int], Outcome], total_s: float = PACED_S) -> list[Part[Outcome]]:
-    """`measure` takes `PART_S` and is given the number of its part. Before the first it runs once and does not count.
+    """`parts_in_turns` of one load."""
+    (parts,) = parts_in_turns(effort, [measure], total_s)
+    return parts
+
+
+def parts_in_turns(effort: Effort, loads: Sequence[Callable[[int], Outcome]], total_s: float) -> list[list[Part[Outcome]]]:
+    """The parts of each load. A load takes `PART_S` and is given the number of its part; before the first it runs once and does not count.
 
     The first writes to a log open its files, and a follower of Apache Kafka that asks for a new topic before its leader has it waits a
     second (`replica.fetch.backoff.ms`), which would be all of the slowest hundredth.
     """
     count = max(1, round(effort.seconds(total_s) / PART_S))
-    measure(count)
-    return quiet_parts(measure, count, is_of_tail=True)
+    for load in loads:
+        load(count)
+
+    def take_turn(turn: int) -> Outcome:
+        number, whose = divmod(turn, len(loads))
+        return loads[whose](number)
+
+    parts = quiet_parts(take_turn, count * len(loads), is_of_tail=True, attempts_max=effort.attempts_max)
+    return [parts[whose :: len(loads)] for whose in range(len(loads))]
 
 
 def paced_figures(parts: Sequence[Part[LoadOutcome]]) -> dict[str, float]:

@@ -82,12 +82,9 @@ def counted_topic(
         return outcomes[-1]
 
     topic = session.fresh_name("produce")
-    topics.create_topic(broker, topic, PARTITIONS, configs)
-    try:
+    with topics.temporary_topic(broker, topic, PARTITIONS, configs):
         yield topic, run
         topics.check_record_count(broker, topic, PARTITIONS, sum(outcome.responses_total for outcome in outcomes) * record_count)
-    finally:
-        topics.delete_topics(broker, [topic])
 
 
 def paced_plan(topic: str, rate: float = PACED_RATE) -> LoadPlan:

@@ -25,6 +25,7 @@ class Row:
     """`measure` gives one figure for each metric it could measure, and raises NotMeasurable where it could not measure anything.
 
     `load` says which program drives it and how. A row that `starts` brokers of its own is left out for a broker that somebody else started.
+    `measure_together` is `measure` of several brokers that take turns within the run; where it fails, each is measured alone.
     """
 
     name: str
@@ -32,4 +33,5 @@ class Row:
     load: str
     metrics: Sequence[Metric]
     measure: Callable[[Session], Mapping[str, float]]
+    measure_together: Callable[[Sequence[Session]], Sequence[Mapping[str, float]]] | None = None
     starts: bool = False

@@ -6,8 +6,8 @@ Afterwards the partitions must hold what was committed: the records, and one mar
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from typing import Final
 
@@ -22,14 +22,14 @@ from benchmarks.load.group_frames import OF_TRANSACTION, await_coordinator
 from benchmarks.load.transactions import RECORDS, VALUE_BYTES, TransactionOutcome, TransactionPlan, run_transactions
 from benchmarks.report.comparison import less, more
 from benchmarks.rows.clients import CLIENT_SECONDS_MAX, TOOL_JAVA_OPTIONS, librdkafka_outcome, tool_figures
-from benchmarks.rows.paced import PART_S, PART_WARM_S, paced_parts
+from benchmarks.rows.paced import PART_S, PART_WARM_S, parts_in_turns
 from benchmarks.rows.row import GIGABYTE, KAFKA_TOOL, LIBRDKAFKA, OWN_LOAD, Row
 from tests.support import reference_kafka
 
 PARTITIONS: Final = 4
 MEASURED_S: Final = 6.0
-# By the number of producers. The slowest hundredth of the commits has to be more than a handful.
-PACED_S: Final = {1: 40.0, 10: 16.0}
+# By the number of producers. Two thousand commits: the slowest hundredth has to be more than a handful.
+PACED_S: Final = {1: 100.0, 10: 20.0}
 # More than the faster broker writes as fast as it goes.
 MEMORY_BYTES: Final = 2 * GIGABYTE
 # Transactions a second of all producers, by their number: less than the slower of two brokers does as fast as it goes.
@@ -43,17 +43,26 @@ TOOL_RECORDS: Final = 600_000
 TOOL_TRANSACTION_MS: Final = 10
 
 
-def _transactions(session: Session, producers: int, transaction_version: int) -> Mapping[str, float]:
-    broker = session.broker()
-    _warmed(session, broker)
-    with memory_at_hand(MEMORY_BYTES):
-        measured_s = session.effort.seconds(MEASURED_S)
-        (unpaced,) = quiet_parts(lambda _: _committed(session, broker, producers, transaction_version, measured_s), 1, is_of_tail=False)
-    outcome = unpaced.outcome
+def _transactions(sessions: Sequence[Session], producers: int, transaction_version: int) -> list[Mapping[str, float]]:
+    """The figures of each. Commits are so few that some tens decide about their p99: the brokers take turns, and meet the same host."""
+    for session in sessions:
+        _warmed(session, session.broker())
+    brokers = [broker for session in sessions for broker in session.brokers]
+    unpaced = []
+    for session in sessions:
+        settle(brokers)
+        unpaced.append(_unpaced(session, producers, transaction_version))
     # The faster broker has more to delete and to write behind.
-    settle(session.brokers)
+    settle(brokers)
     # A broker that refuses fewer requests gets more of them: what a commit takes is compared at a pace that both keep.
-    paced = _paced(session, broker, producers, transaction_version)
+    with ExitStack() as topics_in_use:
+        loads = [topics_in_use.enter_context(_paced_load(session, producers, transaction_version)) for session in sessions]
+        paced = parts_in_turns(sessions[0].effort, loads, PACED_S[producers])
+    return list(map(_figures, unpaced, paced))
+
+
+def _figures(unpaced: Part[TransactionOutcome], paced: Sequence[Part[TransactionOutcome]]) -> Mapping[str, float]:
+    outcome = unpaced.outcome
     commits = merged([part.outcome.commits for part in paced])
     figures = {
         "transactions": outcome.committed / outcome.elapsed_s,
@@ -84,11 +93,24 @@ def _committed(session: Session, broker: Broker, producers: int, transaction_ver
         return run(plan)
 
 
-def _paced(session: Session, broker: Broker, producers: int, transaction_version: int) -> list[Part[TransactionOutcome]]:
-    """The outcomes of short parts, each with pauses of its own."""
+def _unpaced(session: Session, producers: int, transaction_version: int) -> Part[TransactionOutcome]:
+    measured_s = session.effort.seconds(MEASURED_S)
+    with memory_at_hand(MEMORY_BYTES):
+        (part,) = quiet_parts(
+            lambda _: _committed(session, session.broker(), producers, transaction_version, measured_s),
+            1,
+            is_of_tail=False,
+            attempts_max=session.effort.attempts_max,
+        )
+    return part
+
+
+@contextmanager
+def _paced_load(session: Session, producers: int, transaction_version: int) -> Iterator[Callable[[int], TransactionOutcome]]:
+    """What runs the part with a number, which has pauses of its own."""
     plan = replace(_plan(session, producers, transaction_version, PART_S), rate=PACED_RATE[producers], warm_s=PART_WARM_S)
-    with _counted_topic(session, broker, plan.topic) as run:
-        return paced_parts(session.effort, lambda number: run(replace(plan, seed=number)), PACED_S[producers])
+    with _counted_topic(session, session.broker(), plan.topic) as run:
+        yield lambda number: run(replace(plan, seed=number))
 
 
 def _plan(session: Session, producers: int, transaction_version: int, measured_s: float) -> TransactionPlan:
@@ -114,10 +136,9 @@ def _counted_topic(session: Session, broker: Broker, topic: str) -> Iterator[Cal
         outcomes.append(run_transactions(broker, plan, processor=session.effort.load_processor))
         return outcomes[-1]
 
-    topics.create_topic(broker, topic, PARTITIONS)
-    yield run
-    _check_marked(broker, topic, sum(outcome.committed_total for outcome in outcomes) * (RECORDS + 1))
-    topics.delete_topics(broker, [topic])
+    with topics.temporary_topic(broker, topic, PARTITIONS):
+        yield run
+        _check_marked(broker, topic, sum(outcome.committed_total for outcome in outcomes) * (RECORDS + 1))
 
 
 def _check_marked(broker: Broker, topic: str, expected: int) -> None:
@@ -185,7 +206,8 @@ def _row(producers: int, transaction_version: int, spoken_by: str) -> Row:
             less("commit p50", "ms"),
             less("CPU per transaction", "µs"),
         ),
-        measure=lambda session: _transactions(session, producers, transaction_version),
+        measure=lambda session: _transactions([session], producers, transaction_version)[0],
+        measure_together=lambda sessions: _transactions(sessions, producers, transaction_version),
     )
 
 

@@ -6,7 +6,15 @@ from collections.abc import Iterable
 
 import pytest
 
-from benchmarks.disturbance import ALL_REPEATED_SECONDS_MAX, REPEATED_SECONDS_MAX, STOLEN, Undisturbed, quiet_parts, stolen_percent
+from benchmarks.disturbance import (
+    ALL_REPEATED_SECONDS_MAX,
+    ATTEMPTS_MAX,
+    REPEATED_SECONDS_MAX,
+    STOLEN,
+    Undisturbed,
+    quiet_parts,
+    stolen_percent,
+)
 
 
 class Host:
@@ -22,12 +30,13 @@ class Host:
     def measured(self, *, may_repeat: bool = True, is_of_tail: bool = False) -> dict[str, float]:
         return self._undisturbed.measured(lambda: None, self._attempt, may_repeat=may_repeat, is_of_tail=is_of_tail)
 
-    def parts(self, count: int) -> tuple[list[tuple[int, float]], float]:
+    def parts(self, count: int, attempts_max: int = ATTEMPTS_MAX) -> tuple[list[tuple[int, float]], float]:
         """The number of each part with that of its attempt, and what they have lost."""
         parts = quiet_parts(
             lambda number: (number, self._attempt()["number"]),
             count,
             is_of_tail=True,
+            attempts_max=attempts_max,
             stolen_s=lambda: self._stolen_s,
             now_s=lambda: self._now_s,
         )
@@ -64,6 +73,13 @@ def test_parts_end_on_a_host_that_is_never_quiet_and_the_least_disturbed_count()
 
     assert attempts == [(0, 3), (1, 6)]
     assert stolen == pytest.approx(3.0)
+
+
+def test_more_attempts_wait_for_a_quiet_host_and_say_how_far_they_are(capsys: pytest.CaptureFixture[str]) -> None:
+    attempts, stolen = Host([0.0, *[5.0] * 7, 0.0]).parts(2, attempts_max=9)
+
+    assert (attempts, stolen) == ([(0, 1), (1, 9)], 0.0)
+    assert capsys.readouterr().err == "1 of 2 parts are done; 0 to 2 minutes more, as the host allows\n"
 
 
 def test_measurement_that_has_repeated_its_own_parts_is_made_once() -> None:

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -75,6 +76,28 @@ def test_failed_run_stays_empty_and_the_other_runs_stay_paired(sessions: list[Se
     assert result.figures["ours"] == [{"speed": 10.0}, {}, {"speed": 50.0}]
     assert result.failures == ["ours, run 2: it fell"]
     assert result.ratios_of("ours", "theirs:9092", result.metrics[0]) == [10 / 20, 50 / 60]
+
+
+def test_brokers_that_are_measured_together_get_their_own_figures_in_either_order(sessions: list[Session]) -> None:
+    row = replace(row_that(lambda _: {"speed": 0.0}), measure_together=lambda _: [{"speed": 1.0}, {"speed": 2.0}])
+
+    (result,) = measured([row], sessions, 2)
+
+    assert result.figures == {"ours": [{"speed": 1.0}, {"speed": 2.0}], "theirs:9092": [{"speed": 2.0}, {"speed": 1.0}]}
+
+
+def test_failure_of_one_broker_among_several_costs_the_others_nothing(sessions: list[Session]) -> None:
+    def together(chosen: Sequence[Session]) -> list[Mapping[str, float]]:
+        if any(session.name != "ours" for session in chosen):
+            raise NotMeasurable("it has no transactions")
+        return [{"speed": 1.0}]
+
+    row = replace(row_that(lambda session: together([session])[0]), measure_together=together)
+
+    (result,) = measured([row], sessions, 1)
+
+    assert result.figures == {"ours": [{"speed": 1.0}], "theirs:9092": [{}]}
+    assert result.failures == ["theirs:9092, run 1: it has no transactions"]
 
 
 def test_row_is_not_measured_again_after_two_failures(sessions: list[Session]) -> None:

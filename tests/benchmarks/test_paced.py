@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 import pytest
 
 from benchmarks.brokers.session import Effort
 from benchmarks.disturbance import STOLEN, Part
 from benchmarks.latency_histogram import LatencyHistogram, bucket_of
 from benchmarks.load.generator import LoadOutcome
-from benchmarks.rows.paced import PART_S, paced_figures, paced_parts
+from benchmarks.rows.paced import PART_S, paced_figures, paced_parts, parts_in_turns
 
 
 def part_with(count: int, latency_ms: int, broker_cpu_s: float | None, stolen_s: float = 0.0) -> Part[LoadOutcome]:
@@ -51,3 +53,19 @@ def test_first_part_does_not_count() -> None:
     assert len(parts) == 3
     assert min(part.outcome for part in parts) > 1
     assert made[0] not in made[1:]
+
+
+def test_loads_take_turns_and_each_gets_its_own_parts() -> None:
+    made: list[str] = []
+
+    def load_named(name: str) -> Callable[[int], str]:
+        def load(number: int) -> str:
+            made.append(f"{name}{number}")
+            return made[-1]
+
+        return load
+
+    parts = parts_in_turns(Effort(attempts_max=1), [load_named("a"), load_named("b")], 2 * PART_S)
+
+    assert made == ["a2", "b2", "a0", "b0", "a1", "b1"]
+    assert [[part.outcome for part in own] for own in parts] == [["a0", "a1"], ["b0", "b1"]]
