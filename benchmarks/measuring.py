@@ -37,7 +37,10 @@ def measure_rows(
 
     After Ctrl-C the rows that are complete, if there are any.
     """
-    undisturbed = Undisturbed(stolen_s)
+    undisturbed = Undisturbed(
+        lambda: stolen_s() - sum(session.warming_stolen_s for session in sessions),
+        lambda: time.monotonic() - sum(session.warming_s for session in sessions),
+    )
     results: list[RowResult] = []
     try:
         for row in rows:

@@ -77,6 +77,9 @@ class Session:
     directory: Path
     effort: Effort
     variants: Mapping[str, Candidate] = field(default_factory=dict)
+    # How long warming has taken so far, and how much of that the host took: no part of the measurement that has asked for it.
+    warming_s: float = 0.0
+    warming_stolen_s: float = 0.0
     _brokers: dict[str, Broker] = field(default_factory=dict)
     _prepared: dict[str, object] = field(default_factory=dict)
     _numbers: Iterator[int] = field(default_factory=itertools.count)
@@ -101,7 +104,10 @@ class Session:
         broker = self.cold_broker()
         if not self._is_warm:
             self._is_warm = True
+            began_s, stolen_before_s = time.monotonic(), processes.stolen_s()
             warm(broker, self.fresh_name("warming"), self.effort.warmed_s)
+            self.warming_s += time.monotonic() - began_s
+            self.warming_stolen_s += processes.stolen_s() - stolen_before_s
         return broker
 
     def variant_broker(self, variant: str) -> Broker:

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from benchmarks.brokers import processes
 from benchmarks.brokers.candidates import OdradekCandidate, RunningCandidate
 from benchmarks.brokers.odradek_install import NotMeasurable
 from benchmarks.brokers.session import Effort, Session
@@ -140,6 +141,22 @@ def test_preparation_is_done_once_for_all_runs(sessions: list[Session]) -> None:
 
     assert len(prepared) == 1
     assert prepared[0].startswith("history-")
+
+
+def test_what_the_host_takes_while_a_broker_is_warmed_spoils_nothing(sessions: list[Session], monkeypatch: pytest.MonkeyPatch) -> None:
+    thefts_s: list[float] = []
+    monkeypatch.setattr(processes, "stolen_s", lambda: sum(thefts_s))
+    monkeypatch.setattr(Session, "cold_broker", lambda _: None)
+    monkeypatch.setattr("benchmarks.brokers.session.warm", lambda *_: thefts_s.append(3.0))
+
+    def measure(session: Session) -> Mapping[str, float]:
+        session.broker()
+        return {"speed": 1.0}
+
+    (result,) = measure_rows([row_that(measure)], sessions[:1], 1, settle=lambda brokers: None, stolen_s=processes.stolen_s)
+
+    assert thefts_s == [3.0]
+    assert result.figures == {"ours": [{"speed": 1.0, STOLEN: 0.0}]}
 
 
 def test_command_that_repeats_a_report_names_no_place_of_this_machine() -> None:
