@@ -47,7 +47,7 @@ help:
 	@echo 'make format   put the sources into form'
 	@echo 'make compile  compile the hot modules in place; make pure removes what was compiled'
 	@echo 'make wheel    build a wheel in dist/ that installs in seconds where there is no compiler'
-	@echo 'make benchmark  Odradek beside Apache Kafka, in turns (an hour); ROWS=produce-16k,start for a part'
+	@echo 'make benchmark  Odradek beside Apache Kafka, in turns (two hours); ROWS=produce-16k,start for a part'
 	@echo 'make clean    remove what was built; data and $(VENV) stay'
 
 # The first node answers before anything is compiled. What was compiled once is kept up to date, because it wins over its source.

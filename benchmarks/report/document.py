@@ -21,7 +21,7 @@ Both brokers run on one machine beside the load, one combined node each, with de
 divided by the other's in the same run, as median (minimum–maximum): above 1 is better for throughput and rates, below 1 for time, CPU and
 memory. A floor is met when every run meets it, a goal when the median does, by three digits of the ratio. CPU is the processor time of the
 broker, kernel included; where a load has a pace, the clock of a request starts when it is due. A measurement during which the host of
-the machine took processors away is made again, on either broker.
+the machine took processors away is made again, on either broker. Commits of our own load are timed on both in turns of two seconds.
 
 | Command | |
 |---|---|
