@@ -26,7 +26,7 @@ LIMITS: Final[Mapping[str, str]] = {
     "fetch-1m": "the load, which copies every byte, and one thread; a sixth is owed to Reno on loopback, where Apache Kafka has BBR",
     "fetch-64k": "the kernel, above all waking the consumer; half is outside of it",
     "cold-history": "a producer waits while the loop sends a mebibyte; the history is read at two thirds of Apache Kafka's speed",
-    "list-offsets": "the figure is of the handler, which has requests for a time; this load is served from the frame, far faster",
+    "list-offsets": "one thread; this load is served from the frame, requests for a time go through the generated codec and a handler",
     "offset-for-leader-epoch": "the interpreter: the request goes through the generated codec and a handler",
     "group-classic": "waiting that the protocol asks for: `group.initial.rebalance.delay.ms`, waited for twice by Apache Kafka; heartbeats",
     "group-consumer": "waiting that the protocol asks for: a second between two assignments (`group.consumer.assignment.interval.ms`)",
