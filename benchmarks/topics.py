@@ -9,7 +9,7 @@ from typing import Final
 
 from benchmarks.brokers.candidates import Broker
 from benchmarks.brokers.odradek_install import NotMeasurable
-from odradek.base.identifiers import LATEST_TIMESTAMP
+from odradek.base.identifiers import CONSUMER_REPLICA_ID, LATEST_TIMESTAMP
 from odradek.protocol.messages.create_partitions import CreatePartitionsRequest, CreatePartitionsResponse, CreatePartitionsTopic
 from odradek.protocol.messages.create_topics import (
     CreatableReplicaAssignment,
@@ -147,7 +147,7 @@ def temporary_topic(broker: Broker, name: str, partition_count: int, configs: Ma
 
 def _ends(broker: Broker, name: str, partition_count: int) -> list[int] | None:
     partitions = [ListOffsetsPartition(index, -1, LATEST_TIMESTAMP) for index in range(partition_count)]
-    request = ListOffsetsRequest(replica_id=-1, topics=[ListOffsetsTopic(name=name, partitions=partitions)])
+    request = ListOffsetsRequest(replica_id=CONSUMER_REPLICA_ID, topics=[ListOffsetsTopic(name=name, partitions=partitions)])
     client = broker.client()
     try:
         response = client.request(request, ListOffsetsResponse, 7)

@@ -11,6 +11,7 @@ import time
 from collections.abc import Sequence
 from typing import Final
 
+from odradek.base.identifiers import CONSUMER_REPLICA_ID, LATEST_TIMESTAMP
 from odradek.protocol import apis
 from odradek.protocol.headers import RequestHeader, encode_request_header
 from odradek.protocol.message import Message, encode_message
@@ -64,7 +65,6 @@ RECORD_FIELDS_SIZE_MAX: Final = 28
 _MARKED_OFFSET: Final = 0x0123_4567_89AB_CDEF
 # Every byte of it differs from no error, so that encoding both shows all bytes of an error code.
 _MARKED_ERROR: Final = -1
-_LATEST: Final = -1
 
 
 def request_frame(request: Message, version: int) -> bytes:
@@ -196,7 +196,9 @@ def list_offsets_frames(topic: str, partition_count: int) -> list[bytes]:
     """One request per partition for its end."""
     return [
         request_frame(
-            ListOffsetsRequest(replica_id=-1, topics=[ListOffsetsTopic(topic, [ListOffsetsPartition(partition, -1, _LATEST)])]),
+            ListOffsetsRequest(
+                replica_id=CONSUMER_REPLICA_ID, topics=[ListOffsetsTopic(topic, [ListOffsetsPartition(partition, -1, LATEST_TIMESTAMP)])]
+            ),
             LIST_OFFSETS_VERSION,
         )
         for partition in range(partition_count)
@@ -214,7 +216,9 @@ def offset_for_leader_epoch_frames(topic: str, partition_count: int) -> list[byt
     """One request per partition for the end of epoch 0."""
     return [
         request_frame(
-            OffsetForLeaderEpochRequest(replica_id=-1, topics=[OffsetForLeaderTopic(topic, [OffsetForLeaderPartition(partition, -1, 0)])]),
+            OffsetForLeaderEpochRequest(
+                replica_id=CONSUMER_REPLICA_ID, topics=[OffsetForLeaderTopic(topic, [OffsetForLeaderPartition(partition, -1, 0)])]
+            ),
             OFFSET_FOR_LEADER_EPOCH_VERSION,
         )
         for partition in range(partition_count)

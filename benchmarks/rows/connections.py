@@ -64,12 +64,9 @@ def _busy_connections(session: Session) -> Mapping[str, float]:
 def _parked_fetches(session: Session) -> Mapping[str, float]:
     broker = session.broker()
     topic = session.fresh_name("parked")
-    topics.create_topic(broker, topic, 1)
     frames = fetch_frames(topic, 1, bytes_max=MEBIBYTE, bytes_min=PARKED_BYTES_MIN, wait_ms_max=PARKED_WAIT_MS, fetch_offset=0)
-    try:
+    with topics.temporary_topic(broker, topic, 1):
         return _held(session, broker, frames, session.effort.amount(PARKED))
-    finally:
-        topics.delete_topics(broker, [topic])
 
 
 ROWS: Final = (
