@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from odradek.cli.node_properties import SINGLE_NODE_PROPERTIES
+from odradek.cli.node.properties import SINGLE_NODE_PROPERTIES
 from odradek.config.bounds import INT_MAX, LONG_MAX
 from odradek.config.broker import (
     group_settings,

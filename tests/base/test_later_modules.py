@@ -91,7 +91,7 @@ def test_node_has_no_tls_until_a_connection_needs_it() -> None:
         "import sys\n"
         "from odradek.base.later_modules import ASYNCIO_TLS, NOT_FOR_START, SELDOM_USED, put_off\n"
         "put_off(*SELDOM_USED, *NOT_FOR_START, ASYNCIO_TLS)\n"
-        "import asyncio, odradek.cli.up, odradek.broker.main, odradek.broker.assembly\n"
+        "import asyncio, odradek.cli.node.up, odradek.broker.main, odradek.broker.assembly\n"
         "from odradek.net.network import SystemNetwork\n"
         "async def talk():\n"
         "    server = await asyncio.start_server(lambda reader, writer: writer.close(), '127.0.0.1', 0)\n"

@@ -56,7 +56,7 @@ NOT_AT_THE_START = {
     "odradek.broker.metrics.client_subscriptions",
     "odradek.broker.metrics.pushed_metrics",
     "odradek.broker.metrics.text",
-    "odradek.cli.port_owner",
+    "odradek.cli.node.port_owner",
     "odradek.client.core.address",
     "odradek.config.group.table",
     "odradek.protocol.messages.vote",
@@ -187,7 +187,7 @@ def test_logins_and_certificates_are_not_loaded_when_no_listener_wants_them() ->
 
 
 def test_start_of_a_node_loads_nothing_that_few_nodes_need() -> None:
-    program = "import sys, odradek.cli.up, odradek.broker.main\nprint(*sys.modules)"
+    program = "import sys, odradek.cli.node.up, odradek.broker.main\nprint(*sys.modules)"
     environment = {**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)}
     output = subprocess.run([sys.executable, "-c", program], env=environment, check=True, stdout=subprocess.PIPE, text=True).stdout
 

@@ -6,7 +6,7 @@ import json
 from pathlib import Path
 
 from odradek.cli.main import main
-from odradek.cli.schema_file import read_schema_file
+from odradek.cli.schema.file import read_schema_file
 from odradek.serde.registered_schema import RegisteredSchema
 from odradek.serde.registry_client import RegistryClient
 from tests.registry.asking import record

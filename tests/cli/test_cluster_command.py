@@ -14,8 +14,9 @@ from pathlib import Path
 import pytest
 
 from odradek.base.error_codes import ErrorCode
-from odradek.cli.cluster_command import Report, look
-from odradek.cli.commands import COMMANDS, Entry
+from odradek.cli.commands import COMMANDS
+from odradek.cli.common.cluster_command import Report, look
+from odradek.cli.entry import Entry
 from odradek.cli.main import argument_parser, main
 from odradek.cli.problems import ExitCode
 from odradek.client.admin.admin_client import AdminClient
@@ -132,7 +133,7 @@ def test_watched_report_repeats_until_an_interrupt(shell: Shell, monkeypatch: py
         if len(pauses) == 3:
             raise KeyboardInterrupt
 
-    monkeypatch.setattr("odradek.cli.cluster_command.sleep", sleep)
+    monkeypatch.setattr("odradek.cli.common.cluster_command.sleep", sleep)
 
     result = shell("transaction", "list", "--watch", "500ms")
 
@@ -157,8 +158,8 @@ def test_watching_continues_while_the_cluster_is_unreachable(shell: Shell, monke
         if not outcomes:
             raise KeyboardInterrupt
 
-    monkeypatch.setattr("odradek.cli.cluster_command.sleep", sleep)
-    monkeypatch.setattr("odradek.cli.transaction_list.run", run)
+    monkeypatch.setattr("odradek.cli.common.cluster_command.sleep", sleep)
+    monkeypatch.setattr("odradek.cli.transaction.list.run", run)
 
     result = shell("transaction", "list", "--watch")
 
@@ -199,7 +200,7 @@ def test_screen_is_cleared_between_reports_on_a_terminal_only(monkeypatch: pytes
     async def stop(pause_s: float) -> None:
         raise KeyboardInterrupt
 
-    monkeypatch.setattr("odradek.cli.cluster_command.sleep", stop)
+    monkeypatch.setattr("odradek.cli.common.cluster_command.sleep", stop)
     assert not shell("transaction", "list", "--watch").out.startswith("\x1b")
     screen = Screen()
     monkeypatch.setattr("sys.stdout", screen)

@@ -7,7 +7,7 @@ import re
 
 import pytest
 
-from odradek.cli.colours import ALWAYS, AUTO, NEVER, coloured_json, is_coloured
+from odradek.cli.output.colours import ALWAYS, AUTO, NEVER, coloured_json, is_coloured
 
 
 class Terminal(io.StringIO):

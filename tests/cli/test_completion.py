@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from odradek.cli.commands import COMMANDS
-from odradek.cli.completion_words import FILES, candidates
+from odradek.cli.completion.words import FILES, candidates
 from odradek.cli.main import main
 from tests.support.cluster_work import ClusterWork
 from tests.support.node_in_process import NodeInProcess
@@ -36,7 +36,7 @@ def context(node: NodeInProcess, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
     assert main(["context", "add", "here", "-b", f"127.0.0.1:{node.port}"]) == 0
     # Somebody at a keyboard waits less than a busy machine may need.
-    monkeypatch.setattr("odradek.cli.known_names.TIMEOUT_S", 60.0)
+    monkeypatch.setattr("odradek.cli.completion.known_names.TIMEOUT_S", 60.0)
 
 
 def offered(line: str) -> list[str]:

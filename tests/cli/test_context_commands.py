@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from odradek.cli.chosen_cluster import BOOTSTRAP_DEFAULT, choose_cluster
+from odradek.cli.common.chosen_cluster import BOOTSTRAP_DEFAULT, choose_cluster
 from odradek.cli.main import main
 from odradek.cli.problems import CommandFailed
 from tests.support.node_in_process import NodeInProcess

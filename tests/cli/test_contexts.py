@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from odradek.cli.contexts import Contexts, parse_contexts, read_contexts, write_contexts
+from odradek.cli.context.store import Contexts, parse_contexts, read_contexts, write_contexts
 from odradek.cli.problems import CommandFailed
 
 CLEAN = """\

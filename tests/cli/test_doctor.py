@@ -14,8 +14,8 @@ from pathlib import Path
 import pytest
 
 from odradek.base.error_codes import ErrorCode
-from odradek.cli.doctor import findings
-from odradek.cli.finding import Finding
+from odradek.cli.doctor.finding import Finding
+from odradek.cli.doctor.run import findings
 from odradek.client.core.address import Address
 from odradek.protocol.message import Message
 from odradek.protocol.messages.api_versions import ApiVersion, ApiVersionsRequest, ApiVersionsResponse

@@ -6,7 +6,7 @@ import argparse
 
 import pytest
 
-from odradek.cli.durations import duration_ms, iso_text, span_type, timestamp_ms
+from odradek.cli.common.durations import duration_ms, iso_text, span_type, timestamp_ms
 from odradek.cli.main import argument_parser
 
 

@@ -9,7 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from odradek.cli.commands import COMMANDS, Entry
+from odradek.cli.commands import COMMANDS
+from odradek.cli.entry import Entry
 from odradek.cli.main import main
 from tests.support.cluster_work import ClusterWork
 from tests.support.node_in_process import NodeInProcess

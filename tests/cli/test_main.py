@@ -12,7 +12,8 @@ from typing import Any
 import pytest
 
 from odradek.base.errors import StartRefused
-from odradek.cli.commands import COMMANDS, Entry
+from odradek.cli.commands import COMMANDS
+from odradek.cli.entry import Entry
 from odradek.cli.main import main
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.cli.version import installed_version

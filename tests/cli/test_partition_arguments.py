@@ -7,9 +7,9 @@ import argparse
 import pytest
 
 from odradek.base.identifiers import TopicPartition
-from odradek.cli.partition_arguments import PartitionSelection, as_data, compact, partition_selection, refuse_unusable, selected
+from odradek.cli.common.partition_arguments import PartitionSelection, as_data, compact, partition_selection, refuse_unusable, selected
+from odradek.cli.output.table import flowing_lines, json_lines, table_lines
 from odradek.cli.problems import CommandFailed
-from odradek.cli.table import flowing_lines, json_lines, table_lines
 from odradek.client.core.cluster import NO_LEADER, Cluster, PartitionDescription, TopicDescription
 
 

@@ -13,7 +13,8 @@ from pathlib import Path
 
 import pytest
 
-from odradek.cli.commands import COMMANDS, Entry
+from odradek.cli.commands import COMMANDS
+from odradek.cli.entry import Entry
 from odradek.cli.problems import ExitCode
 from tests.support.shell_line import run_line
 

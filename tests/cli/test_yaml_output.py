@@ -7,7 +7,7 @@ import json
 import pytest
 import yaml  # type: ignore[import-untyped]
 
-from odradek.cli.yaml_output import yaml_output
+from odradek.cli.output.yaml_output import yaml_output
 
 ROWS: list[object] = [
     {"topic": "orders", "partitions": [{"partition": 0, "replicas": [1, 2]}, {"partition": 1, "replicas": []}], "settings": {}},

@@ -12,7 +12,7 @@ from typing import Any, Final
 
 import httpx
 
-from odradek.cli.local_cluster import free_ports
+from odradek.cli.node.local_cluster import free_ports
 from odradek.client.blocking import Consumer
 from odradek.testing import Kafka
 from tests.connect.worker_server import until

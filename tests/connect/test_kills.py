@@ -18,7 +18,7 @@ from typing import Any, Final
 import httpx
 import pytest
 
-from odradek.cli.local_cluster import free_ports
+from odradek.cli.node.local_cluster import free_ports
 from tests.connect.worker_server import until
 from tests.support.redis_server import RedisServer, missing_reason
 

@@ -16,7 +16,7 @@ import httpx
 import pytest
 
 from odradek.base.errors import StartRefused
-from odradek.cli.local_cluster import free_ports
+from odradek.cli.node.local_cluster import free_ports
 from odradek.connect.plugin.catalog import Catalog
 from odradek.connect.serving import WorkerPlan, serving_worker
 from odradek.connect.worker.connectors import Connectors

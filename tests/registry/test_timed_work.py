@@ -79,7 +79,7 @@ def test_work_raises_what_it_raises() -> None:
 def test_command_says_what_to_install_when_a_library_is_missing(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    monkeypatch.setattr("odradek.cli.registry.find_spec", lambda name: None if name == "uvicorn" else name)
+    monkeypatch.setattr("odradek.cli.registry.run.find_spec", lambda name: None if name == "uvicorn" else name)
 
     assert main(["registry", "-b", "127.0.0.1:1"]) == 1
     assert capsys.readouterr().err == (

@@ -11,7 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from odradek.cli.commands import COMMANDS, Entry
+from odradek.cli.commands import COMMANDS
+from odradek.cli.entry import Entry
 from odradek.cli.main import argument_parser
 from tests.support.odradek_node import OdradekNode
 from tests.support.shell_line import commands_of

@@ -18,7 +18,7 @@ from pathlib import Path
 
 import pytest
 
-from odradek.cli.local_cluster import free_ports
+from odradek.cli.node.local_cluster import free_ports
 from odradek.client.admin.admin import Admin
 from odradek.client.errors import ClientError
 from odradek.config.properties_file import parse_properties_file

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from odradek.base.errors import SettingError
-from odradek.cli.node_properties import up_properties
+from odradek.cli.node.properties import up_properties
 from odradek.config.broker.dynamic import NOTHING, check_broker_change
 from odradek.config.broker.settings_file import load_broker_settings
 from odradek.config.broker.table import BROKER_SETTINGS

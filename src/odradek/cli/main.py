@@ -55,11 +55,11 @@ def _run(words: Sequence[str], *, has_process: bool = False) -> int:
     run = cast("Callable[[argparse.Namespace], int]", options.run)
     try:
         if hasattr(options, "context"):
-            from odradek.cli.chosen_cluster import choose_cluster
+            from odradek.cli.common.chosen_cluster import choose_cluster
 
             choose_cluster(options)
         if getattr(options, "is_yaml", False):
-            from odradek.cli.yaml_output import yaml_output
+            from odradek.cli.output.yaml_output import yaml_output
 
             with yaml_output():
                 return run(options)
@@ -76,7 +76,7 @@ def _run(words: Sequence[str], *, has_process: bool = False) -> int:
     except CommandFailed as failure:
         return _report(options, failure, described(failure.what, failure.why, failure.help_line), failure.code)
     except (OdradekError, OSError) as error:
-        from odradek.cli.chosen_cluster import failure_of
+        from odradek.cli.common.chosen_cluster import failure_of
 
         told = failure_of(error)
         return _report(options, error, described(told.what, told.why, told.help_line), told.code)

@@ -7,11 +7,11 @@ from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, Final, NoReturn, Protocol, cast, final
 
+from odradek.cli.output.terminal import terminal_columns
 from odradek.cli.problems import ExitCode, described
-from odradek.cli.terminal import terminal_columns
 
 if TYPE_CHECKING:
-    from odradek.cli.commands import Entry
+    from odradek.cli.entry import Entry
 
 
 # An empty one follows.

@@ -11,8 +11,8 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 
 from odradek.base.interpreted import compilation_note, hot_modules, is_compiled, stale_modules
+from odradek.cli.output.report import add_output_argument
 from odradek.cli.problems import ExitCode
-from odradek.cli.report import add_output_argument
 
 UNKNOWN_VERSION = "unknown"
 # What pip names the folder of a distribution, around its version.

@@ -15,8 +15,8 @@ from typing import Final, Self, final
 
 from odradek.base.identifiers import random_uuid, uuid_to_text
 from odradek.broker.formatting import FormatRequest, InitialQuorum, format_directories
-from odradek.cli.local_cluster import free_ports, replication_properties
-from odradek.cli.node_properties import SINGLE_NODE_PROPERTIES
+from odradek.cli.node.local_cluster import free_ports, replication_properties
+from odradek.cli.node.properties import SINGLE_NODE_PROPERTIES
 from odradek.config.broker.settings_file import load_broker_settings
 from odradek.config.value_text import given_text
 from odradek.testing.faults import Faults

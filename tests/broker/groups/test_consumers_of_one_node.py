@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 
 from odradek.base.error_codes import ErrorCode
-from odradek.cli.node_properties import SINGLE_NODE_PROPERTIES
+from odradek.cli.node.properties import SINGLE_NODE_PROPERTIES
 from odradek.protocol.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse
 from odradek.protocol.messages.create_topics import CreatableTopic, CreateTopicsRequest, CreateTopicsResponse
 from tests.support.node_in_process import NodeInProcess

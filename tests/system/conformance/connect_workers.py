@@ -17,7 +17,7 @@ from typing import Any, Final
 import httpx
 
 from benchmarks.brokers.connect_workers import java_classes
-from odradek.cli.local_cluster import free_ports
+from odradek.cli.node.local_cluster import free_ports
 from tests.support.reference_kafka import java_command, short_run
 from tests.system.conformance.kafka_scripts.transcript import COMMAND, Step, read_steps
 

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from odradek.cli.cluster_folder import format_nodes
 from odradek.cli.main import main
+from odradek.cli.node.cluster_folder import format_nodes
 from odradek.cli.problems import ExitCode
-from tests.cli.test_cluster_folder import settings_in
+from tests.cli.node.test_cluster_folder import settings_in
 from tests.support.odradek_node import free_port
 from tests.system.integration.test_up_cluster import RECORDS, START_S_MAX, consumed, produced, running_up, until
 

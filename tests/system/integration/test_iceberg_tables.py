@@ -62,7 +62,7 @@ def keeper_of(node: NodeInProcess) -> int:
             words = (process / "cmdline").read_bytes()
         except OSError:
             continue
-        if b"odradek.cli.table_keeper" in words and address in words:
+        if b"odradek.iceberg.process" in words and address in words:
             return int(process.name)
     return 0
 

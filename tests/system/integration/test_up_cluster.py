@@ -19,7 +19,7 @@ import pytest
 from confluent_kafka import Consumer, Producer
 
 from odradek.cli.main import main
-from odradek.cli.port_owner import owner_of
+from odradek.cli.node.port_owner import owner_of
 from tests.support.odradek_node import free_port
 
 SERVES = re.compile(r"Odradek serves Kafka clients at (\S+)   ")

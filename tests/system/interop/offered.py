@@ -18,7 +18,8 @@ from urllib.request import urlopen
 
 from confluent_kafka import Consumer
 
-from odradek.cli.commands import COMMANDS, Entry
+from odradek.cli.commands import COMMANDS
+from odradek.cli.entry import Entry
 from odradek.config.resource_type import ResourceType
 from tests.system.interop.picture import described_settings
 from tests.system.interop.rich_scenario import TRANSACTIONS_TOPIC, connected

@@ -33,7 +33,7 @@ from odradek.metadata.image import MetadataImage
 log = logging.getLogger("odradek.broker.tables")
 
 LIBRARIES: Final = ("pyarrow", "pyiceberg", "sqlalchemy")
-PROGRAM: Final = "odradek.cli.table_keeper"
+PROGRAM: Final = "odradek.iceberg.process"
 # How often the process is looked after.
 LOOK_INTERVAL_S: Final = 1.0
 # One that has ended is not begun again at once: it ends when a library is missing, say.

@@ -7,7 +7,8 @@ from collections.abc import Callable, Sequence
 from importlib import import_module
 from typing import Final, NamedTuple, cast, final
 
-from odradek.cli.kafka_scripts.script_options import HELP, VERSION, OptionMistake, Options, OptionTable
+from odradek.cli.entry import Entry
+from odradek.cli.kafka_scripts.common.script_options import HELP, VERSION, OptionMistake, Options, OptionTable
 
 KAFKA_VERSION: Final = "4.3.1"
 # Every mistake and every failure has this exit code; what Kafka's scripts print says which it was.
@@ -15,28 +16,32 @@ FAILED: Final = 1
 PREFIX: Final = "kafka-"
 
 SCRIPTS: Final = {
-    "kafka-topics": "create, list, describe, alter and delete topics",
-    "kafka-console-producer": "write a record for each line of standard input",
-    "kafka-console-consumer": "print the records of a topic",
-    "kafka-consumer-groups": "list and describe groups, reset and delete their offsets",
-    "kafka-groups": "list groups of every type",
-    "kafka-cluster": "print the id of a cluster and where its brokers are",
-    "kafka-client-metrics": "have clients push metrics, and say which",
-    "kafka-configs": "describe and change settings, quotas and SCRAM passwords",
-    "kafka-acls": "list, add and remove who may do what",
-    "kafka-get-offsets": "print the offsets of partitions",
-    "kafka-broker-api-versions": "print which versions of each API the brokers offer",
-    "kafka-metadata-quorum": "print who keeps the metadata",
-    "kafka-features": "show and change what all nodes have agreed on",
-    "kafka-log-dirs": "print how much each replica takes on the disks of brokers",
-    "kafka-reassign-partitions": "have partitions kept by other brokers",
-    "kafka-leader-election": "have partitions elect a leader",
-    "kafka-delete-records": "delete the records of partitions up to an offset",
-    "kafka-transactions": "show transactions, find hanging ones and end them",
-    "kafka-dump-log": "print segments, indexes and producer snapshots",
-    "kafka-storage": "make directories into those of a node",
-    "kafka-producer-perf-test": "measure how fast records are written",
-    "kafka-consumer-perf-test": "measure how fast records are read",
+    "kafka-topics": Entry("create, list, describe, alter and delete topics", "odradek.cli.kafka_scripts.topics.topics"),
+    "kafka-console-producer": Entry("write a record for each line of standard input", "odradek.cli.kafka_scripts.records.console_producer"),
+    "kafka-console-consumer": Entry("print the records of a topic", "odradek.cli.kafka_scripts.records.console_consumer"),
+    "kafka-consumer-groups": Entry(
+        "list and describe groups, reset and delete their offsets", "odradek.cli.kafka_scripts.groups.consumer_groups"
+    ),
+    "kafka-groups": Entry("list groups of every type", "odradek.cli.kafka_scripts.groups.groups"),
+    "kafka-cluster": Entry("print the id of a cluster and where its brokers are", "odradek.cli.kafka_scripts.cluster.cluster"),
+    "kafka-client-metrics": Entry("have clients push metrics, and say which", "odradek.cli.kafka_scripts.configs.client_metrics"),
+    "kafka-configs": Entry("describe and change settings, quotas and SCRAM passwords", "odradek.cli.kafka_scripts.configs.configs"),
+    "kafka-acls": Entry("list, add and remove who may do what", "odradek.cli.kafka_scripts.configs.acls"),
+    "kafka-get-offsets": Entry("print the offsets of partitions", "odradek.cli.kafka_scripts.records.get_offsets"),
+    "kafka-broker-api-versions": Entry(
+        "print which versions of each API the brokers offer", "odradek.cli.kafka_scripts.cluster.broker_api_versions"
+    ),
+    "kafka-metadata-quorum": Entry("print who keeps the metadata", "odradek.cli.kafka_scripts.cluster.metadata_quorum"),
+    "kafka-features": Entry("show and change what all nodes have agreed on", "odradek.cli.kafka_scripts.cluster.features"),
+    "kafka-log-dirs": Entry("print how much each replica takes on the disks of brokers", "odradek.cli.kafka_scripts.topics.log_dirs"),
+    "kafka-reassign-partitions": Entry("have partitions kept by other brokers", "odradek.cli.kafka_scripts.topics.reassign_partitions"),
+    "kafka-leader-election": Entry("have partitions elect a leader", "odradek.cli.kafka_scripts.topics.leader_election"),
+    "kafka-delete-records": Entry("delete the records of partitions up to an offset", "odradek.cli.kafka_scripts.records.delete_records"),
+    "kafka-transactions": Entry("show transactions, find hanging ones and end them", "odradek.cli.kafka_scripts.records.transactions"),
+    "kafka-dump-log": Entry("print segments, indexes and producer snapshots", "odradek.cli.kafka_scripts.records.dump_log"),
+    "kafka-storage": Entry("make directories into those of a node", "odradek.cli.kafka_scripts.cluster.storage"),
+    "kafka-producer-perf-test": Entry("measure how fast records are written", "odradek.cli.kafka_scripts.records.producer_perf_test"),
+    "kafka-consumer-perf-test": Entry("measure how fast records are read", "odradek.cli.kafka_scripts.records.consumer_perf_test"),
 }
 
 
@@ -60,7 +65,7 @@ class Script(NamedTuple):
 
 def run_script(name: str, words: Sequence[str]) -> int:
     """Run the script `name`; returns the exit code."""
-    module = import_module(f"odradek.cli.kafka_scripts.{name.removeprefix(PREFIX).replace('-', '_')}")
+    module = import_module(SCRIPTS[name].module)
     script = cast("Script", module.SCRIPT)
     if not words:
         print(script.help_page(), file=sys.stderr)

@@ -22,7 +22,7 @@ from odradek.config.properties_file import PropertiesFile
 from odradek.config.setting import Effect, Setting
 from odradek.config.settings import LISTENER_PREFIX, Settings
 
-# Names that are read by this program itself and not by the node (`cli.node_run`).
+# Names that are read by this program itself and not by the node (`cli.node.run`).
 OWN_PREFIX = "odradek."
 # Everything that a file may set.
 _SETTINGS: Mapping[str, Setting[object]] = {**BROKER_SETTINGS, **OWN_SETTINGS}

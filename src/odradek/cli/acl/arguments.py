@@ -1,0 +1,147 @@
+"""What the commands of `odradek acl` have in common: who (`--user alice`), what (`--read orders`), from where; and what they show.
+
+A resource is a topic, unless a word before a colon says otherwise: `group:readers`, `cluster:`. A `*` at its end stands for anything.
+"""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from typing import Final, TypeVar, final
+
+from odradek.base.error_codes import ErrorCode
+from odradek.base.errors import Misuse
+from odradek.base.quick_dataclass import dataclass
+from odradek.cli.output.report import Report
+from odradek.cli.output.table import TABLE, json_lines
+from odradek.cli.problems import CommandFailed
+from odradek.client.errors import Refused
+from odradek.security.acl import CLUSTER_NAME, WILDCARD, Acl, AclOperation, PatternType, ResourceKind
+from odradek.security.host import host_text
+from odradek.security.sentences import sentence
+
+KINDS: Final[Mapping[str, ResourceKind]] = {
+    "topic": ResourceKind.TOPIC,
+    "group": ResourceKind.GROUP,
+    "cluster": ResourceKind.CLUSTER,
+    "transactional-id": ResourceKind.TRANSACTIONAL_ID,
+    "token": ResourceKind.DELEGATION_TOKEN,
+    "user": ResourceKind.USER,
+}
+RESOURCE_HELP: Final = "a topic, or group:NAME, cluster:, transactional-id:NAME, token:NAME, user:NAME; orders* is all that begin so"
+
+_T = TypeVar("_T")
+
+
+@final
+@dataclass(frozen=True, slots=True)
+class Resources:
+    """The resources that entries name."""
+
+    kind: ResourceKind
+    name: str
+    pattern: PatternType = PatternType.LITERAL
+
+
+Action = tuple[AclOperation, Resources]
+
+
+def add_who_arguments(parser: argparse.ArgumentParser, *, is_required: bool) -> None:
+    """Who, and from which address."""
+    names = parser.add_mutually_exclusive_group(required=is_required)
+    names.add_argument("--user", dest="principal", type=_user, metavar="NAME", help="whom it is about; '*' is everybody")
+    names.add_argument("--principal", type=_principal, metavar="TYPE:NAME", help="the same for other types than User")
+    parser.add_argument("--host", type=_host, metavar="ADDRESS", help="from this IP address alone")
+
+
+def add_action_arguments(parser: argparse.ArgumentParser) -> None:
+    """An option for each operation, which can be repeated."""
+    what, more = RESOURCE_HELP.split("; ")
+    operations = parser.add_argument_group("operations", f"on {what};\n{more}")
+    for one in AclOperation:
+        if one is not AclOperation.ANY:
+            option = f"--{one.name.lower().replace('_', '-')}"
+            operations.add_argument(option, dest="actions", action="append", default=[], type=_action_of(one), metavar="TOPIC")
+
+
+def resources(text: str) -> Resources:
+    """The type of such an argument, for argparse."""
+    word, colon, name = text.partition(":")
+    if not colon:
+        word, name = "topic", text
+    if word not in KINDS:
+        raise argparse.ArgumentTypeError(f"{word!r} is no kind of resource; there are {', '.join(KINDS)}")
+    kind = KINDS[word]
+    if kind is ResourceKind.CLUSTER:
+        if name not in ("", CLUSTER_NAME):
+            raise argparse.ArgumentTypeError(f"there is one cluster, `cluster:`, and no {name!r}")
+        return Resources(kind, CLUSTER_NAME)
+    if not name:
+        raise argparse.ArgumentTypeError(f"{text!r} names no {word}")
+    if kind is ResourceKind.USER and name != WILDCARD and ":" not in name:
+        # These resources are principals.
+        name = f"User:{name}"
+    if name != WILDCARD and name.endswith(WILDCARD):
+        return Resources(kind, name[:-1], PatternType.PREFIXED)
+    return Resources(kind, name)
+
+
+def _action_of(operation: AclOperation) -> Callable[[str], Action]:
+    return lambda text: (operation, resources(text))
+
+
+def _user(text: str) -> str:
+    name = text.removeprefix("User:")
+    if not name:
+        raise argparse.ArgumentTypeError("a user has a name")
+    return f"User:{name}"
+
+
+def _principal(text: str) -> str:
+    kind, _, name = text.partition(":")
+    if not kind or not name:
+        raise argparse.ArgumentTypeError(f"{text!r} is not TYPE:NAME, such as User:alice")
+    return text
+
+
+def _host(text: str) -> str:
+    try:
+        return text if text == WILDCARD else host_text(text)
+    except Misuse as error:
+        raise argparse.ArgumentTypeError(f"{error}; entries are about addresses, not about names") from error
+
+
+async def of_authorizer(answer: Awaitable[_T]) -> _T:
+    """The answer; raises CommandFailed where the cluster has nobody to give one."""
+    try:
+        return await answer
+    except Refused as error:
+        if error.code != ErrorCode.SECURITY_DISABLED:
+            raise
+        raise CommandFailed(
+            "this cluster has no authorizer: everybody may do everything",
+            help_line="nodes have one with authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer and super.users",
+        ) from error
+
+
+def entry_row(entry: Acl) -> dict[str, object]:
+    """An entry for programs."""
+    return {
+        "principal": entry.principal,
+        "host": entry.host,
+        "permission": entry.permission.name,
+        "operation": entry.operation.name,
+        "resource": entry.resource.name,
+        "name": entry.name,
+        "pattern": entry.pattern.name,
+    }
+
+
+def entries_report(output: str, entries: Sequence[Acl], *, result: str | None = None, none: str) -> Report:
+    """Sentences for people, in the order of users; `result` says what has become of the entries."""
+    ordered = sorted(entries, key=lambda one: (one.principal, one.resource, one.name, one.pattern, one.permission, one.operation, one.host))
+    if output != TABLE:
+        return Report(json_lines([entry_row(one) | ({} if result is None else {"result": result}) for one in ordered]))
+    if not ordered:
+        return Report(notes=[f"none: {none}"])
+    return Report([f"{'' if result is None else f'{result}: '}{sentence(one)}" for one in ordered])

@@ -1,0 +1,67 @@
+"""`odradek acl create`: lets somebody do something, or forbids it (`kafka-acls --add`)."""
+
+from __future__ import annotations
+
+import argparse
+
+from odradek.cli.acl.arguments import add_action_arguments, add_who_arguments, entries_report, of_authorizer
+from odradek.cli.common.cluster_command import Report, add_change_arguments, add_cluster_arguments, change, is_wanted, not_wanted
+from odradek.cli.problems import CommandFailed, ExitCode
+from odradek.client.admin.admin_client import AdminClient
+from odradek.security.acl import OPERATIONS, WILDCARD, Acl, Permission
+from odradek.security.sentences import sentence, thing
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    add_who_arguments(parser, is_required=True)
+    add_action_arguments(parser)
+    parser.add_argument("--deny", action="store_true", help="forbid it, whatever other entries allow")
+    add_cluster_arguments(parser)
+    add_change_arguments(parser)
+
+
+def run(options: argparse.Namespace) -> int:
+    entries = entries_of(options)
+
+    async def effect(admin: AdminClient) -> Report:
+        if options.dry_run:
+            # Also says whether the cluster has an authorizer.
+            present = set(await of_authorizer(admin.acls.list()))
+            return entries_report(options.output, [one for one in entries if one not in present], result="would add", none="all are there")
+        if not is_wanted(options, "\n".join([*map(sentence, entries), "Add this?"])):
+            return not_wanted()
+        await of_authorizer(admin.acls.create(entries))
+        return entries_report(options.output, entries, result="added", none="")
+
+    return change(options, effect)
+
+
+def entries_of(options: argparse.Namespace) -> list[Acl]:
+    """What the options say.
+
+    Raises:
+        CommandFailed: nothing, or what nobody can do.
+    """
+    if not options.actions:
+        raise CommandFailed("may do what? give --read TOPIC, --write TOPIC or others", code=ExitCode.WRONG_USAGE)
+    for operation, named in options.actions:
+        possible = OPERATIONS[named.kind]
+        if operation not in possible:
+            raise CommandFailed(
+                f"{operation.name.lower()} means nothing for {thing(named.kind, named.name, named.pattern)}",
+                help_line=f"there is {', '.join(one.name.lower() for one in sorted(possible))}",
+                code=ExitCode.WRONG_USAGE,
+            )
+    entries = (
+        Acl(
+            resource=named.kind,
+            name=named.name,
+            pattern=named.pattern,
+            principal=options.principal,
+            host=options.host or WILDCARD,
+            operation=operation,
+            permission=Permission.DENY if options.deny else Permission.ALLOW,
+        )
+        for operation, named in options.actions
+    )
+    return list(dict.fromkeys(entries))

@@ -1,0 +1,65 @@
+"""`odradek acl test`: whether somebody may do something, yes or no, and by which entry. Exits with 1 where one answer is no."""
+
+from __future__ import annotations
+
+import argparse
+
+from odradek.cli.acl.arguments import add_action_arguments, add_who_arguments, entry_row, of_authorizer
+from odradek.cli.common.cluster_command import Report, add_cluster_arguments, on_cluster
+from odradek.cli.output.table import TABLE, json_lines
+from odradek.cli.problems import CommandFailed, ExitCode
+from odradek.client.admin.admin_client import AdminClient
+from odradek.security.acl import WILDCARD, AclFilter, AclOperation, PatternType, ResourceKind
+from odradek.security.authorizer import Authorizer, Reason, Verdict
+from odradek.security.sentences import action, sentence, thing, who
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    add_who_arguments(parser, is_required=True)
+    add_action_arguments(parser)
+    add_cluster_arguments(parser)
+
+
+def run(options: argparse.Namespace) -> int:
+    if not options.actions:
+        raise CommandFailed("may do what? ask with --read TOPIC, --write TOPIC or others", code=ExitCode.WRONG_USAGE)
+    for _, named in options.actions:
+        if named.pattern is not PatternType.LITERAL or named.name == WILDCARD:
+            raise CommandFailed("this asks about one resource, and not about all that begin alike", code=ExitCode.WRONG_USAGE)
+
+    async def ask(admin: AdminClient) -> int:
+        rows: list[dict[str, object]] = []
+        lines: list[str] = []
+        is_unsure = False
+        for operation, named in options.actions:
+            concerning = AclFilter(resource=named.kind, name=named.name, pattern=PatternType.MATCH)
+            authorizer = Authorizer(await of_authorizer(admin.acls.list(concerning)))
+            # Without an address it is one that no entry names.
+            verdict = authorizer.verdict(options.principal, options.host or WILDCARD, operation, named.kind, named.name)
+            is_unsure |= not verdict.is_allowed
+            lines.append(f"{'yes' if verdict.is_allowed else 'no'}: {_why(verdict, options.principal, operation, named.kind, named.name)}")
+            rows.append(
+                {
+                    "principal": options.principal,
+                    "operation": operation.name,
+                    "resource": named.kind.name,
+                    "name": named.name,
+                    "is_allowed": verdict.is_allowed,
+                    "reason": verdict.reason.value,
+                    "entry": None if verdict.entry is None else entry_row(verdict.entry),
+                }
+            )
+        notes = ["note: no broker tells its super.users, who may do everything"] if is_unsure else []
+        Report(lines if options.output == TABLE else json_lines(rows), notes=notes).show()
+        return ExitCode.REFUSED if is_unsure else ExitCode.DONE
+
+    return on_cluster(options, ask)
+
+
+def _why(verdict: Verdict, principal: str, operation: AclOperation, kind: ResourceKind, name: str) -> str:
+    if verdict.entry is not None:
+        is_implied = verdict.entry.operation not in (operation, AclOperation.ALL)
+        return sentence(verdict.entry) + (f" That includes {operation.name.lower()}." if is_implied else "")
+    if verdict.reason is Reason.NONE_ALLOWS:
+        return f"no entry lets {who(principal)} {action(operation, kind, name)}."
+    return f"no entry is about {thing(kind, name)}; it is open to all where brokers have allow.everyone.if.no.acl.found=true."

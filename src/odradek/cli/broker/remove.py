@@ -1,0 +1,73 @@
+"""`odradek broker remove`: has the cluster forget a node that is gone for good, as broker and as voter (`kafka-cluster unregister`,
+`kafka-metadata-quorum remove-controller`).
+"""
+
+from __future__ import annotations
+
+import argparse
+
+from odradek.base.identifiers import ZERO_UUID
+from odradek.cli.broker.drain import refuse_unknown
+from odradek.cli.common.cluster_command import Report, add_change_arguments, add_cluster_arguments, change, is_wanted, not_wanted
+from odradek.cli.output.table import lines_of
+from odradek.cli.problems import CommandFailed
+from odradek.cli.quorum.voters import node_number
+from odradek.client.admin.admin_client import AdminClient
+from odradek.client.admin.agreeing_view import agreeing_view
+from odradek.client.core.cluster import Cluster
+from odradek.client.core.cluster_calls import BrokerListing, QuorumDescription
+from odradek.client.errors import UnsupportedByBroker
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("brokers", metavar="BROKER", type=node_number, nargs="+", help="the id of a broker that does not run any more")
+    add_cluster_arguments(parser)
+    add_change_arguments(parser)
+
+
+def run(options: argparse.Namespace) -> int:
+    broker_ids = sorted(set(options.brokers))
+
+    async def effect(admin: AdminClient) -> Report:
+        listing, cluster = await agreeing_view(admin, None)
+        refuse_unknown(broker_ids, listing.brokers)
+        for broker_id in broker_ids:
+            _refuse_needed(listing.brokers[broker_id], cluster)
+        quorum = await _quorum(admin)
+        voters = {} if quorum is None else {broker_id: quorum.voters[broker_id] for broker_id in broker_ids if broker_id in quorum.voters}
+        fixed = [broker_id for broker_id, voter in voters.items() if voter.directory_id == ZERO_UUID]
+        named = ", ".join(map(str, broker_ids))
+        if not options.dry_run:
+            if not is_wanted(options, f"Have the cluster forget broker {named}, and take its vote away if it has one?"):
+                return not_wanted()
+            for broker_id in broker_ids:
+                if broker_id in voters and broker_id not in fixed:
+                    # First, because a broker that is forgotten is not found by this command any more.
+                    await admin.remove_voter(broker_id, voters[broker_id].directory_id)
+                await admin.unregister_broker(broker_id)
+        rows = [{"broker": broker_id, "result": "would be removed" if options.dry_run else "removed"} for broker_id in broker_ids]
+        notes = [f"its vote is fixed: take {one}@... out of controller.quorum.voters of the other nodes" for one in fixed]
+        return Report(lines_of(options.output, tuple(rows[0]), rows), done_count=len(rows), notes=notes)
+
+    return change(options, effect)
+
+
+def _refuse_needed(broker: BrokerListing, cluster: Cluster) -> None:
+    """Raises:
+    CommandFailed: the broker runs, or has replicas.
+    """
+    if not broker.is_fenced:
+        raise CommandFailed(f"broker {broker.node_id} at {broker.address} serves", help_line="stop it first")
+    held = sum(broker.node_id in one.replica_ids for topic in cluster.topics.values() for one in topic.partitions.values())
+    if held:
+        raise CommandFailed(
+            f"broker {broker.node_id} has {held} replica{'' if held == 1 else 's'}",
+            help_line=f"move them to others first: odradek broker drain {broker.node_id}",
+        )
+
+
+async def _quorum(admin: AdminClient) -> QuorumDescription | None:
+    try:
+        return await admin.describe_quorum()
+    except UnsupportedByBroker:
+        return None

@@ -1,0 +1,135 @@
+"""What `odradek broker drain` and `odradek cluster balance` share: the plan that is shown first, the limit on copying, and the progress."""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import re
+import sys
+from collections.abc import Collection, Mapping, Sequence
+from typing import Final
+
+from odradek.base.identifiers import TopicPartition
+from odradek.cli.common.cluster_command import Report, add_change_arguments, add_cluster_arguments, failed, is_wanted, not_wanted
+from odradek.cli.output.recovery_line import bytes_text, duration_text
+from odradek.cli.output.status_line import status_line
+from odradek.cli.output.table import JSON, Row, json_lines, table_lines, terminal_width
+from odradek.client.admin.admin_client import AdminClient
+from odradek.client.admin.replica_mover import leader_sizes, limit_copying, move_replicas
+from odradek.client.core.cluster import Cluster
+from odradek.client.core.cluster_calls import ClusterListing
+from odradek.client.core.move_progress import MoveProgress
+from odradek.client.core.replica_moves import Move
+
+# So that a plan fits on a screen; `-o json` has all.
+MOVES_SHOWN_MAX: Final = 20
+_COLUMNS: Final = ("topic", "partition", "replicas", "new_replicas", "size")
+_RATE: Final = re.compile(r"(\d+(?:\.\d+)?)\s*(?:([kmg])(i?))?b?(?:/s)?", re.IGNORECASE | re.ASCII)
+_POWERS: Final = {"k": 1, "m": 2, "g": 3}
+
+
+def add_move_arguments(parser: argparse.ArgumentParser) -> None:
+    """The options of a command that moves replicas."""
+    parser.add_argument(
+        "--throttle",
+        type=byte_rate,
+        metavar="RATE",
+        help="bytes a second that each broker may copy for it, as 50MB or 20MiB; default: all it can",
+    )
+    add_cluster_arguments(parser)
+    add_change_arguments(parser)
+
+
+def byte_rate(text: str) -> int:
+    """The bytes a second in `50MB`, `20MiB` or `1000000`, for argparse."""
+    found = _RATE.fullmatch(text.strip())
+    rate = 0 if found is None else round(float(found[1]) * (1024 if found[3] else 1000) ** _POWERS.get((found[2] or "").lower(), 0))
+    if rate < 1:
+        raise argparse.ArgumentTypeError(f"{text!r} is no rate; write 50MB, 20MiB or a number of bytes a second")
+    return rate
+
+
+def serving_brokers(listing: ClusterListing) -> dict[int, str | None]:
+    """The racks of the brokers that are up."""
+    return {broker.node_id: broker.rack for broker in listing.brokers.values() if not broker.is_fenced}
+
+
+async def carried_out(
+    admin: AdminClient, options: argparse.Namespace, cluster: Cluster, moves: Sequence[Move], serving: Collection[int]
+) -> Report:
+    """Show the moves, and unless it is a dry run or the user disagrees, carry them out and wait until they are over."""
+    sizes = await leader_sizes(admin, cluster, [move.partition for move in moves])
+    if options.dry_run:
+        return Report(_plan_lines(options.output, moves, sizes), done_count=len(moves))
+    if not options.yes:
+        print("\n".join(_plan_lines("table", moves, sizes)), file=sys.stderr)
+    if not is_wanted(options, "Move them?"):
+        return not_wanted()
+    if options.throttle is not None:
+        await limit_copying(admin, moves, serving, options.throttle)
+    line = status_line()
+    try:
+        refused = await move_replicas(admin, moves, sizes, lambda progress: line.show(progress_text(progress)))
+    except asyncio.CancelledError:
+        line.clear()
+        print("interrupted: what has begun to move goes on; the same command goes on with the rest", file=sys.stderr)
+        raise
+    line.clear()
+    done = [move for move in moves if move.partition not in refused]
+    report = Report(_plan_lines(options.output, done, sizes) if options.output == JSON else [moved_text(done, sizes)], done_count=len(done))
+    report.failures = [failed(f"{partition} is not moved", error) for partition, error in refused.items()]
+    return report
+
+
+def moved_text(moves: Sequence[Move], sizes: Mapping[TopicPartition, int]) -> str:
+    """What was done, in one line."""
+    copies = _counted(sum(len(move.added_ids) for move in moves), "replica")
+    return f"moved {copies} of {_counted(len(moves), 'partition')}, {_copied(moves, sizes)}"
+
+
+def progress_text(progress: MoveProgress) -> str:
+    """Partitions, bytes, rate, time left."""
+    parts = [f"moving: {progress.partitions_done:,} of {progress.partitions_total:,} partitions"]
+    if progress.bytes_total:
+        parts.append(f"{bytes_text(progress.bytes_done)} of {bytes_text(progress.bytes_total)}")
+    if progress.left_ms is not None:
+        parts += [f"{bytes_text(progress.bytes_per_s)}/s", f"{duration_text(progress.left_ms)} left"]
+    return ", ".join(parts)
+
+
+def _counted(number: int, noun: str) -> str:
+    return f"{number:,} {noun}{'' if number == 1 else 's'}"
+
+
+def _copied(moves: Sequence[Move], sizes: Mapping[TopicPartition, int]) -> str:
+    return bytes_text(sum(sizes.get(move.partition, 0) * len(move.added_ids) for move in moves))
+
+
+def _plan_lines(output: str, moves: Sequence[Move], sizes: Mapping[TopicPartition, int]) -> list[str]:
+    if output == JSON:
+        return json_lines(_data(move, sizes) for move in moves)
+    lines = table_lines(_COLUMNS, [_row(move, sizes) for move in moves[:MOVES_SHOWN_MAX]], width=terminal_width())
+    if len(moves) > MOVES_SHOWN_MAX:
+        lines.append(f"and {len(moves) - MOVES_SHOWN_MAX} more")
+    return [*lines, f"partitions {len(moves)}, to copy {_copied(moves, sizes)}"]
+
+
+def _row(move: Move, sizes: Mapping[TopicPartition, int]) -> Row:
+    size = sizes.get(move.partition)
+    return {
+        "topic": move.partition.topic,
+        "partition": move.partition.partition,
+        "replicas": ",".join(map(str, move.before)),
+        "new_replicas": ",".join(map(str, move.after)),
+        "size": None if size is None else bytes_text(size),
+    }
+
+
+def _data(move: Move, sizes: Mapping[TopicPartition, int]) -> Row:
+    return {
+        "topic": move.partition.topic,
+        "partition": move.partition.partition,
+        "replicas": move.before,
+        "new_replicas": move.after,
+        "size_bytes": sizes.get(move.partition),
+    }

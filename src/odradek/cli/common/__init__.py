@@ -1,0 +1,1 @@
+"""Arguments and cluster access that several commands share."""

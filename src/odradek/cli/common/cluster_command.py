@@ -1,0 +1,234 @@
+"""The common part of all commands that talk to a cluster: their options, and the way from a client's error to one of the command line.
+
+A command that only reads returns a `Report`, which `--watch` shows repeatedly. A command that changes something asks for confirmation on a
+terminal, and needs `--yes` elsewhere.
+"""
+
+from __future__ import annotations
+
+import argparse
+import signal
+import sys
+from collections.abc import Awaitable, Callable, Coroutine, Iterator, Sequence
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, Final, TypeVar
+
+from odradek.base.errors import Misuse
+from odradek.cli.common.chosen_cluster import add_bootstrap_arguments, connector_of, failure_of
+from odradek.cli.common.durations import duration_ms
+
+# Whoever asks a cluster finds all that it needs for that here.
+from odradek.cli.output.report import OUTPUTS, add_output_argument
+from odradek.cli.output.report import Report as Report
+from odradek.cli.output.report import listing as listing
+from odradek.cli.problems import CommandFailed, ExitCode
+from odradek.client.admin.cluster_view import ClusterView
+from odradek.client.core.address import Address, parse_addresses
+from odradek.client.errors import ClientError, DeadlinePassed, NoBrokerReached
+
+if TYPE_CHECKING:
+    from odradek.client.admin.admin_client import AdminClient
+    from odradek.client.requester import Requester
+
+TIMEOUT_DEFAULT: Final = "30s"
+WATCH_DEFAULT: Final = "2s"
+CLIENT_ID: Final = "odradek-cli"
+# An administrator, or who only looks.
+Asked = TypeVar("Asked")
+# Clears a terminal and puts the cursor at its top left.
+_CLEAR: Final = "\x1b[2J\x1b[H"
+
+
+def add_cluster_arguments(parser: argparse.ArgumentParser, *, outputs: Sequence[str] = OUTPUTS) -> None:
+    """The options of every command that talks to a cluster."""
+    add_bootstrap_arguments(parser)
+    add_output_argument(parser, outputs)
+    parser.add_argument(
+        "--timeout",
+        type=duration_ms,
+        default=TIMEOUT_DEFAULT,
+        metavar="TIME",
+        help=f"for each step: seconds, 500ms, 2m; default: {TIMEOUT_DEFAULT}",
+    )
+
+
+def add_watch_argument(parser: argparse.ArgumentParser) -> None:
+    """The option of a command that only reads."""
+    parser.add_argument(
+        "--watch",
+        nargs="?",
+        type=duration_ms,
+        const=WATCH_DEFAULT,
+        metavar="TIME",
+        help=f"show it again every {WATCH_DEFAULT}, or TIME (in seconds)",
+    )
+
+
+def add_change_arguments(parser: argparse.ArgumentParser) -> None:
+    """The options of a command that changes something."""
+    parser.add_argument("--dry-run", action="store_true", help="show what would be done, and change nothing")
+    parser.add_argument("--yes", "--execute", action="store_true", help="do not ask for confirmation; needed without a terminal")
+
+
+def look(options: argparse.Namespace, report: Callable[[AdminClient], Awaitable[Report]]) -> int:
+    """Show a report of the cluster, once or repeatedly."""
+    return on_cluster(options, _showing(options, report))
+
+
+def glance(options: argparse.Namespace, report: Callable[[ClusterView], Coroutine[object, object, Report]]) -> int:
+    """The same with a few simple questions, for which no administrator has to be loaded, and nearly always no event loop either."""
+    if options.watch is None and (shown := _reported_directly(options, report)) is not None:
+        return shown.show()
+
+    def work(requester: Requester) -> Awaitable[int]:
+        from odradek.client.admin.questions import Questions
+
+        return _showing(options, report)(ClusterView(Questions(requester, options.timeout / 1_000)))
+
+    return _connected(options, work)
+
+
+def _reported_directly(options: argparse.Namespace, report: Callable[[ClusterView], Coroutine[object, object, Report]]) -> Report | None:
+    """The report, if a plain connection is allowed and enough for it."""
+    from odradek.client.admin.direct_questions import DirectQuestions, NotAnswered, finished
+
+    if getattr(options, "client_settings", {}).get("security.protocol", "PLAINTEXT").upper() != "PLAINTEXT":
+        return None
+    with DirectQuestions(_addresses(options), CLIENT_ID) as questions:
+        try:
+            return finished(report(ClusterView(questions)))
+        except NotAnswered:
+            return None
+        except ClientError as error:
+            raise CommandFailed(str(error)) from error
+
+
+async def sleep(seconds: float) -> None:
+    """Wait until the next look. Most commands look once, and need no event loop for it."""
+    from asyncio import sleep as pause
+
+    await pause(seconds)
+
+
+def _showing(options: argparse.Namespace, report: Callable[[Asked], Awaitable[Report]]) -> Callable[[Asked], Awaitable[int]]:
+    async def show(admin: Asked) -> int:
+        shown = await report(admin)
+        if options.watch is None:
+            return shown.show()
+        while True:
+            if sys.stdout.isatty():
+                sys.stdout.write(_CLEAR)
+            shown.show()
+            await sleep(options.watch / 1_000)
+            try:
+                shown = await report(admin)
+            except (ClientError, CommandFailed) as error:
+                # The cluster may come back, and the user wants to see that.
+                shown = Report(failures=[error if isinstance(error, CommandFailed) else CommandFailed(str(error))])
+
+    return show
+
+
+def change(options: argparse.Namespace, effect: Callable[[AdminClient], Awaitable[Report]]) -> int:
+    """Change the cluster, after a confirmation or with `--yes`."""
+    if not options.yes and not options.dry_run and not sys.stdin.isatty():
+        raise CommandFailed(
+            "this changes the cluster, and there is no terminal for a confirmation",
+            help_line="add --yes to do it, or --dry-run to see what would be done",
+            code=ExitCode.WRONG_USAGE,
+        )
+    return perform(options, effect)
+
+
+def perform(options: argparse.Namespace, effect: Callable[[AdminClient], Awaitable[Report]]) -> int:
+    """Do something that needs no confirmation, once."""
+
+    async def act(admin: AdminClient) -> int:
+        return (await effect(admin)).show()
+
+    return on_cluster(options, act)
+
+
+def is_wanted(options: argparse.Namespace, question: str) -> bool:
+    """Whether the user agrees, by `--yes` or now."""
+    if options.yes:
+        return True
+    print(f"{question} [y/N] ", end="", file=sys.stderr, flush=True)
+    with interruptible():
+        return sys.stdin.readline().strip().lower() in ("y", "yes")
+
+
+@contextmanager
+def interruptible() -> Iterator[None]:
+    """While the user types: asyncio's own handler of Ctrl-C would take effect only when the loop goes on, which is after the input."""
+    before = signal.signal(signal.SIGINT, signal.default_int_handler)
+    try:
+        yield
+    finally:
+        signal.signal(signal.SIGINT, before)
+
+
+def not_wanted() -> Report:
+    """The user did not agree."""
+    return Report(failures=[CommandFailed("nothing was changed")])
+
+
+def on_cluster(options: argparse.Namespace, work: Callable[[AdminClient], Awaitable[int]]) -> int:
+    """Do `work` with a client of the cluster that the options name; returns the exit code.
+
+    Raises:
+        CommandFailed: the cluster cannot be reached, or refused, or took too long.
+    """
+    from odradek.client.admin.admin_client import AdminClient
+
+    return _connected(options, lambda requester: work(AdminClient(requester, options.timeout / 1_000)))
+
+
+def _addresses(options: argparse.Namespace) -> Sequence[Address]:
+    """Where the cluster is; raises CommandFailed."""
+    try:
+        return parse_addresses(options.bootstrap)
+    except Misuse as error:
+        raise CommandFailed(f"--bootstrap: {error}", code=ExitCode.WRONG_USAGE) from error
+
+
+def _connected(options: argparse.Namespace, work: Callable[[Requester], Awaitable[int]]) -> int:
+    import asyncio
+
+    from odradek.client.connection import VERSION, ClientIdentity
+    from odradek.client.node_pool import NodePool
+    from odradek.client.requester import Requester
+
+    addresses = _addresses(options)
+    identity = ClientIdentity(CLIENT_ID, VERSION)
+    connector = connector_of(options)
+
+    async def run() -> int:
+        async with NodePool(addresses, identity, connector=connector) as pool:
+            return await work(Requester(pool))
+
+    try:
+        return asyncio.run(run())
+    except NoBrokerReached as error:
+        raise failure_of(error) from error
+    except DeadlinePassed as error:
+        raise CommandFailed(str(error), help_line="--timeout gives it more time", code=ExitCode.TIMED_OUT) from error
+    except ClientError as error:
+        raise CommandFailed(str(error)) from error
+
+
+def failed(what: str, error: ClientError, help_line: str | None = None, *, why: str | None = None) -> CommandFailed:
+    """The failure of one of several things."""
+    return CommandFailed(f"{what}: {error}", why=why, help_line=help_line)
+
+
+def broker_name(cluster: ClusterView | AdminClient, node_id: int) -> str:
+    """A broker for people: address and id."""
+    broker = cluster.broker(node_id)
+    return str(broker) if broker is not None else f"broker {node_id}"
+
+
+def broker_data(cluster: ClusterView | AdminClient, node_id: int) -> dict[str, object]:
+    """The coordinator for programs."""
+    broker = cluster.broker(node_id)
+    return {"coordinator": None if broker is None else str(broker.address), "coordinator_id": node_id}

@@ -1,0 +1,21 @@
+"""Asks before something is changed that cannot be taken back."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+
+from odradek.cli.common.cluster_command import is_wanted
+from odradek.cli.problems import CommandFailed, ExitCode
+
+
+def confirm(options: argparse.Namespace, question: str) -> None:
+    """Return if the user agrees, by `--yes` or now; raises CommandFailed."""
+    if not options.yes and not sys.stdin.isatty():
+        raise CommandFailed(
+            "this cannot be taken back, and there is no terminal for a confirmation",
+            help_line="add --yes to do it, or --dry-run to see what would be done",
+            code=ExitCode.WRONG_USAGE,
+        )
+    if not is_wanted(options, question):
+        raise CommandFailed("nothing was changed")

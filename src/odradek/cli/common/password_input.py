@@ -1,0 +1,75 @@
+"""Passwords that a command is given: typed twice at a terminal, or from a file or standard input.
+
+There is no option for the password itself: other users of the machine see the command line, and the shell keeps it.
+"""
+
+from __future__ import annotations
+
+import argparse
+import getpass
+import sys
+from pathlib import Path
+from typing import Final
+
+from odradek.cli.common.cluster_command import interruptible
+from odradek.cli.problems import CommandFailed, ExitCode
+from odradek.config.properties_file import decoded_text
+
+PASSWORD_BYTES_MAX: Final = 4096
+
+
+def add_password_arguments(parser: argparse.ArgumentParser) -> None:
+    """Where the password is; a terminal is asked without any of them."""
+    sources = parser.add_mutually_exclusive_group()
+    sources.add_argument("--password-file", type=Path, metavar="FILE", help="take the password from a file; a terminal is asked without")
+    sources.add_argument("--password-stdin", action="store_true", help="take it from standard input")
+
+
+def has_password_source(options: argparse.Namespace) -> bool:
+    """Whether there is one, or a terminal to ask."""
+    return options.password_file is not None or options.password_stdin or sys.stdin.isatty()
+
+
+def given_password(options: argparse.Namespace, whose: str, *, is_new: bool = True) -> str:
+    """The password; a new one is typed twice.
+
+    Raises:
+        CommandFailed: there is none, or what there is is no single line; the message has nothing of it.
+    """
+    if options.password_file is not None:
+        try:
+            with options.password_file.open("rb") as file:
+                return _only_line(file.read(PASSWORD_BYTES_MAX + 1), str(options.password_file))
+        except OSError as error:
+            raise CommandFailed(f"{options.password_file} cannot be read: {(error.strerror or str(error)).lower()}") from error
+    if sys.stdin.isatty():
+        return _typed(whose, is_new=is_new)
+    if not options.password_stdin:
+        raise CommandFailed(
+            "there is no terminal to ask for the password",
+            help_line="add --password-file FILE or --password-stdin",
+            code=ExitCode.WRONG_USAGE,
+        )
+    return _only_line(sys.stdin.buffer.read(PASSWORD_BYTES_MAX + 1), "standard input")
+
+
+def _typed(whose: str, *, is_new: bool) -> str:
+    with interruptible():
+        password = getpass.getpass(f"{'New password' if is_new else 'Password'} of {whose}: ")
+        if not password:
+            raise CommandFailed("an empty password is none")
+        if is_new and getpass.getpass("Once more: ") != password:
+            raise CommandFailed("the two are not the same; nothing was changed")
+    return password
+
+
+def _only_line(data: bytes, name: str) -> str:
+    if len(data) > PASSWORD_BYTES_MAX:
+        raise CommandFailed(f"{name} has more than {PASSWORD_BYTES_MAX} bytes, which is no password")
+    try:
+        lines = decoded_text(data)[0].rstrip("\r\n").splitlines()
+    except ValueError as error:
+        raise CommandFailed(f"{name} has no password: {error}") from error
+    if len(lines) != 1 or not lines[0]:
+        raise CommandFailed(f"{name} has {len(lines)} lines, and a password is one" if lines else f"{name} is empty")
+    return lines[0]

@@ -1,0 +1,11 @@
+"""`odradek completion`: teach bash, zsh or fish commands, topics and groups."""
+
+from typing import Final
+
+from odradek.cli.entry import Entry
+
+COMMAND: Final = Entry(
+    "teach bash, zsh or fish commands, topics and groups",
+    "odradek.cli.completion.script",
+    examples=("odradek completion bash", "odradek completion fish > odradek.fish"),
+)

@@ -1,0 +1,24 @@
+"""`odradek config`: show and change settings of topics, brokers and others."""
+
+from typing import Final
+
+from odradek.cli.entry import Entry
+
+COMMAND: Final = Entry(
+    "show and change settings of topics, brokers and others",
+    verbs={
+        "describe": Entry(
+            "show the settings that a resource has of its own, with --all also what else holds",
+            "odradek.cli.config.describe",
+            examples=("odradek config describe topic orders", "odradek config describe broker --all -o json"),
+        ),
+        "alter": Entry(
+            "set settings of resources, or take them away",
+            "odradek.cli.config.alter",
+            examples=(
+                "odradek config alter topic orders --set retention.ms=86400000 --dry-run",
+                "odradek config alter group readers --set consumer.session.timeout.ms=50000 --yes",
+            ),
+        ),
+    },
+)

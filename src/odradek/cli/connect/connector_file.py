@@ -1,0 +1,72 @@
+"""The configuration of a connector as people save it: JSON of whichever shape, or properties.
+
+JSON is a flat map of settings, or what `POST /connectors` takes, with `name` and `config`. A file that names no connector names it itself:
+`orders.json` is the connector `orders`.
+"""
+
+from __future__ import annotations
+
+import json
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final, final
+
+from odradek.cli.common.text_file import read_text
+from odradek.cli.problems import CommandFailed
+from odradek.config.properties import parse_properties
+
+FILE_BYTES_MAX: Final = 4 << 20
+NAME: Final = "name"
+CLASS: Final = "connector.class"
+
+
+@final
+@dataclass(frozen=True, slots=True)
+class ConnectorFile:
+    """A connector and its settings."""
+
+    name: str
+    config: dict[str, str]
+
+    @property
+    def connector_class(self) -> str:
+        """Raises CommandFailed when nothing says which connector this is for."""
+        found = self.config.get(CLASS, "").strip()
+        if not found:
+            raise CommandFailed(
+                f"{self.name} has no {CLASS}", help_line="it says which connector the settings are for; docs/connectors.md has all"
+            )
+        return found
+
+
+def read_connector_file(path: Path) -> ConnectorFile:
+    """Raises CommandFailed if the file cannot be read, or is no configuration."""
+    text = read_configuration(path)
+    try:
+        is_json = path.suffix.lower() == ".json" or text.lstrip().startswith(("{", "["))
+        read: object = json.loads(text) if is_json else parse_properties(text)
+    except (ValueError, RecursionError) as error:
+        raise CommandFailed(f"{path} is neither JSON nor properties: {error}") from error
+    if not isinstance(read, dict):
+        raise CommandFailed(f"{path} has {type(read).__name__}, and a connector is an object of settings")
+    name, config = read.get(NAME), read.get("config")
+    if isinstance(config, dict):
+        read, name = config, name or config.get(NAME)
+    wrong = next((key for key, value in read.items() if isinstance(value, dict | list)), None)
+    if wrong is not None:
+        raise CommandFailed(
+            f"{path} has a value for {wrong} that is no text", help_line="several values are written in one text, with commas"
+        )
+    settings = {str(key): _text(value) for key, value in read.items() if value is not None}
+    if not settings:
+        raise CommandFailed(f"{path} has no settings", help_line="was it saved?")
+    return ConnectorFile(str(name or path.stem), settings)
+
+
+def read_configuration(path: Path) -> str:
+    """Raises CommandFailed if it cannot be read."""
+    return read_text(path, FILE_BYTES_MAX, "configuration")
+
+
+def _text(value: object) -> str:
+    return str(value).lower() if isinstance(value, bool) else str(value)

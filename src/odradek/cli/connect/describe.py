@@ -1,0 +1,26 @@
+"""`odradek connect describe`: the settings of a connector, ready to be saved and created again."""
+
+from __future__ import annotations
+
+import argparse
+import json
+
+from odradek.cli.connect.client import ConnectClient, add_worker_arguments
+from odradek.cli.output.report import add_output_argument
+from odradek.cli.output.table import JSON, table_lines, terminal_width
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("connector", metavar="CONNECTOR")
+    add_worker_arguments(parser)
+    add_output_argument(parser)
+
+
+def run(options: argparse.Namespace) -> int:
+    config: dict[str, str] = ConnectClient(options).ask("GET", "connectors", options.connector, "config")
+    if options.output == JSON:
+        print(json.dumps(config, ensure_ascii=False))
+    else:
+        rows = [{"setting": name, "value": text} for name, text in sorted(config.items())]
+        print("\n".join(table_lines(("setting", "value"), rows, width=terminal_width())))
+    return 0

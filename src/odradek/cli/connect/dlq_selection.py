@@ -1,0 +1,52 @@
+"""Which dead letters a command is about: by number, by reason, or all."""
+
+from __future__ import annotations
+
+import argparse
+from typing import Any, Final
+
+from odradek.cli.common.cluster_command import add_change_arguments
+from odradek.cli.connect.client import ConnectClient, add_worker_arguments
+from odradek.cli.problems import CommandFailed, ExitCode
+
+Letter = dict[str, Any]
+LETTERS: Final = "letters"
+
+
+def add_letter_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("connector", metavar="CONNECTOR")
+    parser.add_argument("letters", nargs="*", metavar="LETTER", help="their numbers, such as 0:5")
+    parser.add_argument(
+        "--kind", action="append", default=[], metavar="KIND", help="all that went wrong for one reason, as `letters list` says"
+    )
+
+
+def add_letter_change_arguments(parser: argparse.ArgumentParser) -> None:
+    add_letter_arguments(parser)
+    parser.add_argument("--all", action="store_true", help="all letters of the connector")
+    add_change_arguments(parser)
+    add_worker_arguments(parser)
+
+
+def waiting_letters(client: ConnectClient, connector: str) -> list[Letter]:
+    """Those that were neither written since nor discarded."""
+    found: list[Letter] = client.ask("GET", "connectors", connector, LETTERS)
+    return found
+
+
+def chosen_letters(options: argparse.Namespace, client: ConnectClient) -> list[Letter]:
+    """Raises CommandFailed when none is chosen, or one that there is not."""
+    if not options.letters and not options.kind and not options.all:
+        raise CommandFailed("no letters are chosen", help_line="name some (0:5), a --kind of them, or --all", code=ExitCode.WRONG_USAGE)
+    waiting = waiting_letters(client, options.connector)
+    known = {one["id"] for one in waiting} | {one["kind"] for one in waiting}
+    missing = [one for one in (*options.letters, *options.kind) if one not in known]
+    if missing:
+        raise CommandFailed(
+            f"{options.connector} has no letter {missing[0]}", help_line=f"odradek connect letters show {options.connector}"
+        )
+    return [one for one in waiting if options.all or one["id"] in options.letters or one["kind"] in options.kind]
+
+
+def counted(letters: int) -> str:
+    return f"{letters} letter{'' if letters == 1 else 's'}"

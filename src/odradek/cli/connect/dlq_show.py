@@ -1,0 +1,38 @@
+"""`odradek connect letters show`: the records that could not be moved, each with its reason."""
+
+from __future__ import annotations
+
+import argparse
+
+from odradek.cli.connect.client import ConnectClient, add_worker_arguments
+from odradek.cli.connect.dlq_selection import add_letter_arguments, chosen_letters
+from odradek.cli.output.report import add_output_argument, listing
+from odradek.cli.output.table import JSON
+
+COLUMNS = ("letter", "from", "key", "value", "reason")
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    add_letter_arguments(parser)
+    add_worker_arguments(parser)
+    add_output_argument(parser)
+
+
+def run(options: argparse.Namespace) -> int:
+    options.all = not options.letters and not options.kind
+    letters = chosen_letters(options, ConnectClient(options))
+    rows = [
+        {
+            "letter": one["id"],
+            "from": None if one["topic"] is None else f"{one['topic']}-{one['partition']}@{one['offset']}",
+            "key": one["key"],
+            "value": one["value"],
+            "reason": one["reason"],
+        }
+        for one in letters
+    ]
+    report = listing(options.output, COLUMNS, letters if options.output == JSON else rows, none=f"{options.connector} has no dead letters")
+    unclear = [one["id"] for one in letters if one["being_tried"]]
+    if unclear:
+        report.notes.append(f"a worker ended while it tried {', '.join(unclear)}: look whether they have arrived before you retry them")
+    return report.show()

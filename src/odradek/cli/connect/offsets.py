@@ -1,0 +1,57 @@
+"""`odradek connect offsets`: how far a connector has come. With `--reset` it is stopped, begins anew, and goes on if it did before."""
+
+from __future__ import annotations
+
+import argparse
+import time
+from typing import Final
+
+from odradek.cli.common.cluster_command import add_change_arguments
+from odradek.cli.common.confirmation import confirm
+from odradek.cli.connect.client import ConnectClient, add_worker_arguments
+from odradek.cli.output.report import add_output_argument, listing
+from odradek.cli.problems import CommandFailed
+
+COLUMNS = ("partition", "offset")
+STOP_S: Final = 60.0
+_PAUSE_S: Final = 0.2
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("connector", metavar="CONNECTOR")
+    parser.add_argument("--reset", action="store_true", help="forget them, so that the connector begins anew")
+    add_change_arguments(parser)
+    add_worker_arguments(parser)
+    add_output_argument(parser)
+
+
+def run(options: argparse.Namespace) -> int:
+    client = ConnectClient(options)
+    if options.reset and not options.dry_run:
+        confirm(options, f"have {options.connector} begin anew?")
+        print(_reset(client, options.connector))
+        return 0
+    found = client.ask("GET", "connectors", options.connector, "offsets")["offsets"]
+    report = listing(options.output, COLUMNS, found, none=f"{options.connector} has stored no offsets")
+    if options.reset:
+        report.notes.append(f"these would be forgotten, and {options.connector} begin anew")
+    return report.show()
+
+
+def _reset(client: ConnectClient, name: str) -> str:
+    state = client.ask("GET", "connectors", name, "status")["connector"]["state"]
+    client.ask("PUT", "connectors", name, "stop")
+    end_s = time.monotonic() + STOP_S
+    while True:
+        try:
+            message = client.ask("DELETE", "connectors", name, "offsets")["message"]
+            break
+        except CommandFailed:
+            # Its tasks are still leaving the group.
+            if time.monotonic() > end_s:
+                raise
+            time.sleep(_PAUSE_S)
+    if state == "STOPPED":
+        return f"{message}; it is stopped"
+    client.ask("PUT", "connectors", name, "pause" if state == "PAUSED" else "resume")
+    return str(message)

@@ -1,0 +1,21 @@
+"""`odradek connect resume`: connectors go on."""
+
+from __future__ import annotations
+
+import argparse
+
+from odradek.cli.connect.client import ConnectClient, add_connectors_argument, add_worker_arguments
+from odradek.cli.connect.each import each
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    add_connectors_argument(parser)
+    add_worker_arguments(parser)
+
+
+def run(options: argparse.Namespace) -> int:
+    def act(client: ConnectClient, name: str) -> str:
+        client.ask("PUT", "connectors", name, "resume")
+        return f"{name} goes on"
+
+    return each(options, act)

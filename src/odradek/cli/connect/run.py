@@ -1,0 +1,45 @@
+"""`odradek connect run`: a worker of Kafka Connect, without a JVM, over any Kafka cluster.
+
+Here are the options; `odradek.cli.connect.serving` serves, and is only imported where its libraries are installed.
+"""
+
+from __future__ import annotations
+
+import argparse
+from pathlib import Path
+from typing import Final
+
+from odradek.cli.common.chosen_cluster import add_bootstrap_arguments
+from odradek.cli.connect import PORT_DEFAULT
+from odradek.cli.node.properties import port_number
+from odradek.cli.node.run import add_log_arguments, start_logging
+from odradek.cli.registry.run import require_libraries
+
+EXTRA: Final = "connect"
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "connectors",
+        nargs="*",
+        type=Path,
+        metavar="CONNECTOR",
+        help="files with connectors (JSON or properties) to run in this worker alone",
+    )
+    add_bootstrap_arguments(parser)
+    parser.add_argument("--config", type=Path, metavar="FILE", help="a worker.properties, as Kafka's workers have it")
+    parser.add_argument("--host", help="address to listen on; default: 127.0.0.1, this machine only")
+    parser.add_argument("--port", type=port_number, help=f"default: {PORT_DEFAULT}; 0 takes any free one")
+    parser.add_argument(
+        "--set", action="append", default=[], metavar="NAME=VALUE", help="a setting of the worker, such as group.id=billing"
+    )
+    parser.add_argument("--users", type=Path, metavar="FILE", help="let only these in, with Basic or Bearer login; default: everybody")
+    add_log_arguments(parser, level_default="WARN")
+
+
+def run(options: argparse.Namespace) -> int:
+    require_libraries("this command", EXTRA)
+    start_logging(options)
+    from odradek.cli.connect.serving import run_worker
+
+    return run_worker(options)

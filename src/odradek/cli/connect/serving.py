@@ -1,0 +1,117 @@
+"""Runs the worker of `odradek connect run` until it is stopped."""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import gc
+import os
+import sys
+import threading
+from collections.abc import Callable, Mapping
+from typing import Final
+from urllib.parse import urlsplit
+
+from odradek.cli.connect import PORT_DEFAULT
+from odradek.cli.connect.connector_file import ConnectorFile, read_configuration, read_connector_file
+from odradek.cli.node.run import print_line
+from odradek.cli.problems import CommandFailed, ExitCode
+from odradek.config.properties import parse_properties
+from odradek.connect.plugin.catalog import Catalog
+from odradek.connect.serving import ServingWorker, WorkerPlan, serving_worker
+from odradek.connect.worker.recent_logs import THREAD_PREFIX
+from odradek.web.login import UserFile
+from odradek.web.refusal import HttpRefusal
+from odradek.web.serving import ServerAddress, stopped_by_signal
+
+HOST_DEFAULT: Final = "127.0.0.1"
+OFFSETS_FILE: Final = "offset.storage.file.filename"
+OFFSETS_FILE_DEFAULT: Final = "connect.offsets"
+GROUP: Final = "group.id"
+# Records come and go by the thousand. With Python's 700 the collector would look at each of them several times, and find nothing.
+YOUNG_OBJECTS: Final = 20_000
+LISTENERS: Final = "listeners"
+
+
+def run_worker(options: argparse.Namespace, on_serving: Callable[[str], None] | None = None) -> int:
+    """Serve as the options say; returns the exit code. `on_serving` gets the address, instead of a line on stdout.
+
+    Raises:
+        CommandFailed: a file cannot be read.
+        NoBrokerReached: the cluster cannot be reached.
+        StartRefused: the address, a setting or a topic is not as it has to be.
+    """
+    connectors = [read_connector_file(path) for path in options.connectors]
+    config = _config(options)
+    # Whoever names a group or topics wants to share work; files alone are a worker on its own, as Kafka's connect-standalone.
+    is_alone = GROUP not in config and (bool(connectors) or OFFSETS_FILE in config)
+    if is_alone:
+        config.setdefault(OFFSETS_FILE, OFFSETS_FILE_DEFAULT)
+    plan = WorkerPlan(
+        config=config,
+        address=_address(options, config),
+        is_alone=is_alone,
+        login=None if options.users is None else UserFile.read(options.users),
+    )
+    try:
+        asyncio.run(_serve(plan, connectors, on_serving))
+    finally:
+        gc.enable()
+    if any(thread.name.startswith(THREAD_PREFIX) for thread in threading.enumerate()):
+        # A task that hangs was left behind, and Python would wait for what it has begun.
+        sys.stdout.flush()
+        os._exit(ExitCode.DONE)
+    return ExitCode.DONE
+
+
+def _config(options: argparse.Namespace) -> dict[str, str]:
+    """The file, then what the command line says."""
+    config: dict[str, str] = {}
+    if options.config is not None:
+        try:
+            config = parse_properties(read_configuration(options.config))
+        except ValueError as error:
+            raise CommandFailed(f"{options.config} cannot be read: {error}") from error
+    for one in options.set:
+        name, equals, value = one.partition("=")
+        if not equals:
+            raise CommandFailed(f"--set {one} has no value", help_line="write it as --set NAME=VALUE", code=ExitCode.WRONG_USAGE)
+        config[name.strip()] = value
+    chosen = {"bootstrap.servers": options.bootstrap, **options.client_settings}
+    return chosen | config if options.config is not None and not options.is_cluster_given else config | chosen
+
+
+def _address(options: argparse.Namespace, config: Mapping[str, str]) -> ServerAddress:
+    """By the options, or else where the first of the `listeners` is."""
+    listener = urlsplit(config.get(LISTENERS, "").split(",")[0].strip())
+    host = options.host if options.host is not None else (listener.hostname or "") if listener.scheme else HOST_DEFAULT
+    return ServerAddress(host, options.port if options.port is not None else listener.port or PORT_DEFAULT)
+
+
+async def _serve(plan: WorkerPlan, files: list[ConnectorFile], on_serving: Callable[[str], None] | None) -> None:
+    # As in the registry: what a start makes is kept, and need not be looked at.
+    gc.disable()
+    async with serving_worker(plan, Catalog.installed()) as worker:
+        gc.freeze()
+        gc.set_threshold(YOUNG_OBJECTS, *gc.get_threshold()[1:])
+        gc.enable()
+        for one in files:
+            await _create(worker, one)
+        if on_serving is None:
+            kept = "connectors end with it" if plan.is_alone else f"group: {worker.group}"
+            print_line(f"Odradek moves data at {worker.url}   cluster: {plan.config['bootstrap.servers']}   {kept}   stop: Ctrl-C")
+        else:
+            on_serving(worker.url)
+        stopped = asyncio.create_task(stopped_by_signal())
+        await asyncio.wait([stopped, worker.ended], return_when=asyncio.FIRST_COMPLETED)
+        stopped.cancel()
+        if worker.ended.done():
+            worker.ended.result()
+
+
+async def _create(worker: ServingWorker, file: ConnectorFile) -> None:
+    try:
+        await worker.connectors.put(file.name, file.config)
+    except HttpRefusal as refusal:
+        first, *rest = refusal.message.partition("\nYou can also find")[0].split("\n")
+        raise CommandFailed(f"the connector {file.name} was not created: {first}", why="\n        ".join(rest) or None) from refusal

@@ -1,0 +1,33 @@
+"""`odradek connect validate`: everything that is wrong with a configuration, at once. Exit code 1 where something is."""
+
+from __future__ import annotations
+
+import argparse
+from pathlib import Path
+
+from odradek.cli.connect.client import ConnectClient, add_worker_arguments
+from odradek.cli.connect.connector_file import read_connector_file
+from odradek.cli.output.report import Report, add_output_argument
+from odradek.cli.output.table import JSON, json_lines
+from odradek.cli.problems import CommandFailed
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("file", type=Path, metavar="FILE", help="JSON or properties")
+    add_worker_arguments(parser)
+    add_output_argument(parser)
+
+
+def run(options: argparse.Namespace) -> int:
+    file = read_connector_file(options.file)
+    kind = file.connector_class
+    infos = ConnectClient(options).ask("PUT", "connector-plugins", kind, "config", "validate", body={"name": file.name, **file.config})
+    found = [{"setting": one["value"]["name"], "problem": text} for one in infos["configs"] for text in one["value"]["errors"]]
+    report = Report()
+    if options.output == JSON:
+        report.lines = json_lines(found)
+    else:
+        report.lines = [str(one["problem"]) for one in found] or [f"{file.name} is fine"]
+    if found:
+        report.failures.append(CommandFailed(f"{options.file} has {len(found)} problem{'s' if len(found) > 1 else ''}"))
+    return report.show()

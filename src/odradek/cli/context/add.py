@@ -1,0 +1,76 @@
+"""`odradek context add`: saves how a cluster is reached, under a name."""
+
+from __future__ import annotations
+
+import argparse
+import getpass
+import sys
+from pathlib import Path
+from typing import Final
+
+from odradek.base.errors import Misuse, SettingError
+from odradek.cli.common.assignments import parse_assignments
+from odradek.cli.common.chosen_cluster import BOOTSTRAP_SERVERS
+from odradek.cli.common.cluster_registry import is_of_registry, registry_client
+from odradek.cli.context.arguments import CLIENT_SETTINGS, saved_contexts
+from odradek.cli.context.store import context_name, write_contexts
+from odradek.cli.node.properties import read_properties_file
+from odradek.cli.problems import CommandFailed, ExitCode
+from odradek.client.connector import connector_for
+from odradek.client.core.address import parse_addresses
+from odradek.config.client.load import load_client_settings
+from odradek.config.client.security_settings import SASL_JAAS_CONFIG, SASL_PASSWORD, SASL_USERNAME
+
+_LOCATION: Final = ".location"
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("name", metavar="NAME", type=context_name)
+    parser.add_argument("-b", "--bootstrap", "--bootstrap-server", metavar="HOST:PORT,...", help="where the cluster is found")
+    parser.add_argument("--set", action="append", default=[], metavar="NAME=VALUE", help="a setting of Kafka's clients; can be repeated")
+    parser.add_argument("--config", type=Path, metavar="FILE", help="a client.properties, as Kafka's tools have it")
+    parser.add_argument("--password-stdin", action="store_true", help="take sasl.password from standard input; a terminal is asked anyway")
+    parser.add_argument("--use", action="store_true", help="make it the current one, as the first one always is")
+    parser.add_argument("--replace", action="store_true", help="replace the context that has this name")
+
+
+def run(options: argparse.Namespace) -> int:
+    path, contexts = saved_contexts()
+    existing = contexts.spelt(options.name)
+    if existing is not None and not options.replace:
+        raise CommandFailed(f"there is a context {existing} already", help_line="add --replace, or take another name")
+    settings = _settings(options)
+    _check(settings)
+    changed = (contexts if existing is None else contexts.without(existing)).with_context(options.name, settings)
+    if options.use or contexts.current is None or contexts.current == existing:
+        changed = changed.with_current(options.name)
+    write_contexts(path, changed)
+    use = "is the current one" if changed.current == options.name else f"odradek context use {options.name} makes it the current one"
+    print(f"saved {options.name}: {settings[BOOTSTRAP_SERVERS]}; {use}", file=sys.stderr)
+    return ExitCode.DONE
+
+
+def _settings(options: argparse.Namespace) -> dict[str, str]:
+    file = read_properties_file(options.config).properties if options.config is not None else {}
+    settings = {**file, **parse_assignments(options.set, option="--set")}
+    if options.bootstrap is not None:
+        settings = {BOOTSTRAP_SERVERS: options.bootstrap} | settings | {BOOTSTRAP_SERVERS: options.bootstrap}
+    if options.password_stdin:
+        settings[SASL_PASSWORD.name] = sys.stdin.readline().rstrip("\r\n")
+    elif SASL_USERNAME.name in settings and not {SASL_PASSWORD.name, SASL_JAAS_CONFIG.name} & set(settings) and sys.stdin.isatty():
+        settings[SASL_PASSWORD.name] = getpass.getpass(f"Password of {settings[SASL_USERNAME.name]}: ")
+    # The file is read from anywhere.
+    return {name: str(Path(value).absolute()) if name.endswith(_LOCATION) and value else value for name, value in settings.items()}
+
+
+def _check(settings: dict[str, str]) -> None:
+    """Whatever is wrong is better told now than at the first connection."""
+    if not settings.get(BOOTSTRAP_SERVERS):
+        raise CommandFailed("a context needs an address", help_line="add -b HOST:PORT", code=ExitCode.WRONG_USAGE)
+    try:
+        parse_addresses(settings[BOOTSTRAP_SERVERS])
+        connector_for(load_client_settings(CLIENT_SETTINGS, {name: one for name, one in settings.items() if not is_of_registry(name)}))
+        if of_registry := {name: one for name, one in settings.items() if is_of_registry(name)}:
+            registry_client(of_registry)
+    except (Misuse, SettingError) as error:
+        raise CommandFailed(f"the context is not saved: {error}", code=ExitCode.WRONG_USAGE) from error

@@ -1,0 +1,115 @@
+"""Why a broker does not let a client in, or a client does not trust a broker, with the settings that say otherwise."""
+
+from __future__ import annotations
+
+import asyncio
+import ssl
+from collections.abc import Mapping
+from typing import Final, final
+
+from odradek.base.errors import OdradekError
+from odradek.base.quick_dataclass import dataclass
+from odradek.cli.doctor.finding import Finding
+from odradek.cli.doctor.port_inspection import Spoken, first_response, is_certificate_missing
+from odradek.client.connector import Connector, connect_plaintext
+from odradek.client.core.address import Address
+from odradek.protocol.messages.api_versions import ApiVersionsRequest
+
+# What OpenSSL finds wrong with a certificate (X509_V_ERR_...), and what to do about it.
+_UNKNOWN_AUTHORITY: Final = "set ssl.truststore.location to a PEM file with the certificate of the authority that has signed the broker's"
+_EXPIRED: Final = "the broker needs a new one (its ssl.keystore.location); if that is in order, check the clock of this machine"
+_OTHER_HOST: Final = (
+    "use a name that the certificate has, give the broker a certificate with this one, "
+    "or set ssl.endpoint.identification.algorithm to nothing, which trusts every host of the authority"
+)
+_HELP_BY_VERIFY_CODE: Final[Mapping[int, str]] = {
+    **dict.fromkeys((2, 18, 19, 20, 21), _UNKNOWN_AUTHORITY),
+    **dict.fromkeys((9, 10), _EXPIRED),
+    **dict.fromkeys((62, 64), _OTHER_HOST),
+}
+
+
+@final
+@dataclass(frozen=True, slots=True)
+class ClientLogin:
+    """How a client means to get in."""
+
+    connector: Connector
+    protocol: str
+    mechanism: str = ""
+
+    @property
+    def is_tls(self) -> bool:
+        return self.protocol.endswith("SSL")
+
+
+OPEN: Final = ClientLogin(connect_plaintext, "PLAINTEXT")
+
+
+def mismatch(address: Address, spoken: Spoken, login: ClientLogin) -> Finding | None:
+    """What is clear before anybody tries: the client speaks something else than the port."""
+    if not spoken.apis:
+        # The broker speaks only to clients that have a certificate, or to nobody.
+        return (
+            None if login.is_tls else Finding(f"{address} speaks TLS", "set security.protocol to SSL, or to SASL_SSL if it has passwords")
+        )
+    if not spoken.is_open and not spoken.mechanisms:
+        return Finding(
+            f"{address} speaks Kafka's protocol, and ends the connection when it is asked for more",
+            "it asks for a password (security.protocol=SASL_PLAINTEXT), or this is the port of a controller: take that of a broker",
+        )
+    if login.protocol != spoken.protocol:
+        wants = [] if spoken.is_tls == login.is_tls else ["speaks TLS" if spoken.is_tls else "does not speak TLS"]
+        if bool(spoken.mechanisms) != login.protocol.startswith("SASL"):
+            wants.append(f"asks for a login by {' or '.join(spoken.mechanisms)}" if spoken.mechanisms else "has no logins")
+        more = (
+            ""
+            if login.mechanism or not spoken.mechanisms
+            else f", sasl.mechanism to {spoken.mechanisms[0]}, and sasl.username and sasl.password to yours"
+        )
+        return Finding(f"{address} {' and '.join(wants)}", f"set security.protocol to {spoken.protocol}{more}")
+    if login.mechanism and login.mechanism not in spoken.mechanisms:
+        return Finding(
+            f"{address} has logins by {' or '.join(spoken.mechanisms)}, not by {login.mechanism}",
+            f"set sasl.mechanism to {spoken.mechanisms[0]}",
+        )
+    return None
+
+
+async def login_ailment(address: Address, spoken: Spoken, login: ClientLogin, timeout_s: float) -> Finding | None:
+    """Go in as the client would; None if that works."""
+    if login.protocol == OPEN.protocol:
+        return None
+    try:
+        async with asyncio.timeout(timeout_s):
+            reader, writer = await login.connector(address)
+        try:
+            # With TLS 1.3 a client learns only now that it should have shown a certificate.
+            if await first_response(reader, writer, ApiVersionsRequest(), timeout_s):
+                return None
+        finally:
+            writer.close()
+    except TimeoutError:
+        return Finding(f"{address} does not respond to this client within {timeout_s:g} s", "check security.protocol")
+    except (OSError, OdradekError) as error:
+        return _explained(address, error, login)
+    return _no_certificate(address) if spoken.is_certificate_wanted else Finding(f"{address} ends the connection", "look into its log")
+
+
+def _explained(address: Address, error: Exception, login: ClientLogin) -> Finding:
+    cause = error.__cause__ if isinstance(error.__cause__, ssl.SSLError) else error
+    if isinstance(cause, ssl.SSLCertVerificationError):
+        help_line = _HELP_BY_VERIFY_CODE.get(cause.verify_code, "look at it: openssl s_client -showcerts -connect " + str(address))
+        return Finding(f"{address} has a certificate that this client does not accept: {cause.verify_message.rstrip('.')}", help_line)
+    if isinstance(cause, ssl.SSLError) and is_certificate_missing(cause):
+        return _no_certificate(address)
+    if login.mechanism and isinstance(error, OdradekError):
+        return Finding(f"{address} does not let this client in: {error}", "check sasl.username and sasl.password")
+    return Finding(f"{address} does not let this client in: {error}", "check security.protocol")
+
+
+def _no_certificate(address: Address) -> Finding:
+    return Finding(
+        f"{address} wants a certificate of this client that it trusts",
+        "set ssl.keystore.location to a PEM file with key and certificate, signed by an authority that is in the broker's truststore",
+    )

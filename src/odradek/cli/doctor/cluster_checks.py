@@ -1,0 +1,118 @@
+"""What is wrong with a cluster that can be reached: brokers, leaders, rights, internal topics, copies and the clock."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import AsyncIterator, Collection
+from typing import Final
+
+from odradek.base.error_codes import ErrorCode
+from odradek.cli.doctor.finding import Finding
+from odradek.cli.doctor.port_inspection import CLIENT_ID
+from odradek.client.admin.admin_client import AdminClient
+from odradek.client.core.cluster import NO_LEADER
+from odradek.client.core.cluster_calls import ClusterListing
+from odradek.client.core.config_calls import Resource
+from odradek.client.errors import ClientError, Refused
+from odradek.config.resource_type import ResourceType
+
+# A clock that is further off makes records appear in the wrong hour, and tokens expire.
+CLOCK_MS_MAX: Final = 5_000
+OFFSETS_TOPIC: Final = "__consumer_offsets"
+# How many copies a topic gets that is made later, and which one that is.
+_FACTORS: Final = {
+    "offsets.topic.replication.factor": OFFSETS_TOPIC,
+    "transaction.state.log.replication.factor": "__transaction_state",
+    "default.replication.factor": "a topic without a factor of its own",
+}
+
+
+async def check_cluster(admin: AdminClient, listing: ClusterListing) -> AsyncIterator[Finding]:
+    """Everything that the cluster itself can be asked."""
+    yield Finding(f"the cluster {listing.cluster_id} has {_brokers(len(listing.brokers))}")
+    fenced = [str(node_id) for node_id, broker in listing.brokers.items() if broker.is_fenced]
+    if fenced:
+        yield Finding(f"brokers {', '.join(fenced)} are registered and do not respond", "start them, or `odradek broker remove` them")
+    cluster = await admin.describe_topics(None)
+    leaderless = [
+        f"{name}-{index}" for name, topic in cluster.topics.items() for index, one in topic.partitions.items() if one.leader_id == NO_LEADER
+    ]
+    if leaderless:
+        names = ", ".join(sorted(leaderless)[:5])
+        yield Finding(
+            f"{len(leaderless)} partitions have no leader: {names}", "`odradek topic describe --all-topics --why` says what they wait for"
+        )
+    else:
+        yield Finding(f"all partitions of {len(cluster.topics)} topics have leaders")
+    missing = [factor async for factor in _check_factors(admin, listing, cluster.topics)]
+    for finding in missing:
+        yield finding
+    if not any(OFFSETS_TOPIC in finding.what for finding in missing):
+        yield await _check_group(admin, is_anything_seen=bool(cluster.topics))
+    async for finding in _check_clock(admin):
+        yield finding
+
+
+def _brokers(count: int) -> str:
+    return f"{count} broker{'s' * (count != 1)}"
+
+
+async def _check_factors(admin: AdminClient, listing: ClusterListing, topics: Collection[str]) -> AsyncIterator[Finding]:
+    """Topics that cannot be made, because they are to have more copies than there are brokers."""
+    serving = [node_id for node_id, broker in listing.brokers.items() if not broker.is_fenced]
+    asked = Resource(ResourceType.BROKER, str(serving[0]))
+    try:
+        settings = (await admin.settings.describe([asked], list(_FACTORS))).all()[asked]
+    except ClientError:
+        # Not everybody may ask that.
+        return
+    for name, topic in _FACTORS.items():
+        found = settings.get(name)
+        if found is not None and found.value is not None and int(found.value) > len(serving) and topic not in topics:
+            yield Finding(
+                f"{topic} cannot be made: it is to have {found.value} copies, with {_brokers(len(serving))} to keep them",
+                f"set {name} to {len(serving)} on every broker, or start more",
+            )
+
+
+async def _check_group(admin: AdminClient, *, is_anything_seen: bool) -> Finding:
+    """A group that asks for its coordinator has the topic for offsets made, if the cluster can make it."""
+    try:
+        (await admin.committed_offsets([CLIENT_ID])).all()
+    except Refused as error:
+        if error.code != ErrorCode.GROUP_AUTHORIZATION_FAILED:
+            return _no_coordinator(error)
+        rights = "somebody who may has to give it rights: `odradek acl create --user NAME --read TOPIC --read group:ID`"
+        if is_anything_seen:
+            return Finding(f"this client may see topics, but not the group {CLIENT_ID}", rights, is_hint=True)
+        return Finding("this client has no rights: it sees no topic, and may not read as a group", rights)
+    except ClientError as error:
+        return _no_coordinator(error)
+    return Finding("consumer groups have a coordinator")
+
+
+def _no_coordinator(error: ClientError) -> Finding:
+    return Finding(
+        f"consumer groups have no coordinator: {error}",
+        f"look into the log of the controller: {OFFSETS_TOPIC} has no leader, or cannot be made "
+        "(offsets.topic.replication.factor may be greater than the number of brokers)",
+    )
+
+
+async def _check_clock(admin: AdminClient) -> AsyncIterator[Finding]:
+    try:
+        quorum = await admin.describe_quorum()
+    except ClientError:
+        return
+    leader = quorum.voters.get(quorum.leader_id)
+    if leader is None or leader.last_fetch_ms is None:
+        return
+    ahead_ms = leader.last_fetch_ms - time.time_ns() // 1_000_000
+    if abs(ahead_ms) > CLOCK_MS_MAX:
+        direction = "ahead of" if ahead_ms > 0 else "behind"
+        yield Finding(
+            f"the clock of controller {quorum.leader_id} is {abs(ahead_ms) / 1_000:.0f} s {direction} this machine's",
+            "have both follow a time server",
+        )
+    else:
+        yield Finding("the clocks agree")

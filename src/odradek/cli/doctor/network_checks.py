@@ -1,0 +1,119 @@
+"""The way from this machine to one port, step by step: is there such a name, does somebody listen, what does he speak, may we in?"""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from typing import Final, final
+
+from odradek.base.quick_dataclass import dataclass
+from odradek.cli.doctor.authentication_checks import OPEN, ClientLogin, login_ailment, mismatch
+from odradek.cli.doctor.finding import Finding
+from odradek.cli.doctor.port_inspection import Spoken, Stranger, inspect_port
+from odradek.client.core.address import Address
+from odradek.client.core.negotiation import BrokerVersions
+from odradek.protocol.messages.fetch import FetchRequest
+from odradek.protocol.messages.metadata import MetadataRequest
+from odradek.protocol.messages.produce import ProduceRequest
+
+# Of the addresses that a name stands for.
+NUMBERS_MAX: Final = 8
+
+
+@final
+@dataclass(frozen=True, slots=True)
+class _Reached:
+    """The numbers of a name up to the one where somebody listens."""
+
+    numbers: list[str]
+
+    def hint(self, address: Address) -> str | None:
+        """What clients meet that try only the first."""
+        if len(self.numbers) == 1:
+            return None
+        first, there = self.numbers[0], self.numbers[-1]
+        return (
+            f"{address.host} is {first} first, where nobody listens: give {there} to clients that try only one address, "
+            f"or have the broker listen at {first} too (listeners)"
+        )
+
+
+async def check_port(address: Address, timeout_s: float, login: ClientLogin = OPEN) -> Finding:
+    """Whether a client gets through to a Kafka broker there, as `login` says."""
+    reached = await _reach(address, timeout_s)
+    if isinstance(reached, Finding):
+        return reached
+    spoken = await inspect_port(address, timeout_s)
+    if spoken is Stranger.HTTP:
+        return Finding(
+            f"{address} speaks HTTP", "this is the port of a registry, of Connect or of a console; a broker has another one, mostly 9092"
+        )
+    if not isinstance(spoken, Spoken):
+        return Finding(f"{address}: somebody listens, but does not speak Kafka's protocol", "check the port")
+    ailment = _check_versions(address, spoken) or mismatch(address, spoken, login) or await login_ailment(address, spoken, login, timeout_s)
+    if ailment is not None:
+        return ailment
+    how = "speaks Kafka's protocol, and lets everybody in" if login.protocol == OPEN.protocol else "lets this client in"
+    return Finding(f"{address} {how}", reached.hint(address), is_hint=True)
+
+
+async def _reach(address: Address, timeout_s: float) -> _Reached | Finding:
+    """Try every address of the name in its order, as patient clients do."""
+    try:
+        async with asyncio.timeout(timeout_s):
+            found = await asyncio.get_running_loop().getaddrinfo(address.host, address.port, type=socket.SOCK_STREAM)
+    except TimeoutError:
+        return Finding(f"{address}: the name server does not respond", "check the network, or give an IP address")
+    except OSError:
+        return Finding(
+            f"{address}: this machine knows no {address.host}",
+            "check the spelling; the name of a container is known only in its own network, elsewhere the port has to be published",
+        )
+    numbers = list(dict.fromkeys(str(one[4][0]) for one in found))[:NUMBERS_MAX]
+    errors: list[OSError] = []
+    for count, number in enumerate(numbers, 1):
+        try:
+            async with asyncio.timeout(timeout_s):
+                _, writer = await asyncio.open_connection(number, address.port)
+        except OSError as error:  # TimeoutError is one
+            errors.append(error)
+            continue
+        writer.close()
+        return _Reached(numbers[:count])
+    # What a name stands for is worth a word, and a number says it itself.
+    where = str(address) if numbers == [address.host] else f"{address} ({', '.join(numbers)})"
+    return _unreached(where, errors, timeout_s)
+
+
+def _unreached(where: str, errors: list[OSError], timeout_s: float) -> Finding:
+    if any(isinstance(error, TimeoutError) for error in errors):
+        return Finding(f"{where}: no response within {timeout_s:g} s", "a firewall or a wrong address; ask who runs the broker")
+    if any(isinstance(error, ConnectionRefusedError) for error in errors):
+        return Finding(f"{where}: nobody listens there", "start the broker, or give the port that it names when it starts")
+    return Finding(f"{where}: {(errors[0].strerror or str(errors[0])).lower()}", "check the network")
+
+
+def _check_versions(address: Address, spoken: Spoken) -> Finding | None:
+    """Whether there is a common version of what every client needs."""
+    if not spoken.apis:
+        return None
+    range_by_key = {api.api_key: api for api in spoken.apis}
+    if MetadataRequest.API_KEY not in range_by_key:
+        return Finding(f"{address} is the port of a controller", "take that of a broker: the first of its listeners, mostly 9092")
+    versions = BrokerVersions(spoken.apis)
+    for request in (MetadataRequest, ProduceRequest, FetchRequest):
+        announced = range_by_key.get(request.API_KEY)
+        if announced is None or versions.greatest_common(request) is not None:
+            continue
+        if announced.max_version < request.VERSION_MIN:
+            return Finding(
+                f"{address} is older than Kafka 2.1: it knows {request.NAME} up to version {announced.max_version}, "
+                f"and this client from {request.VERSION_MIN} on",
+                "update the broker, or use a client of its age",
+            )
+        return Finding(
+            f"{address} is too new: it knows {request.NAME} from version {announced.min_version} on, "
+            f"and this client up to {request.VERSION_MAX}",
+            "update the client: pip install --upgrade odradek",
+        )
+    return None

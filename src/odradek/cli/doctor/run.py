@@ -1,0 +1,115 @@
+"""`odradek doctor`: why can a client not work with this cluster? It goes the way of a client, and says what it finds.
+
+The commonest trouble of all is a broker that advertises an address which leads nowhere from here: the first connection works, and
+nothing else.
+"""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import ipaddress
+import json
+import sys
+from collections.abc import AsyncIterator, Sequence
+from typing import Final
+
+from odradek.base.errors import Misuse
+from odradek.cli.common.chosen_cluster import connector_of
+from odradek.cli.common.cluster_command import add_cluster_arguments
+from odradek.cli.doctor.authentication_checks import OPEN, ClientLogin
+from odradek.cli.doctor.cluster_checks import check_cluster
+from odradek.cli.doctor.finding import Finding
+from odradek.cli.doctor.network_checks import check_port
+from odradek.cli.doctor.port_inspection import CLIENT_ID
+from odradek.cli.output.table import JSON
+from odradek.cli.problems import CommandFailed, ExitCode
+from odradek.client.admin.admin_client import connected
+from odradek.client.connection import VERSION, ClientIdentity
+from odradek.client.core.address import Address, parse_addresses
+from odradek.client.errors import ClientError
+from odradek.client.requester import Deadline
+
+DEFAULT_MECHANISM: Final = "GSSAPI"
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    add_cluster_arguments(parser)
+
+
+def run(options: argparse.Namespace) -> int:
+    try:
+        addresses = parse_addresses(options.bootstrap)
+    except Misuse as error:
+        raise CommandFailed(f"--bootstrap: {error}", code=ExitCode.WRONG_USAGE) from error
+    return asyncio.run(_examine(addresses, options.timeout / 1_000, _login_of(options), is_json=options.output == JSON))
+
+
+def _login_of(options: argparse.Namespace) -> ClientLogin:
+    """As the context says it."""
+    protocol = options.client_settings.get("security.protocol", OPEN.protocol).upper()
+    mechanism = options.client_settings.get("sasl.mechanism", DEFAULT_MECHANISM).upper() if protocol.startswith("SASL") else ""
+    return ClientLogin(connector_of(options), protocol, mechanism)
+
+
+async def _examine(addresses: Sequence[Address], timeout_s: float, login: ClientLogin, *, is_json: bool) -> int:
+    found: list[Finding] = []
+    async for finding in findings(addresses, timeout_s, login):
+        found.append(finding)
+        print(json.dumps({"what": finding.what, "is_well": finding.is_well, "help": finding.help_line}) if is_json else _line(finding))
+        sys.stdout.flush()
+    ailing = [finding for finding in found if not finding.is_well]
+    if not is_json and not ailing:
+        print("all is well: a client can work with this cluster")
+    return ExitCode.REFUSED if ailing else ExitCode.DONE
+
+
+def _line(finding: Finding) -> str:
+    line = f"{'ok ' if finding.is_well else 'BAD'}   {finding.what}"
+    return line if finding.help_line is None else f"{line}\n      {'hint' if finding.is_hint else 'help'}: {finding.help_line}"
+
+
+async def findings(addresses: Sequence[Address], timeout_s: float, login: ClientLogin = OPEN) -> AsyncIterator[Finding]:
+    """Everything that is looked at, in the order of a client's way; it ends where a client would get no further."""
+    ports = [await check_port(address, timeout_s, login) for address in addresses]
+    for finding in ports:
+        yield finding
+    if not any(finding.is_well for finding in ports):
+        return
+    reachable = [address for address, finding in zip(addresses, ports, strict=True) if finding.is_well]
+    try:
+        identity = ClientIdentity(CLIENT_ID, VERSION)
+        async with connected(reachable, identity, timeout_s=timeout_s, connector=login.connector) as admin:
+            # Whoever was reached says it; everything else is asked at the addresses that are in doubt.
+            brokers = (await admin.requester.cluster([], Deadline.after(timeout_s))).brokers
+            is_way_clear = True
+            ways = [_check_advertised(broker.address, node_id, reachable, timeout_s, login) for node_id, broker in sorted(brokers.items())]
+            for finding in await asyncio.gather(*ways):
+                is_way_clear = is_way_clear and finding.is_well
+                yield finding
+            if is_way_clear:
+                async for finding in check_cluster(admin, await admin.describe_cluster()):
+                    yield finding
+    except ClientError as error:
+        yield Finding(f"the cluster does not say what it has: {error}", "look into the logs of its brokers")
+
+
+async def _check_advertised(advertised: Address, node_id: int, asked: Sequence[Address], timeout_s: float, login: ClientLogin) -> Finding:
+    """Clients leave the address that they were given for the one that the broker names."""
+    finding = await check_port(advertised, timeout_s, login)
+    if finding.is_well:
+        return Finding(f"broker {node_id} advertises {advertised}, which can be reached", finding.help_line, is_hint=True)
+    where = asked[0].host
+    is_own = _is_this_machine(advertised.host) and not _is_this_machine(where)
+    why = "which means this machine here, not that of the broker" if is_own else f"which cannot be reached: {finding.what}"
+    return Finding(
+        f"broker {node_id} advertises {advertised}, {why}",
+        f"set advertised.listeners of that broker to an address that its clients can reach, such as {login.protocol}://{where}:{advertised.port}",
+    )
+
+
+def _is_this_machine(host: str) -> bool:
+    try:
+        return ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return host == "localhost"

@@ -1,0 +1,21 @@
+"""`odradek feature`: show and change what all nodes of a cluster have agreed on."""
+
+from typing import Final
+
+from odradek.cli.entry import Entry
+
+COMMAND: Final = Entry(
+    "show and change what all nodes of a cluster have agreed on",
+    verbs={
+        "list": Entry(
+            "list the features of the cluster, with their levels",
+            "odradek.cli.feature.list",
+            examples=("odradek feature list -b 127.0.0.1:9093", "odradek feature list -o json"),
+        ),
+        "set": Entry(
+            "move features to other levels, as after an upgrade",
+            "odradek.cli.feature.set",
+            examples=("odradek feature set kraft.version=1 --dry-run", "odradek feature set metadata.version=30 --yes"),
+        ),
+    },
+)

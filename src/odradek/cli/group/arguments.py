@@ -1,0 +1,76 @@
+"""The arguments that name groups, and the descriptions of these groups."""
+
+from __future__ import annotations
+
+import argparse
+from typing import TYPE_CHECKING, Final
+
+from odradek.cli.common.cluster_command import Report, failed
+from odradek.cli.problems import CommandFailed, ExitCode
+from odradek.client.core.group_description import CONSUMER, CONSUMER_PROTOCOL_TYPE, GroupDescription, MemberDescription
+from odradek.client.core.group_listing import CLASSIC
+from odradek.client.errors import Refused
+
+if TYPE_CHECKING:
+    from odradek.client.admin.admin_client import AdminClient
+    from odradek.client.admin.cluster_view import ClusterView
+
+# The most members that an error names.
+MEMBERS_NAMED_MAX: Final = 5
+
+
+def add_group_arguments(parser: argparse.ArgumentParser) -> None:
+    """Groups by name, or all."""
+    parser.add_argument("groups", metavar="GROUP", nargs="*", help="one or more groups; --group GROUP is the same")
+    parser.add_argument("--group", dest="named_groups", action="append", default=[], help=argparse.SUPPRESS)
+    parser.add_argument("--all-groups", action="store_true", help="every consumer group")
+
+
+async def named_groups(cluster: ClusterView | AdminClient, options: argparse.Namespace) -> list[str]:
+    """The named groups, each once.
+
+    Raises:
+        CommandFailed: none is named, or all and some.
+    """
+    named: list[str] = options.groups + options.named_groups
+    if bool(named) == options.all_groups:
+        raise CommandFailed("name one or more groups, or use --all-groups", code=ExitCode.WRONG_USAGE)
+    if not options.all_groups:
+        return list(dict.fromkeys(named))
+    listed = await cluster.list_groups(types=(CLASSIC, CONSUMER))
+    return [group.group_id for group in listed if group.protocol_type in ("", CONSUMER_PROTOCOL_TYPE)]
+
+
+async def refused_for_members(admin: AdminClient, what: str, error: Refused, group: GroupDescription) -> CommandFailed:
+    """A group's members are in the way of a change: the failure names them, and says when a dead member is removed."""
+    names = [f"{_name(member)} at {member.host.removeprefix('/')}" for member in group.members[:MEMBERS_NAMED_MAX]]
+    further = len(group.members) - len(names)
+    lasting = "until its session.timeout.ms is over, 45 s where it has not set it"
+    if group.type == CONSUMER:
+        found = (await admin.session_timeouts_ms([group.group_id])).done
+        lasting = f"for {found[group.group_id] / 1_000:.3g} s (consumer.session.timeout.ms)" if found else "until its session ends"
+    return failed(
+        what,
+        error,
+        f"stop them first; one that ended without leaving the group stays a member {lasting}",
+        why=f"members: {', '.join(names)}{f' and {further} more' if further else ''}" if names else None,
+    )
+
+
+def _name(member: MemberDescription) -> str:
+    """Coordinators put the client's name in front of the ids that they give to members."""
+    is_named = member.member_id.startswith(member.client_id)
+    return member.member_id if is_named else f"{member.client_id} ({member.member_id})"
+
+
+async def described_groups(cluster: ClusterView | AdminClient, options: argparse.Namespace) -> tuple[list[GroupDescription], Report]:
+    """The named groups in their order, and a report with those that cannot be described."""
+    wanted = await named_groups(cluster, options)
+    outcomes = await cluster.describe_groups(wanted)
+    report = Report(done_count=len(outcomes.done))
+    for group_id in wanted:
+        if group_id in outcomes.refused:
+            report.failures.append(
+                failed(f'group "{group_id}" cannot be described', outcomes.refused[group_id], "`odradek group list` has the names")
+            )
+    return [outcomes.done[group_id] for group_id in wanted if group_id in outcomes.done], report

@@ -1,0 +1,92 @@
+"""`odradek group describe`: how groups of consumers stand, and how far they are behind in each partition
+(`kafka-consumer-groups --describe`, its state and its offsets in one).
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+from collections.abc import Sequence
+from typing import Final
+
+from odradek.cli.common.cluster_command import Report, add_cluster_arguments, add_watch_argument, broker_data, broker_name, glance
+from odradek.cli.group.arguments import add_group_arguments, described_groups
+from odradek.cli.output.table import JSON, flowing_lines, table_lines, terminal_width
+from odradek.client.admin.cluster_view import ClusterView
+from odradek.client.core.group_description import GroupDescription
+from odradek.client.core.group_lag import PartitionLag, total_lag
+
+_COLUMNS: Final = ("topic", "partition", "current_offset", "log_end_offset", "lag", "member", "client_id", "host")
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    add_group_arguments(parser)
+    add_cluster_arguments(parser)
+    add_watch_argument(parser)
+
+
+def run(options: argparse.Namespace) -> int:
+    async def report(cluster: ClusterView) -> Report:
+        groups, described = await described_groups(cluster, options)
+        if not groups and not described.failures and options.output != JSON:
+            described.notes.append("none: there is no consumer group")
+        lags = await cluster.group_lags(groups)
+        for number, group in enumerate(groups):
+            rows = lags[group.group_id]
+            if options.output == JSON:
+                described.lines.append(json.dumps(_as_data(cluster, group, rows), ensure_ascii=False))
+            else:
+                described.lines += ([""] if number else []) + _as_lines(cluster, group, rows)
+        return described
+
+    return glance(options, report)
+
+
+def _as_data(cluster: ClusterView, group: GroupDescription, rows: Sequence[PartitionLag]) -> dict[str, object]:
+    return {
+        "group": group.group_id,
+        "type": group.type,
+        "protocol": group.protocol_type or None,
+        "state": group.state,
+        "assignor": group.assignor or None,
+        "epoch": group.epoch,
+        "assignment_epoch": group.assignment_epoch,
+        "members": len(group.members),
+        "lag": total_lag(row.lag for row in rows),
+        **broker_data(cluster, group.coordinator_id),
+        "partitions": [_row(row) for row in rows],
+    }
+
+
+def _as_lines(cluster: ClusterView, group: GroupDescription, rows: Sequence[PartitionLag]) -> list[str]:
+    facts = {
+        "state": group.state,
+        "type": group.type,
+        "assignor": group.assignor or None,
+        "epoch": group.epoch,
+        "assignment epoch": group.assignment_epoch,
+        "members": len(group.members),
+        "lag": total_lag(row.lag for row in rows),
+        "coordinator": broker_name(cluster, group.coordinator_id),
+    }
+    width = terminal_width()
+    lines = [f"group {group.group_id}"]
+    lines += flowing_lines((f"{name} {value}" for name, value in facts.items() if value is not None), width=width)
+    if not rows:
+        return [*lines, "nothing is assigned, and nothing is committed"]
+    # `group members` has the assignments too.
+    return [*lines, *table_lines(_COLUMNS, [_row(row) for row in rows], dispensable=("member", "host", "client_id"), width=width)]
+
+
+def _row(row: PartitionLag) -> dict[str, object]:
+    return {
+        "topic": row.partition.topic,
+        "partition": row.partition.partition,
+        "current_offset": row.committed.offset if row.committed is not None else None,
+        "leader_epoch": row.committed.leader_epoch if row.committed is not None else None,
+        "log_end_offset": row.log_end_offset,
+        "lag": row.lag,
+        "member": row.member.member_id if row.member is not None else None,
+        "client_id": row.member.client_id if row.member is not None else None,
+        "host": row.member.host if row.member is not None else None,
+    }

@@ -1,0 +1,67 @@
+"""`odradek group list`: every group of the cluster, of any type, with `--lag` also its lag (`kafka-groups --list`)."""
+
+from __future__ import annotations
+
+import argparse
+from typing import TYPE_CHECKING, Final
+
+from odradek.cli.common.cluster_command import Report, add_cluster_arguments, add_watch_argument, broker_data, broker_name, glance, listing
+from odradek.cli.common.one_of import OneOf
+from odradek.cli.output.table import JSON
+from odradek.client.admin.cluster_view import ClusterView
+
+if TYPE_CHECKING:
+    from odradek.client.core.group_description import GroupDescription
+    from odradek.client.core.group_listing import GroupListing
+
+# `GroupState.java`, `GroupType.java`.
+STATES: Final = ("Stable", "Empty", "PreparingRebalance", "CompletingRebalance", "Assigning", "Reconciling", "NotReady", "Dead")
+TYPES: Final = ("Classic", "Consumer", "Share", "Streams")
+_COLUMNS: Final = ("group", "type", "protocol", "state", "coordinator")
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--state", type=OneOf(STATES), action="extend", default=[], metavar="STATE,...", help=f"of {', '.join(STATES)}")
+    parser.add_argument("--type", type=OneOf(TYPES), action="extend", default=[], metavar="TYPE,...", help=f"of {', '.join(TYPES)}")
+    parser.add_argument("--lag", action="store_true", help="also the number of members, and the lag over all partitions")
+    add_cluster_arguments(parser)
+    add_watch_argument(parser)
+
+
+def run(options: argparse.Namespace) -> int:
+    async def report(cluster: ClusterView) -> Report:
+        groups = await cluster.list_groups(states=options.state, types=options.type)
+        rows = [_row(cluster, group, options.output) for group in groups]
+        columns = list(_COLUMNS)
+        if options.lag:
+            columns += ["members", "lag"]
+            await _add_lag(cluster, rows)
+        none = "no group matches" if options.state or options.type else "there is no group yet"
+        return listing(options.output, columns, rows, none=none, dispensable=("coordinator", "protocol"))
+
+    return glance(options, report)
+
+
+async def _add_lag(cluster: ClusterView, rows: list[dict[str, object]]) -> None:
+    from odradek.client.core.group_lag import total_lag
+
+    # A group of another type, or one that was deleted meanwhile, has no lag.
+    described = (await cluster.describe_groups([str(row["group"]) for row in rows])).done
+    lags = await cluster.group_lags(described.values())
+    for row in rows:
+        group: GroupDescription | None = described.get(str(row["group"]))
+        row["members"] = None if group is None else len(group.members)
+        row["lag"] = None if group is None else total_lag(one.lag for one in lags[group.group_id])
+
+
+def _row(cluster: ClusterView, group: GroupListing, output: str) -> dict[str, object]:
+    coordinator = (
+        broker_data(cluster, group.coordinator_id) if output == JSON else {"coordinator": broker_name(cluster, group.coordinator_id)}
+    )
+    return {
+        "group": group.group_id,
+        "type": group.type or None,
+        "protocol": group.protocol_type or None,
+        "state": group.state or None,
+        **coordinator,
+    }

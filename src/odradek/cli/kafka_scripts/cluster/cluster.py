@@ -1,0 +1,72 @@
+"""`kafka-cluster`: the id of a cluster, where its brokers are, and brokers that will not come back (`ClusterTool`)."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from odradek.cli.kafka_scripts.common.cluster_access import BOOTSTRAP, ClusterAccess, on_cluster
+from odradek.cli.kafka_scripts.common.script_options import OptionMistake, Options, OptionTable
+from odradek.cli.kafka_scripts.script import Script
+from odradek.client.admin.admin_client import AdminClient
+
+OPTIONS: Final = OptionTable("""
+--bootstrap-server HOST:PORT,...  where the cluster is
+--command-config FILE  settings of the client, such as security.protocol
+
+behind one of the words cluster-id, list-endpoints and unregister:
+--include-fenced-brokers  with list-endpoints: those too that do not serve
+--id ID  with unregister: the broker that the cluster is to forget
+""")
+ACTIONS: Final = ("cluster-id", "unregister", "list-endpoints")
+
+
+def run(options: Options) -> int:
+    if not options.others:
+        raise OptionMistake("too few arguments", f"one of {', '.join(ACTIONS)} says what to do")
+    action = " ".join(options.others)
+    if action not in ACTIONS:
+        choices = ", ".join(f"'{one}'" for one in ACTIONS)
+        raise OptionMistake(f"invalid choice: '{action}' (choose from {choices})")
+    if not options.has(BOOTSTRAP):
+        raise OptionMistake("one of the arguments --bootstrap-server/-b --bootstrap-controller/-C is required")
+    broker_id = options.number("id")
+    if action == "unregister" and broker_id is None:
+        raise OptionMistake("argument --id/-i is required")
+
+    async def work(cluster: ClusterAccess) -> int:
+        admin = AdminClient(cluster.requester, cluster.timeout_s)
+        if action == "cluster-id":
+            print(f"Cluster ID: {(await admin.describe_cluster()).cluster_id}")
+        elif action == "list-endpoints":
+            await _list(admin, has_fenced=options.has("include-fenced-brokers"))
+        elif broker_id is not None:
+            await admin.unregister_broker(broker_id)
+            print(f"Broker {broker_id} is no longer registered.")
+        return 0
+
+    return on_cluster(options, work)
+
+
+async def _list(admin: AdminClient, *, has_fenced: bool) -> None:
+    brokers = [one for one in (await admin.describe_cluster()).brokers.values() if has_fenced or not one.is_fenced]
+    host_width = max(len(one.address.host) for one in brokers)
+    rack_width = max([len(one.rack) for one in brokers if one.rack] or [10])
+    rows = [("ID", "HOST", "PORT", "RACK", "STATE", "ENDPOINT_TYPE")]
+    rows += [
+        (str(one.node_id), one.address.host, str(one.address.port), one.rack or "null", "fenced" if one.is_fenced else "unfenced", "broker")
+        for one in brokers
+    ]
+    for row in rows:
+        print(" ".join(f"{text:<{width}}" for text, width in zip(row, (10, host_width, 10, rack_width, 10, 15), strict=True)))
+
+
+SCRIPT: Final = Script(
+    name="kafka-cluster",
+    summary="Prints the id of a cluster and where its brokers are; has it forget brokers.",
+    options=OPTIONS,
+    examples=(
+        "kafka-cluster cluster-id --bootstrap-server 127.0.0.1:9092",
+        "kafka-cluster list-endpoints --bootstrap-server 127.0.0.1:9092",
+    ),
+    run=run,
+)

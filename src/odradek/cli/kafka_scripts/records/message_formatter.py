@@ -1,0 +1,90 @@
+"""How `kafka-console-consumer` prints a record (`DefaultMessageFormatter`), and the deserializers that Kafka has by name."""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Callable, Mapping
+from typing import Final, final
+from uuid import UUID
+
+from odradek.cli.kafka_scripts.common.client_properties import is_true
+from odradek.cli.kafka_scripts.common.script_options import OptionMistake
+from odradek.client.core.fetched_part import ConsumerRecord
+
+Deserializer = Callable[[bytes], bytes]
+
+
+def _number(layout: str) -> Deserializer:
+    """A number of fixed size. Raises ValueError where the bytes have another one."""
+
+    def read(data: bytes) -> bytes:
+        try:
+            return str(struct.unpack(layout, data)[0]).encode()
+        except struct.error as error:
+            raise ValueError(f"{len(data)} bytes are no number of {struct.calcsize(layout)}") from error
+
+    return read
+
+
+_DESERIALIZERS: Final[Mapping[str, Deserializer]] = {
+    "StringDeserializer": lambda data: data.decode("utf-8", "replace").encode(),
+    "ByteArrayDeserializer": bytes,
+    "BytesDeserializer": bytes,
+    "ShortDeserializer": _number(">h"),
+    "IntegerDeserializer": _number(">i"),
+    "LongDeserializer": _number(">q"),
+    "FloatDeserializer": _number(">f"),
+    "DoubleDeserializer": _number(">d"),
+    "UUIDDeserializer": lambda data: str(UUID(data.decode())).encode(),
+    "BooleanDeserializer": lambda data: b"true" if data != b"\0" else b"false",
+}
+
+
+def deserializer_named(name: str | None) -> Deserializer:
+    """A deserializer of Kafka's own. Raises OptionMistake where it is another class."""
+    found = _DESERIALIZERS.get((name or "ByteArrayDeserializer").rpartition(".")[2])
+    if found is None:
+        raise OptionMistake(f"{name} is a Java class", f"there are {', '.join(_DESERIALIZERS)}")
+    return found
+
+
+@final
+class MessageFormatter:
+    """Prints by the properties of `--formatter-property`."""
+
+    def __init__(self, properties: Mapping[str, str]) -> None:
+        """Raises OptionMistake where there is no such deserializer."""
+        self._shown = {
+            name: is_true(properties.get(f"print.{name}", str(name == "value")))
+            for name in ("timestamp", "partition", "offset", "delivery", "epoch", "headers", "key", "value")
+        }
+        self._separator = properties.get("key.separator", "\t").encode()
+        self._line_end = properties.get("line.separator", "\n").encode()
+        self._headers_separator = properties.get("headers.separator", ",").encode()
+        self._null = properties.get("null.literal", "null").encode()
+        self._key_of = deserializer_named(properties.get("key.deserializer"))
+        self._value_of = deserializer_named(properties.get("value.deserializer"))
+        self._header_of = deserializer_named(properties.get("headers.deserializer"))
+
+    def line(self, record: ConsumerRecord) -> bytes:
+        """The record with its end of line. Raises ValueError where a deserializer cannot read it."""
+        cells: dict[str, Callable[[], bytes]] = {
+            "timestamp": lambda: f"CreateTime:{record.timestamp_ms}".encode(),
+            "partition": lambda: f"Partition:{record.partition}".encode(),
+            "offset": lambda: f"Offset:{record.offset}".encode(),
+            # Kafka's own formatter is not told these either.
+            "delivery": lambda: b"Delivery:NOT_PRESENT",
+            "epoch": lambda: b"Epoch:NOT_PRESENT",
+            "headers": lambda: self._headers(record),
+            "key": lambda: self._text(record.key, self._key_of),
+            "value": lambda: self._text(record.value, self._value_of),
+        }
+        shown = [cell() for name, cell in cells.items() if self._shown[name]]
+        return self._separator.join(shown) + self._line_end if shown else b""
+
+    def _headers(self, record: ConsumerRecord) -> bytes:
+        pairs = [f"{name}:".encode() + self._text(value, self._header_of) for name, value in record.headers]
+        return self._headers_separator.join(pairs) or b"NO_HEADERS"
+
+    def _text(self, data: bytes | None, deserializer: Deserializer) -> bytes:
+        return self._null if data is None else deserializer(data)

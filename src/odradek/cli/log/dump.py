@@ -1,0 +1,179 @@
+"""`odradek log dump`: prints what is in the files of a partition and of a log directory, whether Kafka wrote them or Odradek.
+
+Of a directory the segments are printed, as one log.
+
+The name of a file has its kind: a segment (`.log`), an index, a snapshot of producers, a snapshot of the metadata (`.checkpoint`), or
+one of the text files. Every checksum and every count is compared; the first thing that is wrong ends the dump with one sentence and exit
+code 1, after what was right has been printed. A file that a node is writing may end inside a batch, which is said in the same way.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import sys
+from collections.abc import Iterable, Iterator
+from itertools import chain, islice
+from pathlib import Path
+from typing import Final
+
+from odradek.base.errors import OdradekError
+from odradek.base.quick_dataclass import dataclass
+from odradek.cli.log.directory import segments_in
+from odradek.cli.log.record_decoding import Fields, LogKind
+from odradek.cli.log.segment import segment_batches
+from odradek.cli.log.small_files import READER_BY_NAME, READER_BY_SUFFIX
+from odradek.cli.output.report import add_output_argument
+from odradek.cli.output.table import block_lines, cell, fitting_columns, not_shown, terminal_width
+from odradek.cli.problems import CommandFailed, ExitCode
+
+# The widths of columns are those of the first entries, so that a file of any size is printed while it is read.
+_ALIGNED_ENTRIES: Final = 200
+_SEGMENT_SUFFIXES: Final = (".log", ".checkpoint")
+# Suffixes of a segment or an index that waits to be removed or swapped in.
+_PASSING_SUFFIXES: Final = (".deleted", ".cleaned", ".swap", ".part")
+
+
+# What a narrow terminal leaves out first.
+_DISPENSABLE: Final = (
+    *(
+        "crc",
+        "magic",
+        "leader_epoch",
+        "last_sequence",
+        "first_sequence",
+        "producer_epoch",
+        "size_bytes",
+        "codec",
+        "position",
+        "producer_id",
+    ),
+)
+
+
+@dataclass(frozen=True, slots=True)
+class DumpedEntry:
+    """One entry of a file, and the records in it if it is a batch."""
+
+    fields: Fields
+    records: list[Fields]
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "files", metavar="FILE", nargs="+", type=Path, help="files of a partition or of a log directory; of a directory, its segments"
+    )
+    parser.add_argument(
+        "--records",
+        "--print-records",
+        "--deep",
+        action="store_true",
+        help="print the records in each batch too; those of the metadata and of snapshots are always printed",
+    )
+    add_output_argument(parser)
+
+
+def run(options: argparse.Namespace) -> int:
+    paths = _files_of(options.files)
+    for number, path in enumerate(paths):
+        if options.output == "table" and len(paths) > 1:
+            print(f"{'' if number == 0 else chr(10)}{path}")
+        try:
+            entries = _entries(path, has_records=options.records)
+            if options.output == "json":
+                _print_json(path, entries)
+            else:
+                _print_table(entries)
+        except BrokenPipeError:
+            # Standard output, not the file.
+            raise
+        except FileNotFoundError:
+            raise CommandFailed(f"there is no file {path}") from None
+        except OSError as error:
+            raise CommandFailed(f"{path} cannot be read", why=error.strerror) from error
+        except OdradekError as error:
+            raise CommandFailed(f"{path} is damaged", why=str(error)) from error
+    return ExitCode.DONE
+
+
+def _files_of(named: Iterable[Path]) -> list[Path]:
+    """The files that are meant: of a directory its segments, and what is passed over is said."""
+    paths: list[Path] = []
+    for path in named:
+        if not path.is_dir():
+            paths.append(path)
+            continue
+        try:
+            segments, others = segments_in(path)
+        except OSError as error:
+            raise CommandFailed(f"{path} cannot be read", why=error.strerror) from error
+        paths += segments
+        if others:
+            print(f"passed over in {path}: {others}", file=sys.stderr)
+    return paths
+
+
+def _entries(path: Path, *, has_records: bool) -> Iterator[DumpedEntry]:
+    name = path.name
+    for suffix in _PASSING_SUFFIXES:
+        name = name.removesuffix(suffix)
+    reader = READER_BY_NAME.get(name) or READER_BY_SUFFIX.get(Path(name).suffix)
+    if reader is not None:
+        return (DumpedEntry(fields, []) for fields in reader(path))
+    if name.endswith(_SEGMENT_SUFFIXES):
+        is_snapshot = name.endswith(".checkpoint")
+        kind = LogKind.METADATA if is_snapshot else LogKind.of_topic(path.resolve().parent.name.rpartition("-")[0])
+        with_records = has_records or kind is LogKind.METADATA
+        return (DumpedEntry(*batch) for batch in segment_batches(path, kind, has_records=with_records))
+    known = ", ".join([*_SEGMENT_SUFFIXES, *READER_BY_SUFFIX, *READER_BY_NAME])
+    raise CommandFailed(f"{path} does not have the name of a log's file", help_line=f"known are {known}")
+
+
+def _print_json(path: Path, entries: Iterable[DumpedEntry]) -> None:
+    for entry in entries:
+        document: Fields = {"file": str(path)} | entry.fields
+        if entry.records:
+            document["contents"] = entry.records
+        print(json.dumps(document))
+
+
+def _print_table(entries: Iterator[DumpedEntry]) -> None:
+    first: list[DumpedEntry] = []
+    try:
+        first.extend(islice(entries, _ALIGNED_ENTRIES))
+        failure: OdradekError | None = None
+    except OdradekError as error:
+        failure = error
+    # `extend` keeps the lines before a failure, which are printed before it.
+    _print_rows(first, entries if failure is None else iter(()))
+    if failure is not None:
+        raise failure
+
+
+def _print_rows(first: list[DumpedEntry], rest: Iterator[DumpedEntry]) -> None:
+    if not first:
+        print("empty")
+        return
+    names, fields = _column_names(first), [entry.fields for entry in first]
+    columns, left_out = fitting_columns(names, fields, dispensable=_DISPENSABLE, width=terminal_width())
+    if columns is not None:
+        print("\n".join(columns.headings()))
+    for entry in chain(first, rest):
+        print(columns.line(entry.fields) if columns is not None else "\n".join([*block_lines(names, [entry.fields]), ""]))
+        for record in entry.records:
+            print(f"  {_record_line(record)}")
+    if left_out:
+        print(not_shown(left_out))
+
+
+def _column_names(entries: list[DumpedEntry]) -> list[str]:
+    """The columns with information: for most batches the producer's are all -1."""
+    names = dict.fromkeys(name for entry in entries for name in entry.fields)
+    return [name for name in names if any(entry.fields.get(name) not in (-1, None, "") for entry in entries)] or list(names)
+
+
+def _record_line(fields: Fields) -> str:
+    plain = [str(fields["offset"]), cell(fields["timestamp"])]
+    if "type" in fields:
+        plain.append(str(fields["type"]))
+    return "  ".join(plain + [f"{name}={cell(value)}" for name, value in fields.items() if name not in ("offset", "timestamp", "type")])

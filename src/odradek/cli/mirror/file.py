@@ -1,0 +1,69 @@
+"""Which flows a command of `odradek mirror` is about: those of a file, or one that is named on the command line."""
+
+from __future__ import annotations
+
+import argparse
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from odradek.cli.problems import CommandFailed, ExitCode
+
+if TYPE_CHECKING:
+    from odradek.mirror.core.properties import MirrorPlan
+
+
+def add_flow_arguments(parser: argparse.ArgumentParser, *, is_file_an_option: bool = False) -> None:
+    """The options that `chosen_plan` reads; `is_file_an_option` where the words of the command are something else than its file."""
+    about_file = "properties, as connect-mirror-maker takes them"
+    if is_file_an_option:
+        parser.add_argument("--file", type=Path, metavar="FILE", help=about_file)
+    else:
+        parser.add_argument("file", nargs="?", type=Path, metavar="FILE", help=about_file)
+    parser.add_argument("--from", dest="source", metavar="ALIAS=HOST:PORT", help="copy from this cluster; needs no file")
+    parser.add_argument("--to", dest="target", metavar="ALIAS=HOST:PORT", help="copy to this cluster")
+    parser.add_argument("--topics", metavar="REGEX,...", help="which topics; default: all")
+    parser.add_argument("--groups", metavar="REGEX,...", help="have these groups go on in the copies too, while nobody uses them there")
+    parser.add_argument("--clusters", metavar="ALIAS,...", help="only flows into these clusters of the file")
+    parser.add_argument("--set", action="append", default=[], metavar="NAME=VALUE", help="a setting, as in the file")
+
+
+def chosen_plan(options: argparse.Namespace) -> MirrorPlan:
+    """What the options say.
+
+    Raises:
+        CommandFailed: they name no flow, or the file cannot be read.
+        SettingError: a setting is not as it has to be.
+    """
+    from odradek.cli.connect.connector_file import read_configuration
+    from odradek.config.properties import parse_properties
+    from odradek.mirror.core.properties import read_plan
+
+    properties: dict[str, str] = {}
+    if options.file is not None:
+        try:
+            properties = parse_properties(read_configuration(options.file))
+        except ValueError as error:
+            raise CommandFailed(f"{options.file} cannot be read: {error}") from error
+    if (options.source is None) != (options.target is None) or (options.file is None and options.source is None):
+        raise CommandFailed(
+            "no flow is named",
+            help_line="give a FILE, or --from east=HOST:PORT --to west=HOST:PORT",
+            code=ExitCode.WRONG_USAGE,
+        )
+    if options.source is not None:
+        (source, first), (target, second) = _pair("--from", options.source), _pair("--to", options.target)
+        properties |= {"clusters": f"{source},{target}", f"{source}->{target}.enabled": "true"}
+        properties |= {f"{source}.bootstrap.servers": first, f"{target}.bootstrap.servers": second}
+    if options.topics is not None:
+        properties["topics"] = options.topics
+    if options.groups is not None:
+        properties |= {"groups": options.groups, "sync.group.offsets.enabled": "true"}
+    properties |= dict(_pair("--set", one) for one in options.set)
+    return read_plan(properties, [alias.strip() for alias in (options.clusters or "").split(",") if alias.strip()])
+
+
+def _pair(option: str, text: str) -> tuple[str, str]:
+    name, equals, value = text.partition("=")
+    if not equals or not name.strip() or (option != "--set" and not value.strip()):
+        raise CommandFailed(f"{option} {text} has no name or no value", help_line="write it as NAME=VALUE", code=ExitCode.WRONG_USAGE)
+    return name.strip(), value.strip()

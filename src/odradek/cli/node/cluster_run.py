@@ -1,0 +1,250 @@
+"""Runs the nodes of a cluster on this machine, each in a process of its own, until a signal stops all of them.
+
+The processes are forked from one that has loaded the broker and has no threads: a node then starts in a fraction of the time, shares the
+memory of what was loaded, and is back at once when it has died. Each has a process group of its own, so that a Ctrl-C of the terminal
+reaches only the process that started them, which ends them in good order. They hold the reading end of a pipe (`lifeline`) whose other end
+only that process has: if it is killed, they stop by themselves.
+
+What to do about a node that ends is decided by `node_supervision`.
+"""
+
+from __future__ import annotations
+
+import gc
+import json
+import logging
+import os
+import select
+import signal
+import sys
+import threading
+import time
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass
+from typing import Final, NoReturn, Protocol, assert_never, final
+
+from odradek.base.errors import OdradekError
+from odradek.broker.main import SIGNAL_EXIT_CODE_BASE, STOP_SIGNALS, serve
+from odradek.broker.metrics.address import MetricsAddress
+from odradek.broker.ready_report import ReadyReport
+from odradek.broker.supervision import Effect, NodeSupervision, SayEnded, SayServing, SayServingAgain, StartNode, StopNodes
+from odradek.cli.node.run import end_line
+from odradek.cli.problems import CommandFailed, ExitCode, described
+from odradek.config.settings import Settings
+
+log = logging.getLogger("odradek.cli")
+
+_REPORT_BYTES_MAX: Final = 1 << 16
+
+
+@final
+@dataclass(frozen=True, slots=True)
+class NodePlan:
+    """One node: its settings, where its metrics are served, and what its process does before it starts the node, each time."""
+
+    settings: Settings
+    metrics: MetricsAddress | None
+    prepare: Callable[[], None]
+
+
+@final
+@dataclass(frozen=True, slots=True)
+class ServingNode:
+    """What a node has reported once it served."""
+
+    client_addresses: tuple[str, ...]
+    metrics_address: str | None
+
+
+class Companion(Protocol):
+    """A server that needs the nodes, and is stopped before they are."""
+
+    def look_after(self) -> bool:
+        """Called whenever a process has ended; False if it was this one, and has to be the end of all."""
+        ...
+
+    def stop(self) -> None: ...
+
+
+@dataclass(slots=True)
+class _Process:
+    process_id: int
+    # The reading end of the pipe in which the node says that it serves.
+    report: int
+
+
+@final
+class ClusterRun:
+    """`run` is the whole life of the cluster; `on_serving` is called once, with the nodes that serve."""
+
+    def __init__(
+        self, plans: Mapping[int, NodePlan], on_serving: Callable[[Mapping[int, ServingNode]], None], companion: Companion | None = None
+    ) -> None:
+        self._plans = plans
+        self._companion = companion
+        self._on_serving = on_serving
+        self._supervision = NodeSupervision(plans)
+        self._processes: dict[int, _Process] = {}
+        self._serving: dict[int, ServingNode] = {}
+        self._stop_signal: signal.Signals | None = None
+        self._is_told_twice = False
+        self._lifeline, self._own_end = os.pipe()
+        self._woken, self._waker = os.pipe()
+
+    def run(self) -> int:
+        """Returns the exit code."""
+        os.set_blocking(self._woken, False)
+        os.set_blocking(self._waker, False)
+        signal.set_wakeup_fd(self._waker, warn_on_full_buffer=False)
+        # A handler that does nothing: the number of the signal arrives in the pipe.
+        signal.signal(signal.SIGCHLD, _ignore)
+        for number in STOP_SIGNALS:
+            # Who starts a cluster with nohup wants it to outlive the terminal.
+            if number != signal.SIGHUP or signal.getsignal(number) != signal.SIG_IGN:
+                signal.signal(number, _ignore)
+        # What is loaded now is shared with every node as long as nobody writes to it, and the collector would.
+        gc.collect()
+        gc.freeze()
+        self._perform(self._supervision.begin())
+        while not self._supervision.is_over:
+            self._wait()
+            self._reap()
+            if self._companion is not None and self._stop_signal is None and not self._companion.look_after():
+                self._companion = None
+                self._supervision.has_failed = True
+                self._perform(self._supervision.stop())
+            self._perform(self._supervision.on_time(_now_ms()))
+        if self._companion is not None:
+            self._companion.stop()
+        if self._is_told_twice and self._stop_signal is not None:
+            return SIGNAL_EXIT_CODE_BASE + self._stop_signal
+        return ExitCode.REFUSED if self._supervision.has_failed else ExitCode.DONE
+
+    def _wait(self) -> None:
+        """Until a signal comes, a node reports, or one is due to be started."""
+        deadline_ms = self._supervision.deadline_ms
+        wait_s = None if deadline_ms is None else max(deadline_ms - _now_ms(), 0) / 1000
+        reports = {process.report: node_id for node_id, process in self._processes.items() if process.report >= 0}
+        readable, _, _ = select.select([self._woken, *reports], [], [], wait_s)
+        for descriptor in readable:
+            if descriptor == self._woken:
+                self._on_signals(os.read(self._woken, 256))
+            else:
+                self._on_report(reports[descriptor])
+
+    def _on_signals(self, numbers: Iterable[int]) -> None:
+        for number in map(signal.Signals, numbers):
+            if number not in STOP_SIGNALS:
+                continue
+            if number == signal.SIGINT and sys.stderr.isatty():
+                end_line()
+            # The kernel and the shell both signal a closed window: that is one request to stop.
+            if self._stop_signal is not None and number == signal.SIGHUP:
+                continue
+            self._is_told_twice = self._stop_signal is not None
+            self._stop_signal = number
+            if self._companion is not None:
+                self._companion.stop()
+            self._perform(self._supervision.stop())
+
+    def _on_report(self, node_id: int) -> None:
+        process = self._processes[node_id]
+        text = os.read(process.report, _REPORT_BYTES_MAX)
+        os.close(process.report)
+        process.report = -1
+        if text:
+            report = json.loads(text)
+            self._serving[node_id] = ServingNode(tuple(report["client_addresses"]), report["metrics_address"])
+            self._perform(self._supervision.on_serving(node_id, _now_ms()))
+
+    def _reap(self) -> None:
+        for node_id, process in list(self._processes.items()):
+            ended, status = os.waitpid(process.process_id, os.WNOHANG)
+            if ended:
+                del self._processes[node_id]
+                self._serving.pop(node_id, None)
+                if process.report >= 0:
+                    os.close(process.report)
+                self._perform(self._supervision.on_ended(node_id, os.waitstatus_to_exitcode(status), _now_ms()))
+
+    def _perform(self, effects: Iterable[Effect]) -> None:
+        for effect in effects:
+            match effect:
+                case StartNode():
+                    self._processes[effect.node_id] = self._start(effect.node_id)
+                case StopNodes():
+                    for node_id in effect.node_ids:
+                        os.kill(self._processes[node_id].process_id, signal.SIGTERM)
+                case SayServing():
+                    self._on_serving({node_id: self._serving[node_id] for node_id in effect.node_ids})
+                case SayServingAgain():
+                    log.warning(f"node {effect.node_id} serves at {', '.join(self._serving[effect.node_id].client_addresses)} again")
+                case SayEnded():
+                    log.error(_ended_sentence(effect))
+                case _:
+                    assert_never(effect)
+
+    def _start(self, node_id: int) -> _Process:
+        reading, writing = os.pipe()
+        # A signal that comes before the new process has let go of the handlers of this one would be lost.
+        signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)
+        process_id = os.fork()
+        if process_id == 0:
+            self._become_node(node_id, writing)
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, STOP_SIGNALS)
+        os.close(writing)
+        return _Process(process_id, reading)
+
+    def _become_node(self, node_id: int, report: int) -> NoReturn:
+        """The rest of the life of a process that was forked: it must not come back from here."""
+        code = int(ExitCode.REFUSED)
+        try:
+            os.setpgid(0, 0)
+            signal.set_wakeup_fd(-1)
+            for number in (signal.SIGCHLD, *STOP_SIGNALS):
+                if signal.getsignal(number) is _ignore:
+                    signal.signal(number, signal.SIG_DFL)
+            signal.pthread_sigmask(signal.SIG_UNBLOCK, STOP_SIGNALS)
+            for descriptor in (self._own_end, self._woken, self._waker, *(other.report for other in self._processes.values())):
+                if descriptor >= 0:
+                    os.close(descriptor)
+            plan = self._plans[node_id]
+            plan.prepare()
+            threading.Thread(target=_end_with, args=(self._lifeline,), name="odradek-lifeline", daemon=True).start()
+            code = serve(plan.settings, ready=lambda ready: _report(report, ready), metrics=plan.metrics)
+        except CommandFailed as failure:
+            print(f"node {node_id}  {described(failure.what, failure.why, failure.help_line)}", file=sys.stderr)
+        except (OdradekError, OSError) as error:
+            print(f"node {node_id}  {described(str(error))}", file=sys.stderr)
+        except BaseException:
+            log.critical("node failed", exc_info=True)
+        finally:
+            logging.shutdown()
+            sys.stderr.flush()
+            os._exit(code)
+
+
+def _report(descriptor: int, ready: ReadyReport) -> None:
+    with os.fdopen(descriptor, "w") as report:
+        json.dump({"client_addresses": ready.client_addresses, "metrics_address": ready.metrics_address}, report)
+
+
+def _end_with(lifeline: int) -> None:
+    """Stop this process in good order when the one that started it is gone."""
+    os.read(lifeline, 1)
+    os.kill(os.getpid(), signal.SIGTERM)
+
+
+def _ended_sentence(end: SayEnded) -> str:
+    how = f"was ended by {signal.Signals(-end.exit_code).name}" if end.exit_code < 0 else f"ended by itself with exit code {end.exit_code}"
+    if end.pause_ms is None:
+        return f"node {end.node_id} {how}: without a majority of its nodes the cluster cannot start, so all of them stop"
+    return f"node {end.node_id} {how}; it is started again in {end.pause_ms / 1000:.3g} s"
+
+
+def _now_ms() -> int:
+    return time.monotonic_ns() // 1_000_000
+
+
+def _ignore(number: int, frame: object) -> None:
+    """Have the system report a signal instead of acting by itself."""

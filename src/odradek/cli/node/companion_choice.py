@@ -1,0 +1,67 @@
+"""`--registry` and `--connect` of `odradek up`, each with its port: which servers run beside the nodes, and where."""
+
+from __future__ import annotations
+
+import argparse
+
+from odradek.cli.connect import run as connect_run
+from odradek.cli.node.client_listener import HOST_DEFAULT
+from odradek.cli.node.properties import port_number
+from odradek.cli.node.run import refuse_ports_in_use
+from odradek.cli.problems import CommandFailed
+from odradek.cli.registry import run as registry
+from odradek.config.broker.listeners import Endpoint
+
+
+def add_companion_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--registry", action="store_true", help="serve schemas too, as `odradek registry` does")
+    parser.add_argument(
+        "--registry-port",
+        type=port_number,
+        metavar="PORT",
+        help=f"the same, at this port; default: {registry.PORT_DEFAULT}; 0 takes any free one",
+    )
+    parser.add_argument("--connect", action="store_true", help="move data too, as `odradek connect run` does")
+    parser.add_argument(
+        "--connect-port",
+        type=port_number,
+        metavar="PORT",
+        help=f"the same, at this port; default: {connect_run.PORT_DEFAULT}; 0 takes any free one",
+    )
+
+
+def wants_registry(options: argparse.Namespace) -> bool:
+    return options.registry or options.registry_port is not None
+
+
+def wants_connect(options: argparse.Namespace) -> bool:
+    return options.connect or options.connect_port is not None
+
+
+def registry_port(options: argparse.Namespace) -> int:
+    return registry.PORT_DEFAULT if options.registry_port is None else int(options.registry_port)
+
+
+def connect_port(options: argparse.Namespace) -> int:
+    return connect_run.PORT_DEFAULT if options.connect_port is None else int(options.connect_port)
+
+
+def check_companions(options: argparse.Namespace) -> None:
+    """Before anything is written.
+
+    Raises:
+        CommandFailed: a library is missing, or a port is in use.
+    """
+    if wants_registry(options):
+        registry.require_libraries("--registry")
+        _refuse_port_in_use(options, "schemas", registry_port(options), "--registry-port")
+    if wants_connect(options):
+        registry.require_libraries("--connect", connect_run.EXTRA)
+        _refuse_port_in_use(options, "connect", connect_port(options), "--connect-port")
+
+
+def _refuse_port_in_use(options: argparse.Namespace, name: str, port: int, flag: str) -> None:
+    try:
+        refuse_ports_in_use([Endpoint(name, (options.host or HOST_DEFAULT).strip("[]"), port)])
+    except CommandFailed as failure:
+        raise CommandFailed(failure.what, help_line=f"stop it, or choose another port with {flag}") from failure

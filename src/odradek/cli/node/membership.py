@@ -1,0 +1,84 @@
+"""Whether `odradek up` starts a node of its own or a member of a cluster, and the settings that a member has from its cluster.
+
+They are asked for once, with `--join`, and kept in `joined.properties` beside the data, so that a later `odradek up` goes on as the same
+member.
+"""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from odradek.base.errors import Misuse
+from odradek.base.quick_dataclass import dataclass
+from odradek.broker.loopback import is_loopback
+from odradek.cli.node.properties import read_properties_file, up_properties
+from odradek.cli.node.secured_node import check_folder_of_member, is_secured, secured
+from odradek.cli.problems import CommandFailed, ExitCode
+from odradek.config.broker.node_settings import NODE_ID
+from odradek.config.broker.settings_file import load_broker_settings
+
+if TYPE_CHECKING:
+    from odradek.client.core.address import Address
+
+JOINED_PROPERTIES: Final = "joined.properties"
+
+
+@dataclass(frozen=True, slots=True)
+class Membership:
+    """The settings that a cluster has given to the node in `directory`, none for a node of its own; `cluster_id` is set while it joins."""
+
+    directory: Path
+    properties: Mapping[str, str]
+    cluster_id: str | None = None
+
+    def remember(self) -> None:
+        """Keep the settings beside the data, which is there by now."""
+        lines = (f"{name}={value}\n" for name, value in self.properties.items())
+        (self.directory / JOINED_PROPERTIES).write_text("".join(lines))
+
+
+def membership_of(options: argparse.Namespace, file: Mapping[str, str], assignments: Mapping[str, str]) -> Membership:
+    """The membership of the node that the options of `odradek up` mean.
+
+    Raises:
+        CommandFailed: the cluster to join cannot be joined.
+    """
+    planned = up_properties(host=options.host, port=options.port, data=options.data, file=file, assignments=assignments, is_alone=False)
+    directory = Path((planned.get("log.dirs") or planned["log.dir"]).split(",")[0])
+    if options.join is None:
+        kept = directory / JOINED_PROPERTIES
+        return Membership(directory, read_properties_file(kept).properties if kept.exists() else {})
+    if options.host is None and not all(is_loopback(address.host) for address in options.join):
+        raise CommandFailed(
+            "the other nodes have to reach this one",
+            help_line="add --host NAME, the name or the address by which they do",
+            code=ExitCode.WRONG_USAGE,
+        )
+    # Loads a client, which a node that starts alone does not need.
+    from odradek.broker.authentication.own_clients import own_client_settings
+    from odradek.cli.node.joining import join, member_properties
+
+    if is_secured(planned, directory, is_asked=options.secure):
+        check_folder_of_member(directory)
+        planned, _ = secured(planned, directory, options.host)
+    found = join(options.join, directory, own_client_settings(load_broker_settings(planned)))
+    # Whoever takes the place of a node that is lost names its id.
+    chosen = {name: value for name, value in {**file, **assignments}.items() if name == NODE_ID.name}
+    return Membership(directory, member_properties(found) | chosen, found.cluster_id)
+
+
+def cluster_addresses(text: str) -> Sequence[Address]:
+    """The addresses in an argument of `--join`, for argparse.
+
+    Raises:
+        argparse.ArgumentTypeError: there is none, or one is malformed.
+    """
+    from odradek.client.core.address import parse_addresses
+
+    try:
+        return parse_addresses(text)
+    except Misuse as error:
+        raise argparse.ArgumentTypeError(str(error)) from error

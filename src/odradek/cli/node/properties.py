@@ -1,0 +1,184 @@
+"""The settings of a node as the command line gives them: Kafka's names, merged from a file, options, and what `up` chooses itself.
+
+`odradek up` starts a node that is broker and controller at once, with the defaults below. Later sources win: these defaults, `--config`,
+`--host`, `--port` and `--data`, `--set`. Only the form `name=value` is checked here; `config` checks names and values.
+"""
+
+from __future__ import annotations
+
+import argparse
+import logging
+import os
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Final
+
+from odradek.cli.node.client_listener import HOST_DEFAULT, bracketed, with_client_address
+from odradek.cli.problems import CommandFailed, ExitCode
+from odradek.config.broker.listeners import WILDCARD_HOSTS
+from odradek.config.broker.remote_settings import REMOTE_LOG_STORAGE_SYSTEM_ENABLE
+from odradek.config.properties_file import PropertiesFile, parse_properties_file
+
+log = logging.getLogger("odradek.cli")
+
+CONTROLLER_HOST: Final = "127.0.0.1"
+PORT_MAX: Final = 65_535
+CONTROLLER_LISTENER: Final = "CONTROLLER"
+# The controller's port follows from the client's, so that a second node on a machine needs only one other port.
+CONTROLLER_PORT_DISTANCE: Final = 1000
+
+# A single node cannot have three replicas of the internal topics, and on a laptop there are no further members to wait for.
+SINGLE_NODE_PROPERTIES: Final[Mapping[str, str]] = {
+    "process.roles": "broker,controller",
+    "node.id": "1",
+    "offsets.topic.replication.factor": "1",
+    "transaction.state.log.replication.factor": "1",
+    "transaction.state.log.min.isr": "1",
+    "share.coordinator.state.topic.replication.factor": "1",
+    "share.coordinator.state.topic.min.isr": "1",
+    "group.initial.rebalance.delay.ms": "0",
+    # A consumer that restarts within a second gets its partitions at once, not at its next heartbeat.
+    "group.consumer.assignment.interval.ms": "0",
+}
+# Given only where tiered storage is enabled: Kafka describes whatever a node was given.
+REMOTE_METADATA_REPLICAS: Final = "rlmm.config.remote.log.metadata.topic.replication.factor"
+REMOTE_METADATA_MIN_IN_SYNC: Final = "rlmm.config.remote.log.metadata.topic.min.isr"
+# Settings that are at most 1 on a single node.
+REPLICAS_PROPERTIES: Final = (
+    *(name for name in SINGLE_NODE_PROPERTIES if name.endswith((".replication.factor", ".min.isr"))),
+    REMOTE_METADATA_REPLICAS,
+    REMOTE_METADATA_MIN_IN_SYNC,
+    "default.replication.factor",
+    "min.insync.replicas",
+)
+
+
+def up_properties(
+    *,
+    host: str | None,
+    port: int | None,
+    data: Path | None,
+    file: Mapping[str, str],
+    assignments: Mapping[str, str],
+    is_alone: bool = True,
+) -> dict[str, str]:
+    """The settings of `odradek up`; None stands for an option that was not given. A node that is not alone can have several replicas.
+
+    Raises:
+        CommandFailed: `data` has a comma, or is not given and the user has no home directory.
+    """
+    properties = {**SINGLE_NODE_PROPERTIES, **with_client_address(file, host=host, port=port)}
+    if data is not None or not (file.keys() & {"log.dir", "log.dirs"}):
+        properties["log.dirs"] = _one_directory(data if data is not None else data_directory_default(os.environ))
+    properties |= assignments
+    if is_alone:
+        properties = for_one_node(with_remote_metadata(properties))
+    return with_controller_listener(properties, host=controller_host(host))
+
+
+def controller_host(host: str | None) -> str:
+    """Where the controller listens: where other machines reach it if `host` is a name or an address of this one, else on loopback."""
+    return CONTROLLER_HOST if host is None or host in (HOST_DEFAULT, *WILDCARD_HOSTS) else host
+
+
+def with_remote_metadata(properties: Mapping[str, str], *, replicas: str = "1", min_in_sync: str = "1") -> dict[str, str]:
+    """`properties` with so many replicas for `__remote_log_metadata`, where tiered storage is enabled and they say nothing else."""
+    if properties.get(REMOTE_LOG_STORAGE_SYSTEM_ENABLE.name, "").strip().lower() != "true":
+        return dict(properties)
+    return {REMOTE_METADATA_REPLICAS: replicas, REMOTE_METADATA_MIN_IN_SYNC: min_in_sync, **properties}
+
+
+def for_one_node(properties: Mapping[str, str]) -> dict[str, str]:
+    """`properties` with at most one replica: with more, topics could not be created or written to."""
+    lowered = [name for name in REPLICAS_PROPERTIES if properties.get(name, "").isdecimal() and int(properties[name]) > 1]
+    if lowered:
+        log.warning(f"a single node keeps one replica: {', '.join(lowered)} are taken as 1")
+    return {**properties, **dict.fromkeys(lowered, "1")}
+
+
+def with_controller_listener(properties: Mapping[str, str], *, host: str = CONTROLLER_HOST) -> dict[str, str]:
+    """`properties` with a listener for the controller at `host`, where they name none."""
+    name = properties.get("controller.listener.names", CONTROLLER_LISTENER).split(",")[0].strip()
+    if f"{name}://".upper() in properties["listeners"].upper():
+        return dict(properties)
+    client_listener = properties["listeners"].split(",")[0].strip()
+    address = f"{bracketed(host)}:{controller_port(_port_of(client_listener))}"
+    completed = {
+        **properties,
+        "listeners": f"{properties['listeners']},{name}://{address}",
+        "controller.listener.names": name,
+    }
+    if "controller.quorum.voters" not in properties:
+        completed.setdefault("controller.quorum.bootstrap.servers", address)
+    return completed
+
+
+def controller_port(client_port: int) -> int:
+    """A port for the controller beside `client_port`: any free one if the client's is; below it at the end of the range."""
+    if client_port == 0:
+        return 0
+    above = client_port + CONTROLLER_PORT_DISTANCE
+    return above if above <= PORT_MAX else client_port - CONTROLLER_PORT_DISTANCE
+
+
+def port_number(text: str) -> int:
+    """The number in an argument of `--port`, for argparse.
+
+    Raises:
+        argparse.ArgumentTypeError: it is not a port.
+    """
+    if not text.isascii() or not text.isdecimal() or int(text) > PORT_MAX:
+        raise argparse.ArgumentTypeError(f"{text!r} is not a port: ports are numbers from 0 to {PORT_MAX}")
+    return int(text)
+
+
+def data_directory_default(environment: Mapping[str, str]) -> Path:
+    """The data directory of `up` without `--data`: `$XDG_DATA_HOME/odradek`, or `~/.local/share/odradek`.
+
+    Raises:
+        CommandFailed: the user has no home, as a service or in a container.
+    """
+    base = environment.get("XDG_DATA_HOME", "")
+    # Relative paths are ignored, as the XDG specification demands.
+    if base.startswith("/"):
+        return Path(base) / "odradek"
+    try:
+        return Path.home() / ".local" / "share" / "odradek"
+    except RuntimeError as error:
+        what = "there is no data directory, because this user has no home directory"
+        raise CommandFailed(what, help_line="name a directory with --data DIR", code=ExitCode.WRONG_USAGE) from error
+
+
+def read_properties_file(path: Path) -> PropertiesFile:
+    """The settings in a server.properties.
+
+    Raises:
+        CommandFailed: the file cannot be read, or is no properties file.
+    """
+    try:
+        file = parse_properties_file(str(path), path.read_bytes())
+    except OSError as error:
+        advice = "odradek start --example > server.properties writes one" if isinstance(error, FileNotFoundError) else None
+        raise CommandFailed(f"cannot read {path}: {(error.strerror or str(error)).lower()}", help_line=advice) from error
+    except ValueError as error:
+        raise CommandFailed(f"{path} is not a properties file: {error}") from error
+    if file.read_otherwise:
+        log.warning(
+            f"{path} is read as UTF-8; Apache Kafka reads ISO-8859-1, which changes {', '.join(file.read_otherwise)}: "
+            "write letters beyond ASCII as \\uXXXX for both"
+        )
+    return file
+
+
+def _one_directory(directory: Path) -> str:
+    """`directory` as the only entry of `log.dirs`, absolute, so that the printed path is valid everywhere."""
+    text = str(directory.absolute())
+    if "," in text:
+        raise CommandFailed(f"--data {text} has a comma in its path, which log.dirs would take for two directories")
+    return text
+
+
+def _port_of(listener: str) -> int:
+    port = listener.rpartition(":")[2]
+    # The validation of `listeners` reports anything else, with the name of the setting.
+    return int(port) if port.isdecimal() else 0

@@ -1,0 +1,214 @@
+"""Running a node in the foreground, for `up` and `start`.
+
+Each step makes the errors of the next one clearer: logging is set up, the settings are validated as a whole, ports that are in use are
+refused with the name of the process, and then the node runs until it stops.
+"""
+
+from __future__ import annotations
+
+import argparse
+import contextlib
+import errno
+import logging
+import os
+import socket
+import sys
+from collections.abc import Callable, Container, Iterable, Mapping
+from typing import Final
+
+from odradek.base.errors import SettingError
+from odradek.base.structured_log import LEVEL_BY_NAME, ROOT_LOGGER_NAME, LogFormat, configure, set_level
+from odradek.broker.loopback import hosts_to_bind
+from odradek.broker.metrics.address import MetricsAddress
+from odradek.broker.ready_report import ReadyReport
+from odradek.cli.importing import without_collector
+from odradek.cli.node.properties import port_number
+from odradek.cli.output.recovery_line import RecoveryLine
+from odradek.cli.output.terminal import terminal_columns
+from odradek.cli.problems import CommandFailed, ExitCode
+from odradek.config.broker.listeners import WILDCARD_HOSTS, Endpoint, listeners
+from odradek.config.broker.settings_file import start_notice
+from odradek.config.settings import Settings
+
+log = logging.getLogger("odradek.cli")
+
+# The metrics have the names of all topics and groups, so only this machine can read them by default.
+METRICS_HOST_DEFAULT: Final = "127.0.0.1"
+METRICS_SETTING: Final = "odradek.metrics.listener"
+
+
+def add_log_arguments(parser: argparse.ArgumentParser, *, level_default: str) -> None:
+    """The logging options of a command that runs a node."""
+    parser.add_argument("--log-format", choices=[form.value for form in LogFormat], default=LogFormat.HUMAN.value, help="default: human")
+    parser.add_argument(
+        "--log-level",
+        action="append",
+        default=[],
+        metavar="[LOGGER=]LEVEL",
+        help=f"{', '.join(LEVEL_BY_NAME)}; of one logger with odradek.net=DEBUG; default: {level_default}",
+    )
+    parser.set_defaults(log_level_default=level_default)
+
+
+def start_logging(options: argparse.Namespace) -> None:
+    """Log to stderr as the options say.
+
+    Raises:
+        CommandFailed: a level does not exist.
+    """
+    level_by_logger = {ROOT_LOGGER_NAME: str(options.log_level_default), **_levels(options.log_level)}
+    configure(sys.stderr, LogFormat(options.log_format), level_by_logger.pop(ROOT_LOGGER_NAME))
+    for name, level in level_by_logger.items():
+        set_level(name, level)
+
+
+def check_start(settings: Settings, *, chosen: Container[str] = ()) -> None:
+    """Log which settings have no effect, and refuse ports in use. `chosen` are the names of settings that the program set itself.
+
+    Raises:
+        CommandFailed: a port is in use.
+    """
+    notice = start_notice(settings, chosen)
+    if notice is not None:
+        log.warning(notice)
+    refuse_ports_in_use(listeners(settings))
+
+
+def add_metrics_argument(parser: argparse.ArgumentParser) -> None:
+    """The metrics option of a command that runs a node."""
+    parser.add_argument(
+        "--metrics-port",
+        type=metrics_address,
+        metavar="[HOST:]PORT",
+        help=f"serve metrics for Prometheus, with consumer lag, at /metrics; default: off; default host: {METRICS_HOST_DEFAULT}",
+    )
+
+
+def metrics_address(text: str) -> MetricsAddress:
+    """The address in an argument of `--metrics-port`, for argparse.
+
+    Raises:
+        argparse.ArgumentTypeError: it is neither a port nor host:port.
+    """
+    host, colon, port = text.rpartition(":")
+    if colon and not host:
+        raise argparse.ArgumentTypeError(f"{text!r} is not [HOST:]PORT")
+    return MetricsAddress(host.strip("[]") or METRICS_HOST_DEFAULT, port_number(port))
+
+
+def take_metrics_setting(properties: dict[str, str]) -> MetricsAddress | None:
+    """Take the address for metrics out of `properties`, because its name is ours and no setting of Kafka's.
+
+    Raises:
+        SettingError: it is no address.
+    """
+    text = properties.pop(METRICS_SETTING, "").strip()
+    try:
+        return metrics_address(text) if text else None
+    except argparse.ArgumentTypeError as error:
+        raise SettingError(f"Invalid value {text} for configuration {METRICS_SETTING}: {error}") from error
+
+
+def run_node(settings: Settings, metrics: MetricsAddress | None = None, *, ready: Callable[[ReadyReport], None] | None = None) -> int:
+    """Run the node of `settings` until it is stopped; returns the exit code. `ready` is called once it serves, instead of `print_ready`.
+
+    Raises:
+        StartRefused: the node cannot start; the message says why.
+    """
+    # Loads asyncio and the broker, which takes longer than reporting an error found before.
+    with without_collector(is_for_good=True):
+        from odradek.broker.main import serve
+
+    line = RecoveryLine(sys.stderr, terminal_columns()) if sys.stderr.isatty() else None
+    try:
+        return serve(
+            settings,
+            ready=ready or print_ready,
+            on_recovery=None if line is None else line.show,
+            on_interrupt=None if line is None else end_line,
+            metrics=metrics,
+        )
+    finally:
+        if line is not None:
+            line.clear()
+
+
+def refuse_ports_in_use(endpoints: Iterable[Endpoint]) -> None:
+    """Try every port before any file is changed, and name the process that uses one.
+
+    The node's own bind can still fail if another process is faster; its message does not name it.
+
+    Raises:
+        CommandFailed: a port is in use.
+    """
+    for endpoint in endpoints:
+        if endpoint.port == 0 or not any(_is_in_use(host, endpoint.port) for host in hosts_to_bind(endpoint.host)):
+            continue
+        from odradek.cli.node.port_owner import owner_of
+
+        owner = owner_of(endpoint.port)
+        host = "every address" if endpoint.host in WILDCARD_HOSTS else endpoint.host
+        raise CommandFailed(
+            f"cannot listen on port {endpoint.port} of {host} for listener {endpoint.name}: "
+            + (f"{owner} has it" if owner is not None else "another process has it"),
+            help_line="stop it, or choose another port (`--port` of `odradek up`, `listeners` in a server.properties)",
+        )
+
+
+def print_ready(report: ReadyReport) -> None:
+    """Print the line that says where the node serves."""
+    print_line("".join(ready_line(report.client_addresses, report.log_directories, report.metrics_address)))
+
+
+def ready_line(client_addresses: Iterable[str], log_directories: Iterable[str], metrics_address: str | None) -> tuple[str, str]:
+    """The line of a node in two parts: where it serves, and what else there is to know."""
+    addresses = ", ".join(client_addresses)
+    metrics = "" if metrics_address is None else f"   metrics: {metrics_address}"
+    # A controller without the role of a broker has none.
+    return (
+        f"Odradek serves Kafka clients at {addresses}" if addresses else "Odradek runs a controller",
+        f"   data: {', '.join(log_directories)}{metrics}   stop: Ctrl-C",
+    )
+
+
+def print_line(line: str) -> None:
+    """Print a line on stdout; flushed, because its reader may wait at a pipe.
+
+    If the reader or the terminal has gone, the node serves all the same.
+    """
+    try:
+        print(line, flush=True)
+    except OSError as error:
+        log.warning("the line with the node's address could not be printed", extra={"reason": str(error)})
+        # The rest of the buffer must not fail again when the process ends.
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
+
+
+def end_line() -> None:
+    """Start a new line after the ^C that the terminal has written."""
+    with contextlib.suppress(OSError):
+        os.write(sys.stderr.fileno(), b"\n")
+
+
+def _is_in_use(host: str, port: int) -> bool:
+    family = socket.AF_INET6 if ":" in host else socket.AF_INET
+    try:
+        with socket.socket(family, socket.SOCK_STREAM) as probe:
+            # As the node does: connections of an earlier node in TIME_WAIT do not count as "in use".
+            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            probe.bind((host, port))
+    except OSError as error:
+        # The node's own bind reports any other error better (an address of another machine, a port for root only).
+        return error.errno == errno.EADDRINUSE
+    return False
+
+
+def _levels(arguments: Iterable[str]) -> Mapping[str, str]:
+    levels = {}
+    for argument in arguments:
+        name, _, level = argument.rpartition("=")
+        if level.upper() not in LEVEL_BY_NAME:
+            allowed = ", ".join(LEVEL_BY_NAME)
+            raise CommandFailed(f"--log-level {argument}: there is no level {level!r}; there are {allowed}", code=ExitCode.WRONG_USAGE)
+        levels[name or ROOT_LOGGER_NAME] = level.upper()
+    return levels

@@ -1,0 +1,166 @@
+"""The folder in which `odradek up --secure` keeps certificates and logins: `DIR.security`, beside the data.
+
+All of it is made once and used again. A copy of the folder makes another machine one of the cluster: it has what the nodes have in common,
+and each makes a certificate of its own, which the common authority signs. A certificate that is about to expire is made anew.
+"""
+
+from __future__ import annotations
+
+import datetime
+import json
+import os
+import secrets
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final
+
+from odradek.base.errors import Misuse
+from odradek.base.quick_dataclass import dataclass
+from odradek.cli.problems import CommandFailed
+from odradek.config.properties import format_properties
+from odradek.config.properties_file import parse_properties_file
+
+USER: Final = "admin"
+PASSWORD_BYTES: Final = 24
+HASH: Final = "scrypt"
+_NODE_PASSWORD: Final = "password"
+_TOKEN_SECRET: Final = "delegation.token.secret.key"
+
+
+@dataclass(frozen=True, slots=True)
+class NodeSecrets:
+    """What every node of a cluster knows: the passwords of `USER` and of the nodes themselves, and what delegation tokens are made with."""
+
+    user_password: str
+    node_password: str
+    token_secret: str
+
+
+@dataclass(frozen=True, slots=True)
+class SecurityFolder:
+    """The names of its files."""
+
+    directory: Path
+
+    @property
+    def properties(self) -> Path:
+        """What clients need; the certificate is in it, so that it can be copied alone."""
+        return self.directory / "client.properties"
+
+    @property
+    def certificate(self) -> Path:
+        """That of the authority: whom clients and nodes trust."""
+        return self.directory / "certificate.pem"
+
+    @property
+    def authority(self) -> Path:
+        """The same with its key. Whoever has it can pass for a node."""
+        return self.directory / "authority.pem"
+
+    @property
+    def node(self) -> Path:
+        """The key and the certificate of the node on this machine."""
+        return self.directory / "node.pem"
+
+    @property
+    def secrets(self) -> Path:
+        """What nodes tell each other to get in."""
+        return self.directory / "nodes.properties"
+
+    @property
+    def users(self) -> Path:
+        """The same user, for servers that speak HTTP."""
+        return self.directory / "users.json"
+
+
+def security_folder_of(data: Path) -> SecurityFolder:
+    """The folder that belongs to a data directory."""
+    return SecurityFolder(data.with_name(f"{data.name}.security"))
+
+
+def complete_folder(folder: SecurityFolder, hosts: Sequence[str]) -> NodeSecrets:
+    """Make what is missing in `folder`. `hosts` are the names by which the node is reached.
+
+    Raises:
+        CommandFailed: a file cannot be written or understood, or the library for certificates is missing.
+    """
+    try:
+        folder.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+        _renew_certificates(folder, hosts)
+        user_password = _user_password(folder)
+        node_password, token_secret = _node_secrets(folder)
+        if not folder.users.exists():
+            _write_users(folder, user_password)
+    except OSError as error:
+        raise CommandFailed(f"{folder.directory} cannot be written: {(error.strerror or str(error)).lower()}") from error
+    except (Misuse, ValueError, KeyError) as error:
+        raise CommandFailed(
+            f"{folder.directory} cannot be used: {error}",
+            help_line="bring its files back from another node; or move it away, and new ones are made, for nodes and for clients",
+        ) from error
+    return NodeSecrets(user_password, node_password, token_secret)
+
+
+def _renew_certificates(folder: SecurityFolder, hosts: Sequence[str]) -> None:
+    try:
+        from odradek.security.self_signed import is_good, issued, new_authority
+    except ImportError as error:
+        raise CommandFailed("--secure makes a certificate, which needs a library", help_line="pip install 'odradek[security]'") from error
+    now = datetime.datetime.now(datetime.UTC)
+    is_renewed = not folder.authority.exists() or not is_good(folder.authority.read_bytes(), (), now)
+    if is_renewed:
+        key, certificate = new_authority(now)
+        _write_secret(folder.authority, key + certificate)
+        folder.certificate.write_text(certificate, encoding="ascii")
+        # It has the certificate of the authority in it.
+        _write_client_properties(folder, _user_password(folder) if folder.properties.exists() else secrets.token_urlsafe(PASSWORD_BYTES))
+    if is_renewed or not folder.node.exists() or not is_good(folder.node.read_bytes(), hosts, now):
+        _write_secret(folder.node, "".join(issued(folder.authority.read_bytes(), hosts, now)))
+
+
+def _user_password(folder: SecurityFolder) -> str:
+    # A node without logins asks only whether there is such a folder.
+    from odradek.security.jaas import parse_login_module
+
+    text = _properties(folder.properties).get("sasl.jaas.config", "")
+    return parse_login_module(text).options["password"]
+
+
+def _write_client_properties(folder: SecurityFolder, password: str) -> None:
+    module = "org.apache.kafka.common.security.plain.PlainLoginModule"
+    settings = {
+        "security.protocol": "SASL_SSL",
+        "ssl.truststore.type": "PEM",
+        "ssl.truststore.certificates": folder.certificate.read_text(encoding="ascii").replace("\n", "\\n"),
+        "sasl.mechanism": "PLAIN",
+        "sasl.jaas.config": f'{module} required username="{USER}" password="{password}";',
+    }
+    # Without the escapes before each = that Java's own writer makes: people copy passwords out of it.
+    _write_secret(folder.properties, "".join(f"{name}={value}\n" for name, value in settings.items()))
+
+
+def _node_secrets(folder: SecurityFolder) -> tuple[str, str]:
+    if not folder.secrets.exists():
+        made = {name: secrets.token_urlsafe(PASSWORD_BYTES) for name in (_NODE_PASSWORD, _TOKEN_SECRET)}
+        _write_secret(folder.secrets, format_properties(made))
+    found = _properties(folder.secrets)
+    return found[_NODE_PASSWORD], found[_TOKEN_SECRET]
+
+
+def _write_users(folder: SecurityFolder, password: str) -> None:
+    from odradek.web.login import password_hash
+
+    salt = secrets.token_urlsafe(PASSWORD_BYTES)
+    user = {"username": USER, "algorithm": HASH, "salt": salt, "password_hash": password_hash(password, salt, HASH)}
+    permission = {"username": USER, "operation": "Write", "resource": ".*"}
+    _write_secret(folder.users, json.dumps({"users": [user], "permissions": [permission]}, indent=2) + "\n")
+
+
+def _properties(path: Path) -> dict[str, str]:
+    return dict(parse_properties_file(str(path), path.read_bytes()).properties)
+
+
+def _write_secret(path: Path, text: str) -> None:
+    """For this user alone, from the first byte on."""
+    with os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "w", encoding="utf-8") as file:
+        file.write(text)

@@ -1,0 +1,120 @@
+"""`odradek start --check FILE`: whether the node would start now, and every reason why not. Nothing is written.
+
+A port or a directory that a running node uses counts as a reason.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import Final
+
+from odradek.base.errors import OdradekError
+from odradek.base.identifiers import uuid_to_text
+from odradek.broker.formatting import inspect_directories
+from odradek.cli.node.run import refuse_ports_in_use
+from odradek.cli.problems import CommandFailed, ExitCode
+from odradek.config.broker.listeners import advertised_listeners, listeners
+from odradek.config.broker.node_settings import NODE_ID, PROCESS_ROLES
+from odradek.config.broker.precedence import metadata_log_directory
+from odradek.config.broker.settings_file import SettingProblems, load_broker_settings, without_effect
+from odradek.config.properties_file import PropertiesFile
+from odradek.config.settings import Settings
+from odradek.storage.directories.meta_properties import MetaProperties, read_meta_properties
+from odradek.storage.directories.metadata_location import check_metadata_location
+from odradek.storage.files.filesystem import FileSystem, RealFileSystem
+
+LABEL_WIDTH: Final = 15
+
+
+@dataclass(slots=True)
+class StartReport:
+    """What the check has found. `settings` is None where they are wrong; then nothing else is checked."""
+
+    settings: Settings | None = None
+    directories: dict[str, MetaProperties | None] = field(default_factory=dict)
+    problems: list[str] = field(default_factory=list)
+
+
+def check(properties: Mapping[str, str], file: PropertiesFile) -> StartReport:
+    """Check everything that a start with `properties` checks before it changes anything."""
+    filesystem = RealFileSystem()
+    report = StartReport()
+    try:
+        settings = report.settings = load_broker_settings(properties, file)
+    except SettingProblems as problems:
+        report.problems += problems.sentences
+        return report
+    for endpoint in listeners(settings):
+        try:
+            refuse_ports_in_use([endpoint])
+        except CommandFailed as failure:
+            report.problems.append(failure.what)
+    found = inspect_directories(settings, filesystem)
+    report.problems += found.problems
+    report.directories = {path: _identity(filesystem, path) for path in found.directories}
+    if not found.problems:
+        try:
+            check_metadata_location(filesystem, metadata_log_directory(settings), found.directories, ())
+        except (OdradekError, OSError) as error:
+            report.problems.append(str(error))
+    return report
+
+
+def print_report(report: StartReport, *, as_json: bool) -> int:
+    """Print the report; the exit code says whether the node would start."""
+    print(json.dumps(_as_data(report)) if as_json else "\n".join(_lines(report)))
+    return ExitCode.REFUSED if report.problems else ExitCode.DONE
+
+
+def _identity(filesystem: FileSystem, path: str) -> MetaProperties | None:
+    try:
+        return read_meta_properties(filesystem, path)
+    except (OdradekError, OSError):
+        # The report has the reason among its problems.
+        return None
+
+
+def _lines(report: StartReport) -> Iterator[str]:
+    settings = report.settings
+    who = "the node" if settings is None else f"node {settings[NODE_ID]} ({', '.join(settings[PROCESS_ROLES])})"
+    yield f"{who} would {'not start' if report.problems else 'start'}"
+    if settings is not None:
+        yield from _block("listens on", [str(endpoint) for endpoint in listeners(settings)])
+        yield from _block("advertises", [str(endpoint) for endpoint in advertised_listeners(settings)])
+        yield from _block("directories", [f"{path}  {_owner(meta)}" for path, meta in report.directories.items()])
+        without = [f"{', '.join(names)} ({reason})" for reason, names in without_effect(settings).items()]
+        yield from _block("without effect", without)
+    yield from _block("wrong", report.problems)
+
+
+def _block(label: str, lines: list[str]) -> Iterator[str]:
+    """`lines` below each other, the label before the first."""
+    for position, line in enumerate(lines):
+        yield f"  {label if position == 0 else '':<{LABEL_WIDTH}} {line}"
+
+
+def _owner(meta: MetaProperties | None) -> str:
+    return "not formatted" if meta is None else f"formatted for node {meta.node_id} of cluster {meta.cluster_id}"
+
+
+def _as_data(report: StartReport) -> dict[str, object]:
+    settings = report.settings
+    return {
+        "would_start": not report.problems,
+        "node_id": None if settings is None else settings[NODE_ID],
+        "roles": [] if settings is None else list(settings[PROCESS_ROLES]),
+        "listeners": [] if settings is None else [str(endpoint) for endpoint in listeners(settings)],
+        "advertised_listeners": [] if settings is None else [str(endpoint) for endpoint in advertised_listeners(settings)],
+        "directories": [{"path": path, **_identity_data(meta)} for path, meta in report.directories.items()],
+        "without_effect": {} if settings is None else without_effect(settings),
+        "problems": report.problems,
+    }
+
+
+def _identity_data(meta: MetaProperties | None) -> dict[str, object]:
+    if meta is None:
+        return {"cluster_id": None, "node_id": None, "directory_id": None}
+    directory_id = None if meta.directory_id is None else uuid_to_text(meta.directory_id)
+    return {"cluster_id": meta.cluster_id, "node_id": meta.node_id, "directory_id": directory_id}

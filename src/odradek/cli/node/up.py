@@ -1,0 +1,129 @@
+"""`odradek up`: starts one node, broker and controller at once, without a configuration file, or with `--nodes` a cluster of several.
+
+A directory that does not exist or is empty is formatted as by `odradek storage format --standalone`, with a new cluster id; a formatted one
+is used as it is. `--config` and `--set` reach every setting of Kafka. What concerns several nodes begins in `up_cluster`, and what a node
+needs to join others in `membership`.
+"""
+
+from __future__ import annotations
+
+import argparse
+import logging
+from functools import partial
+from pathlib import Path
+
+from odradek.broker.formatting import format_if_empty
+from odradek.broker.ready_report import ReadyReport
+from odradek.cli.common.assignments import parse_assignments
+from odradek.cli.node.client_listener import HOST_DEFAULT, PORT_DEFAULT
+from odradek.cli.node.cluster_folder import refuse_cluster
+from odradek.cli.node.companion_choice import add_companion_arguments, check_companions, wants_connect, wants_registry
+from odradek.cli.node.exposure import exposure_notice
+from odradek.cli.node.local_cluster import NODES_MAX
+from odradek.cli.node.membership import cluster_addresses, membership_of
+from odradek.cli.node.properties import (
+    SINGLE_NODE_PROPERTIES,
+    port_number,
+    read_properties_file,
+    up_properties,
+)
+from odradek.cli.node.run import (
+    add_log_arguments,
+    add_metrics_argument,
+    check_start,
+    print_line,
+    print_ready,
+    run_node,
+    start_logging,
+    take_metrics_setting,
+)
+from odradek.cli.node.secured_node import how_clients_connect, is_secured, secured
+from odradek.cli.node.security_folder import SecurityFolder
+from odradek.cli.problems import CommandFailed, ExitCode
+from odradek.config.broker.precedence import log_directories
+from odradek.config.broker.settings_file import load_broker_settings
+from odradek.config.properties_file import PropertiesFile
+from odradek.config.settings import Settings
+
+log = logging.getLogger("odradek.cli")
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--nodes", type=node_count, default=1, metavar="N", help="start a cluster of N nodes on ports in a row; default: 1")
+    parser.add_argument("--join", type=cluster_addresses, metavar="HOST:PORT,...", help="become a member of the cluster that serves there")
+    parser.add_argument("--data", type=Path, metavar="DIR", help="data directory; default: ~/.local/share/odradek")
+    parser.add_argument("--host", help=f"address to listen on; default: {HOST_DEFAULT}, this machine only; 0.0.0.0 is every address")
+    parser.add_argument("--port", type=port_number, help=f"default: {PORT_DEFAULT}; 0 takes any free one")
+    parser.add_argument("--config", type=Path, metavar="FILE", help="a server.properties with Kafka's names")
+    parser.add_argument("--set", action="append", default=[], metavar="NAME=VALUE", help="one setting of Kafka's; can be repeated")
+    parser.add_argument("--secure", action="store_true", help="speak TLS and want a login; says how clients connect")
+    add_companion_arguments(parser)
+    add_metrics_argument(parser)
+    add_log_arguments(parser, level_default="WARN")
+
+
+def run(options: argparse.Namespace) -> int:
+    start_logging(options)
+    file = read_properties_file(options.config) if options.config is not None else PropertiesFile()
+    assignments = parse_assignments(options.set, option="--set")
+    if options.nodes > 1 and options.join is not None:
+        raise CommandFailed("--nodes begins a cluster, and --join becomes a member of another: give one of them", code=ExitCode.WRONG_USAGE)
+    check_companions(options)
+    if options.nodes > 1:
+        # Loads the broker before anything is checked: every node starts with it loaded.
+        from odradek.cli.node.up_cluster import run_cluster
+
+        return run_cluster(options, file, assignments)
+    membership = membership_of(options, file.properties, assignments)
+    given = {**membership.properties, **file.properties}
+    properties = up_properties(
+        host=options.host, port=options.port, data=options.data, file=given, assignments=assignments, is_alone=not membership.properties
+    )
+    logins: SecurityFolder | None = None
+    if is_secured(properties, membership.directory, is_asked=options.secure):
+        properties, logins = secured(properties, membership.directory, options.host)
+    metrics = take_metrics_setting(properties)
+    settings = load_broker_settings(properties, file)
+    check_start(settings, chosen=SINGLE_NODE_PROPERTIES.keys() - file.properties.keys() - assignments.keys())
+    notice = exposure_notice(settings)
+    for path in log_directories(settings):
+        refuse_cluster(Path(path))
+    format_if_empty(settings, joined=membership.cluster_id)
+    if membership.cluster_id is not None:
+        membership.remember()
+    if wants_registry(options) or wants_connect(options):
+        from odradek.cli.node.up_companions import run_with_companions
+
+        _warn(notice)
+        return run_with_companions(options, settings, options.metrics_port or metrics, logins, grows_quorum=bool(membership.properties))
+    member = settings if membership.properties else None
+    return run_node(settings, options.metrics_port or metrics, ready=partial(_say_ready, logins, member, notice))
+
+
+def _say_ready(logins: SecurityFolder | None, member: Settings | None, notice: str | None, report: ReadyReport) -> None:
+    """`member` has the settings of a node among others."""
+    print_ready(report)
+    if logins is not None:
+        print_line(how_clients_connect(logins, report.client_addresses[0]))
+    if member is not None:
+        from odradek.cli.node.quorum_growth import grow_quorum_beside
+        from odradek.cli.node.up_companions import bootstrap_of
+
+        grow_quorum_beside(member, bootstrap_of(member, report.client_addresses))
+    _warn(notice)
+
+
+def _warn(notice: str | None) -> None:
+    if notice is not None:
+        log.warning(notice)
+
+
+def node_count(text: str) -> int:
+    """The number in an argument of `--nodes`, for argparse.
+
+    Raises:
+        argparse.ArgumentTypeError: it is no number of nodes.
+    """
+    if not text.isascii() or not text.isdecimal() or not 1 <= int(text) <= NODES_MAX:
+        raise argparse.ArgumentTypeError(f"{text!r} is not a number of nodes from 1 to {NODES_MAX}")
+    return int(text)

@@ -1,0 +1,124 @@
+"""`odradek up --nodes N`: a cluster on this machine, with one folder, one line that says where it serves, and one Ctrl-C.
+
+Everything that could be in the way is looked at before anything is written: the settings, whose data the folder has, and the ports.
+"""
+
+from __future__ import annotations
+
+import argparse
+import logging
+import os
+from collections.abc import Collection, Mapping
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+
+from odradek.base.structured_log import LogFormat
+from odradek.broker.metrics.address import MetricsAddress
+from odradek.cli.node.cluster_folder import format_nodes, has_fixed_voters, refuse_other_data
+from odradek.cli.node.cluster_run import ClusterRun, NodePlan, ServingNode
+from odradek.cli.node.local_cluster import cluster_properties
+from odradek.cli.node.log_lines import name_node_in_log
+from odradek.cli.node.properties import SINGLE_NODE_PROPERTIES, data_directory_default
+from odradek.cli.node.run import print_line, refuse_ports_in_use, start_logging, take_metrics_setting
+from odradek.cli.node.secured_node import how_clients_connect, is_secured, secured
+from odradek.cli.node.security_folder import SecurityFolder
+from odradek.cli.node.up_companions import Companions, bootstrap_of, companions_of
+from odradek.cli.problems import CommandFailed
+from odradek.config.broker.listeners import WILDCARD_HOSTS, listeners
+from odradek.config.broker.settings_file import load_broker_settings, start_notice
+from odradek.config.properties_file import PropertiesFile
+from odradek.config.settings import Settings
+
+log = logging.getLogger("odradek.cli")
+
+# Beside the directory of a single node, so that one can have both.
+FOLDER_SUFFIX = "-cluster"
+
+
+def run_cluster(options: argparse.Namespace, file: PropertiesFile, assignments: Mapping[str, str]) -> int:
+    """Run `options.nodes` nodes until a signal stops them; returns the exit code.
+
+    Raises:
+        CommandFailed: something is in the way; nothing was changed.
+    """
+    folder = _folder(options.data)
+    given = {**file.properties, **assignments}
+    metrics = options.metrics_port or take_metrics_setting(given)
+    properties = cluster_properties(
+        options.nodes, host=options.host, port=options.port, data=folder, given=given, has_fixed_voters=has_fixed_voters(folder)
+    )
+    logins: SecurityFolder | None = None
+    if is_secured(properties[1], folder, is_asked=options.secure):
+        for node_id, own in properties.items():
+            properties[node_id], logins = secured(own, folder, options.host)
+    settings_by_node = {node_id: load_broker_settings(own, file) for node_id, own in properties.items()}
+    notice = start_notice(settings_by_node[1], SINGLE_NODE_PROPERTIES.keys() - given.keys())
+    if notice is not None:
+        log.warning(notice)
+    if options.host in WILDCARD_HOSTS:
+        log.warning("clients on other machines are told localhost for most nodes: --host NAME names this machine as they know it")
+    refuse_other_data(folder, options.nodes)
+    _refuse_ports_in_use(settings_by_node)
+    _format(folder, settings_by_node)
+    plans = {
+        node_id: NodePlan(settings, _metrics_of(metrics, node_id), partial(_prepare, options, folder, settings_by_node, node_id))
+        for node_id, settings in settings_by_node.items()
+    }
+    companions = companions_of(options, settings_by_node[1], logins)
+    return ClusterRun(plans, partial(_say_serving, folder, settings_by_node, companions, logins), companions).run()
+
+
+def _folder(data: Path | None) -> Path:
+    if data is not None:
+        return data.absolute()
+    single = data_directory_default(os.environ)
+    return single.with_name(single.name + FOLDER_SUFFIX)
+
+
+def _refuse_ports_in_use(settings_by_node: Mapping[int, Settings]) -> None:
+    for node_id, settings in settings_by_node.items():
+        try:
+            refuse_ports_in_use(listeners(settings))
+        except CommandFailed as failure:
+            first, last = (listeners(settings_by_node[one]) for one in (1, len(settings_by_node)))
+            rows = " and ".join(f"{low.port} to {high.port}" for low, high in zip(first, last, strict=True))
+            raise CommandFailed(
+                f"node {node_id} {failure.what}", help_line=f"stop it, or choose other ports with --port: the nodes need {rows}"
+            ) from failure
+
+
+def _metrics_of(first: MetricsAddress | None, node_id: int) -> MetricsAddress | None:
+    """Ports in a row, like those for clients."""
+    return first if first is None or first.port == 0 else replace(first, port=first.port + node_id - 1)
+
+
+def _format(folder: Path, settings_by_node: Mapping[int, Settings], only: Collection[int] | None = None) -> None:
+    for node_id in format_nodes(folder, settings_by_node, only):
+        log.warning(f"node {node_id} had no data any more: it begins anew and copies what the others have")
+
+
+def _prepare(options: argparse.Namespace, folder: Path, settings_by_node: Mapping[int, Settings], node_id: int) -> None:
+    """A directory can be lost while the cluster runs, too."""
+    _format(folder, settings_by_node, (node_id,))
+    start_logging(options)
+    name_node_in_log(node_id, LogFormat(options.log_format))
+
+
+def _say_serving(
+    folder: Path,
+    settings_by_node: Mapping[int, Settings],
+    companions: Companions | None,
+    logins: SecurityFolder | None,
+    nodes: Mapping[int, ServingNode],
+) -> None:
+    addresses = ",".join(address for node in nodes.values() for address in node.client_addresses)
+    metrics = ", ".join(node.metrics_address for node in nodes.values() if node.metrics_address is not None)
+    shown = f"   metrics: {metrics}" if metrics else ""
+    connecting = "" if logins is None else f"\n{how_clients_connect(logins, addresses)}"
+    line = (f"Odradek serves Kafka clients at {addresses}", f"   nodes: {len(nodes)}   data: {folder}{shown}   stop: Ctrl-C{connecting}")
+    if companions is None:
+        print_line("".join(line))
+    else:
+        bootstrap = ",".join(bootstrap_of(settings_by_node[node_id], node.client_addresses) for node_id, node in nodes.items())
+        companions.start(bootstrap, line)

@@ -1,0 +1,174 @@
+"""`odradek up --registry --connect`: a schema registry and a worker of Connect beside the nodes, all with one Ctrl-C.
+
+Each is a process of its own, so that comparing schemas and moving data take no time from producers and consumers. They begin once the nodes
+serve, and are stopped before they are. Where the nodes want a login, they have that of a node, and get it through their standard input.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import logging
+import signal
+import subprocess
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+from typing import Final, final
+
+from odradek.base.own_program import own_program
+from odradek.broker.authentication.own_clients import own_client_settings
+from odradek.broker.metrics.address import MetricsAddress
+from odradek.cli.node.client_listener import HOST_DEFAULT
+from odradek.cli.node.cluster_run import ClusterRun, NodePlan, ServingNode
+from odradek.cli.node.companion_choice import connect_port, registry_port, wants_connect, wants_registry
+from odradek.cli.node.run import print_line, ready_line, start_logging
+from odradek.cli.node.secured_node import how_clients_connect
+from odradek.cli.node.security_folder import SecurityFolder
+from odradek.config.broker.listeners import broker_listeners
+from odradek.config.broker.node_settings import NODE_ID
+from odradek.config.broker.own_listener import own_address
+from odradek.config.broker.precedence import log_directories
+from odradek.config.settings import Settings
+
+log = logging.getLogger("odradek.cli")
+
+PROGRAM: Final = "odradek.cli.node.companion_process"
+REGISTRY: Final = "registry"
+CONNECT: Final = "connect"
+SERVER_BY_KIND: Final = {REGISTRY: "registry", CONNECT: "worker of Connect"}
+# What a stop waits for responses that are under way, and for tasks.
+STOP_S: Final = 5.0
+
+
+@final
+class ServerBeside:
+    """The process of one server; `words` are arguments of its command."""
+
+    def __init__(self, kind: str, words: Sequence[str], login: Mapping[str, str]) -> None:
+        self.kind = kind
+        self._words = words
+        self._login = json.dumps(login).encode() + b"\n"
+        self._bootstrap = ""
+        self._process: subprocess.Popen[bytes] | None = None
+
+    def start(self, bootstrap: str, line: tuple[str, str] = ("", "")) -> None:
+        """Begin it. Once it serves it prints `line`, with its own address between the two parts."""
+        self._bootstrap = bootstrap
+        # In a group of its own, a Ctrl-C of the terminal does not reach it: it is stopped in good order.
+        command = own_program(PROGRAM, self.kind, *line, "-b", bootstrap, *self._words)
+        self._process = subprocess.Popen(command, stdin=subprocess.PIPE, process_group=0)
+        assert self._process.stdin is not None
+        with suppress(BrokenPipeError):  # it has ended already, which `look_after` finds out
+            self._process.stdin.write(self._login)
+            self._process.stdin.flush()
+
+    def look_after(self) -> bool:
+        """Start it again if it was killed; False if it has ended by itself, which it has given a reason for."""
+        if self._process is None or (code := self._process.poll()) is None:
+            return True
+        self._process = None
+        if code >= 0:
+            return False
+        log.error(f"the {SERVER_BY_KIND[self.kind]} was ended by {signal.Signals(-code).name}; it is started again")
+        self.start(self._bootstrap)
+        return True
+
+    def ask_to_stop(self) -> None:
+        if self._process is not None:
+            self._process.terminate()
+
+    def stop(self) -> None:
+        """Wait for it, or kill it."""
+        if self._process is None:
+            return
+        try:
+            self._process.wait(STOP_S)
+        except subprocess.TimeoutExpired:
+            self._process.kill()
+            self._process.wait()
+        self._process = None
+
+
+@final
+class Companions:
+    """All servers beside the nodes (`cluster_run.Companion`)."""
+
+    def __init__(self, servers: Sequence[ServerBeside]) -> None:
+        self._servers = servers
+
+    def start(self, bootstrap: str, line: tuple[str, str]) -> None:
+        """The registry says where the nodes serve, with its own address in that line; a worker has a line of its own."""
+        if all(one.kind != REGISTRY for one in self._servers):
+            print_line("".join(line))
+        for one in self._servers:
+            one.start(bootstrap, (f"{line[0]}   schemas:", line[1]) if one.kind == REGISTRY else ("Odradek moves data at", ""))
+
+    def look_after(self) -> bool:
+        return all(one.look_after() for one in self._servers)
+
+    def stop(self) -> None:
+        for one in self._servers:
+            one.ask_to_stop()
+        for one in self._servers:
+            one.stop()
+
+
+def companions_of(options: argparse.Namespace, settings: Settings, logins: SecurityFolder | None = None) -> Companions | None:
+    """The servers that the options of `odradek up` ask for, beside a node with `settings`; with `logins` they want one, too."""
+    login = own_client_settings(settings)
+    log_words = ["--log-format", options.log_format, *(word for level in options.log_level for word in ("--log-level", level))]
+    ports = {}
+    if wants_registry(options):
+        ports[REGISTRY] = registry_port(options)
+    if wants_connect(options):
+        ports[CONNECT] = connect_port(options)
+    servers = [
+        ServerBeside(kind, [*_listening(kind, options.host or HOST_DEFAULT, logins), "--port", str(port), *log_words], login)
+        for kind, port in ports.items()
+    ]
+    return Companions(servers) if servers else None
+
+
+def _listening(kind: str, host: str, logins: SecurityFolder | None) -> list[str]:
+    """Where a server listens, and whom it lets in."""
+    if logins is None:
+        return ["--host", host]
+    users = ["--users", str(logins.users)]
+    if kind == REGISTRY:
+        return ["--host", host, *users, "--tls-certificate", str(logins.node), "--tls-key", str(logins.node)]
+    # A worker has no TLS, and its passwords shall not cross a network in the clear.
+    return ["--host", HOST_DEFAULT, *users]
+
+
+def bootstrap_of(settings: Settings, client_addresses: Sequence[str]) -> str:
+    """Where companions reach a node that serves at these addresses."""
+    if not own_client_settings(settings):
+        return ",".join(client_addresses)
+    listeners = zip(broker_listeners(settings), client_addresses, strict=True)
+    return own_address(settings, {endpoint.name: int(address.rpartition(":")[2]) for endpoint, address in listeners})
+
+
+def run_with_companions(
+    options: argparse.Namespace, settings: Settings, metrics: MetricsAddress | None, logins: SecurityFolder | None, *, grows_quorum: bool
+) -> int:
+    """Run one node and its companions until a signal stops all; returns the exit code.
+
+    `logins` are those of `--secure`; `grows_quorum` is for a node among others.
+    """
+    node_id = settings[NODE_ID]
+    companions = companions_of(options, settings, logins)
+    assert companions is not None, "the options ask for some"
+
+    def on_serving(nodes: Mapping[int, ServingNode]) -> None:
+        node = nodes[node_id]
+        first, last = ready_line(node.client_addresses, log_directories(settings), node.metrics_address)
+        if logins is not None:
+            last += f"\n{how_clients_connect(logins, node.client_addresses[0])}"
+        companions.start(bootstrap_of(settings, node.client_addresses), (first, last))
+        if grows_quorum:
+            from odradek.cli.node.quorum_growth import grow_quorum_beside
+
+            grow_quorum_beside(settings, bootstrap_of(settings, node.client_addresses))
+
+    return ClusterRun({node_id: NodePlan(settings, metrics, partial(start_logging, options))}, on_serving, companions).run()

@@ -1,0 +1,1 @@
+"""Tables, JSON, YAML, colours and progress lines."""

@@ -1,0 +1,65 @@
+"""The progress of recovery as one line of a terminal, overwritten until it is done and then removed.
+
+It appears only if opening the logs takes more than two seconds. Where stderr is no terminal, the log has the progress instead.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, TextIO
+
+from odradek.cli.output.status_line import StatusLine
+
+if TYPE_CHECKING:
+    from odradek.storage.recovery.progress import RecoveryProgress
+
+# A shorter recovery needs no progress.
+SHOWN_AFTER_MS = 2_000
+_KIBI = 1024
+_UNITS = ("B", "KiB", "MiB", "GiB", "TiB")
+
+
+class RecoveryLine:
+    """Writes the line to `stream`, which is a terminal `columns` wide."""
+
+    def __init__(self, stream: TextIO, columns: int) -> None:
+        self._line = StatusLine(stream, columns)
+
+    def show(self, progress: RecoveryProgress) -> None:
+        """Show the progress; removes the line when recovery is done."""
+        if progress.is_over:
+            self.clear()
+            return
+        if progress.elapsed_ms >= SHOWN_AFTER_MS:
+            self._line.show(recovery_text(progress))
+
+    def clear(self) -> None:
+        """Remove the line."""
+        self._line.clear()
+
+
+def recovery_text(progress: RecoveryProgress) -> str:
+    """One sentence: partitions, bytes, rate, time left."""
+    parts = [f"opening logs: {progress.logs_done:,} of {progress.logs_total:,} partitions"]
+    if progress.bytes_total:
+        parts.append(f"{bytes_text(progress.bytes_done)} of {bytes_text(progress.bytes_total)} read again")
+    if progress.bytes_done and progress.bytes_per_s:
+        parts.append(f"{bytes_text(progress.bytes_per_s)}/s")
+        left_ms = progress.left_ms
+        if left_ms is not None and progress.bytes_total:
+            parts.append(f"{duration_text(left_ms)} left")
+    return ", ".join(parts)
+
+
+def bytes_text(size: int) -> str:
+    """`size` with a unit and three or four digits."""
+    amount, unit = float(size), 0
+    while amount >= _KIBI and unit < len(_UNITS) - 1:
+        amount /= _KIBI
+        unit += 1
+    return f"{amount:.1f} {_UNITS[unit]}" if unit else f"{size} B"
+
+
+def duration_text(duration_ms: int) -> str:
+    """Seconds, or minutes and seconds; rounded up, so that 0 means done."""
+    seconds = -(-duration_ms // 1000)
+    return f"{seconds} s" if seconds < 60 else f"{seconds // 60} min {seconds % 60} s"

@@ -1,0 +1,76 @@
+"""What a command says in the end: lines for `-o`, notes and failures, and the exit code that follows from them."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+from collections.abc import Sequence
+from dataclasses import field
+from typing import Final
+
+from odradek.base.quick_dataclass import dataclass
+from odradek.cli.output.table import JSON, TABLE, Row, lines_of, terminal_width
+from odradek.cli.problems import CommandFailed, ExitCode, described
+
+YAML: Final = "yaml"
+OUTPUTS: Final = (TABLE, JSON, YAML)
+
+
+@dataclass(slots=True)
+class Report:
+    """The output of a command, and its failures. `done_count` tells a partial failure from a complete one.
+
+    `notes` are for people and go to stderr, away from programs that read the lines.
+    """
+
+    lines: list[str] = field(default_factory=list)
+    failures: list[CommandFailed] = field(default_factory=list)
+    done_count: int = 0
+    notes: list[str] = field(default_factory=list)
+
+    @property
+    def exit_code(self) -> ExitCode:
+        if not self.failures:
+            return ExitCode.DONE
+        return ExitCode.PARTLY_DONE if self.done_count else self.failures[0].code
+
+    def show(self) -> ExitCode:
+        """Print it, failures on stderr; returns the exit code."""
+        for line in self.lines:
+            print(line)
+        sys.stdout.flush()
+        for note in self.notes:
+            print(note, file=sys.stderr)
+        for failure in self.failures:
+            print(described(failure.what, failure.why, failure.help_line), file=sys.stderr)
+        return self.exit_code
+
+
+def listing(output: str, columns: Sequence[str], rows: Sequence[Row], *, none: str, dispensable: Sequence[str] = ()) -> Report:
+    """A report of rows. A table without rows gets the note `none`."""
+    if not rows and output == TABLE:
+        # A script may rely on the headings; at a terminal they would stand alone.
+        return Report([] if terminal_width() is not None else lines_of(output, columns, rows), notes=[f"none: {none}"])
+    return Report(lines_of(output, columns, rows, dispensable=dispensable))
+
+
+def add_output_argument(parser: argparse.ArgumentParser, outputs: Sequence[str] = OUTPUTS) -> None:
+    """The option `-o`."""
+    parser.add_argument(
+        "-o",
+        "--output",
+        choices=outputs,
+        action=_Output,
+        default=TABLE,
+        help="json: one object a line; yaml: a list",
+    )
+
+
+class _Output(argparse.Action):
+    """YAML is JSON for every command; `main` has it rewritten."""
+
+    def __call__(
+        self, parser: argparse.ArgumentParser, namespace: argparse.Namespace, values: object, option_string: str | None = None
+    ) -> None:
+        namespace.output = JSON if values == YAML else values
+        namespace.is_yaml = values == YAML

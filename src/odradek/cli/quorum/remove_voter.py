@@ -1,0 +1,51 @@
+"""`odradek quorum remove-voter`: takes the vote of a controller away, for good or before it is replaced
+(`kafka-metadata-quorum remove-controller`).
+"""
+
+from __future__ import annotations
+
+import argparse
+
+from odradek.cli.cluster.status import SILENT_MS_MIN
+from odradek.cli.common.cluster_command import Report, add_change_arguments, add_cluster_arguments, change, is_wanted, not_wanted
+from odradek.cli.problems import CommandFailed
+from odradek.cli.quorum.voters import changed, node_number, refuse_fixed_voters, refused
+from odradek.client.admin.admin_client import AdminClient
+from odradek.client.errors import Refused
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("node", metavar="NODE", type=node_number, help="the node id of a controller that votes")
+    add_cluster_arguments(parser)
+    add_change_arguments(parser)
+
+
+def run(options: argparse.Namespace) -> int:
+    node_id: int = options.node
+
+    async def effect(admin: AdminClient) -> Report:
+        quorum = await admin.describe_quorum()
+        refuse_fixed_voters(quorum)
+        voter = quorum.voters.get(node_id)
+        if voter is None:
+            raise CommandFailed(f"node {node_id} has no vote; those that have one are {', '.join(map(str, quorum.voters))}")
+        if len(quorum.voters) == 1:
+            raise CommandFailed(
+                f"node {node_id} is the only one that votes", help_line="give another one a vote first: odradek quorum add-voter"
+            )
+        if options.dry_run:
+            return changed(options.output, node_id, "would not vote", len(quorum.voters) - 1)
+        if not is_wanted(options, f"Take the vote of node {node_id} away, which leaves {len(quorum.voters) - 1}?"):
+            return not_wanted()
+        try:
+            await admin.remove_voter(node_id, voter.directory_id)
+        except Refused as error:
+            raise refused(f"node {node_id} keeps its vote", error) from error
+        done = changed(options.output, node_id, "does not vote", len(quorum.voters) - 1)
+        silent_ms = quorum.silent_ms(node_id)
+        if silent_ms is not None and silent_ms < SILENT_MS_MIN:
+            # It may join by itself (`controller.quorum.auto.join.enable`), and the next node that joins gives votes to all who are there.
+            done.notes.append(f"node {node_id} still runs, and may get a vote again: stop it if it is to stay without")
+        return done
+
+    return change(options, effect)

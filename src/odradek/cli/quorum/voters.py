@@ -1,0 +1,50 @@
+"""What the two commands share that change who votes."""
+
+from __future__ import annotations
+
+import argparse
+from typing import Final
+
+from odradek.base.error_codes import ErrorCode
+from odradek.base.identifiers import ZERO_UUID
+from odradek.cli.common.cluster_command import Report, failed
+from odradek.cli.output.table import lines_of
+from odradek.cli.problems import CommandFailed
+from odradek.client.core.cluster_calls import QuorumDescription
+from odradek.client.errors import Refused
+
+NODE_ID_MAX: Final = 2**31 - 1
+_HELP_BY_CODE: Final = {ErrorCode.REQUEST_TIMED_OUT: "it may still happen: look with `odradek quorum describe` before trying again"}
+
+
+def refuse_fixed_voters(quorum: QuorumDescription) -> None:
+    """Refuse a change where `controller.quorum.voters` names the voters, which are then known without their directories.
+
+    Raises:
+        CommandFailed: it does.
+    """
+    if any(voter.directory_id == ZERO_UUID for voter in quorum.voters.values()):
+        raise CommandFailed(
+            "the voters of this cluster are fixed by controller.quorum.voters",
+            help_line="`odradek feature set kraft.version=1` makes them changeable; there is no way back",
+        )
+
+
+def node_number(text: str) -> int:
+    """A node id, for argparse."""
+    if not text.isascii() or not text.isdecimal() or int(text) > NODE_ID_MAX:
+        raise argparse.ArgumentTypeError(f"{text!r} is not a node id")
+    return int(text)
+
+
+def refused(what: str, error: Refused) -> CommandFailed:
+    """The controller did not change the voters."""
+    return failed(what, error, _HELP_BY_CODE.get(ErrorCode(error.code)))
+
+
+def changed(output: str, node_id: int, result: str, voters_count: int) -> Report:
+    """What became of a voter; people are told where the new number of voters is a poor one."""
+    row = {"node": node_id, "result": result, "voters": voters_count}
+    is_even = voters_count % 2 == 0
+    notes = [f"{voters_count} voters are no safer than {voters_count - 1}: an odd number is better"] if is_even else []
+    return Report(lines_of(output, tuple(row), [row]), done_count=1, notes=notes)

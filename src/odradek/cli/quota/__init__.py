@@ -1,0 +1,29 @@
+"""`odradek quota`: say how much users, clients and addresses may use."""
+
+from typing import Final
+
+from odradek.cli.entry import Entry
+
+COMMAND: Final = Entry(
+    "say how much users, clients and addresses may use",
+    verbs={
+        "list": Entry(
+            "list quotas, in plain sentences",
+            "odradek.cli.quota.list",
+            examples=("odradek quota list --user alice", "odradek quota list -o json"),
+        ),
+        "set": Entry(
+            "set how much somebody may use",
+            "odradek.cli.quota.set",
+            examples=(
+                "odradek quota set --user alice --client-id reporting --fetch 10MB --yes",
+                "odradek quota set --user '*' --processor 50 --dry-run",
+            ),
+        ),
+        "remove": Entry(
+            "take quotas away",
+            "odradek.cli.quota.remove",
+            examples=("odradek quota remove --user alice --fetch --dry-run", "odradek quota remove --ip 10.0.0.7 --yes"),
+        ),
+    },
+)

@@ -1,0 +1,117 @@
+"""What the commands of `odradek quota` have in common: for whom (`--user alice`), how much (`--fetch 10MB`), and what they show.
+
+A quota is for a user, a client id, both together, or an address; `*` in their place is whoever has none that names them.
+"""
+
+from __future__ import annotations
+
+import argparse
+import math
+from collections.abc import Callable, Mapping, Sequence
+from typing import Final
+
+from odradek.cli.cluster.replica_moves import byte_rate
+from odradek.cli.output.report import Report
+from odradek.cli.output.table import TABLE, json_lines
+from odradek.cli.problems import CommandFailed, ExitCode
+from odradek.client.core.quota_calls import QuotaEntity, Quotas
+from odradek.security.quota_keys import (
+    CLIENT_ID,
+    CONNECTION_CREATION_RATE,
+    CONSUMER_BYTE_RATE,
+    CONTROLLER_MUTATION_RATE,
+    IP,
+    PRODUCER_BYTE_RATE,
+    REQUEST_PERCENTAGE,
+    USER,
+)
+from odradek.security.quota_sentences import quota_sentence
+
+EVERY_OTHER: Final = "*"
+# How the options are called that name somebody.
+_OPTION_OF: Final = {USER: "user", CLIENT_ID: "client_id", IP: "ip"}
+
+
+def _limit(text: str) -> float:
+    try:
+        value = float(text.removesuffix("%"))
+    except ValueError:
+        value = -1
+    if not 0 < value < math.inf:
+        raise argparse.ArgumentTypeError(f"{text!r} is no number above 0")
+    return value
+
+
+# By the quota: the short option beside Kafka's own name, what stands for its value, its type, and its line in the help.
+_QUOTAS: Final[Mapping[str, tuple[str, str, Callable[[str], float], str]]] = {
+    PRODUCER_BYTE_RATE: ("--produce", "RATE", byte_rate, "bytes a second to each broker, as 10MB or 20MiB"),
+    CONSUMER_BYTE_RATE: ("--fetch", "RATE", byte_rate, "bytes a second from each broker"),
+    REQUEST_PERCENTAGE: ("--processor", "PERCENT", _limit, "time of one processor of each broker"),
+    CONTROLLER_MUTATION_RATE: ("--partitions", "N", _limit, "partitions created and deleted a second"),
+    CONNECTION_CREATION_RATE: ("--connections", "N", _limit, "new connections a second, of an address"),
+}
+
+
+def add_whom_arguments(parser: argparse.ArgumentParser) -> None:
+    """For whom."""
+    parser.add_argument("--user", metavar="USER", help="'*' is whoever has no quota that names them, here and below")
+    parser.add_argument("--client-id", metavar="NAME", help="with --user: this client of that user")
+    parser.add_argument("--ip", metavar="ADDRESS")
+
+
+def add_quota_arguments(parser: argparse._ActionsContainer, *, has_values: bool) -> None:
+    """How much, or only of what."""
+    for quota, (option, metavar, of_text, line) in _QUOTAS.items():
+        names = (option, f"--{quota.replace('_', '-')}")
+        if has_values:
+            parser.add_argument(*names, dest=quota, type=of_text, metavar=metavar, help=line)
+        else:
+            parser.add_argument(*names, dest=quota, action="store_true")
+
+
+def whom(options: argparse.Namespace) -> QuotaEntity:
+    """For whom the options are; nobody where none is given."""
+    given = {kind: getattr(options, option) for kind, option in _OPTION_OF.items()}
+    if given[IP] is not None and (given[USER] is not None or given[CLIENT_ID] is not None):
+        raise CommandFailed("a quota is for an address, or for users and clients", code=ExitCode.WRONG_USAGE)
+    for kind, name in given.items():
+        if name == "":
+            raise CommandFailed(f"--{kind} names nobody", code=ExitCode.WRONG_USAGE)
+    return tuple(sorted((kind, None if name == EVERY_OTHER else name) for kind, name in given.items() if name is not None))
+
+
+def named_entity(options: argparse.Namespace) -> QuotaEntity:
+    """As `whom`, where somebody has to be named."""
+    entity = whom(options)
+    if not entity:
+        raise CommandFailed("whose quota? give --user, --client-id or --ip", code=ExitCode.WRONG_USAGE)
+    return entity
+
+
+def given_quotas(options: argparse.Namespace) -> dict[str, float]:
+    """The quotas that the options name; their values are only there with `has_values`."""
+    return {quota: value for quota in _QUOTAS if (value := getattr(options, quota))}
+
+
+def quotas_report(output: str, found: Mapping[QuotaEntity, Quotas], *, result: str | None = None, none: str) -> Report:
+    """Sentences for people; `result` says what has become of the quotas."""
+    listed = [
+        (dict(entity), quota, value)
+        for entity in sorted(found, key=lambda one: [(kind, name is not None, name or "") for kind, name in one])
+        for quota, value in sorted(found[entity].items())
+    ]
+    if output != TABLE:
+        return Report(json_lines([_row(entity, quota, value, result) for entity, quota, value in listed]))
+    if not listed:
+        return Report(notes=[f"none: {none}"])
+    return Report(_sentences(listed, "" if result is None else f"{result}: "))
+
+
+def _sentences(listed: Sequence[tuple[Mapping[str, str | None], str, float]], before: str) -> list[str]:
+    return [f"{before}{quota_sentence(entity, quota, value)}" for entity, quota, value in listed]
+
+
+def _row(entity: Mapping[str, str | None], quota: str, value: float, result: str | None) -> dict[str, object]:
+    """A quota for programs, with names as the options take them."""
+    named = {option: (entity[kind] or EVERY_OTHER) if kind in entity else None for kind, option in _OPTION_OF.items()}
+    return {**named, "quota": quota, "value": value} | ({} if result is None else {"result": result})

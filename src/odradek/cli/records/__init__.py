@@ -1,0 +1,23 @@
+"""`odradek produce`, `consume` and `generate`: write and read records."""
+
+from typing import Final
+
+from odradek.cli.entry import Entry
+
+PRODUCE: Final = Entry(
+    "write records to a topic, from standard input or files",
+    "odradek.cli.records.produce",
+    examples=("odradek produce orders < orders.ndjson", "odradek produce orders customers.csv --key-from id"),
+)
+
+CONSUME: Final = Entry(
+    "print the records of a topic",
+    "odradek.cli.records.consume",
+    examples=("odradek consume orders --from '2 hours ago' -e", "odradek consume orders --where 'value.amount > 100' -o json"),
+)
+
+GENERATE: Final = Entry(
+    "make sample data: people, their orders and clicks, sensors",
+    "odradek.cli.records.generate",
+    examples=("odradek generate orders --seed 7 > orders.ndjson", "odradek generate clicks --to clicks --rate 50 -n 100 --skew 1"),
+)

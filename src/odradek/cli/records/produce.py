@@ -1,0 +1,109 @@
+"""`odradek produce TOPIC`: records from standard input or from files, as kcat -P and kafka-console-producer take them, and more."""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import sys
+import time
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from odradek.cli.common.allocator_tuning import keep_freed_memory
+from odradek.cli.common.assignments import parse_assignments
+from odradek.cli.common.chosen_cluster import add_bootstrap_arguments, settings_for
+from odradek.cli.common.cluster_registry import add_registry_argument, registry_of
+from odradek.cli.common.durations import timestamp_ms
+from odradek.cli.common.target_topic import find_topic
+from odradek.cli.problems import CommandFailed, ExitCode
+from odradek.cli.records.record_input import FORMATS
+from odradek.cli.records.record_writing import STANDARD_INPUT, RecordWriting
+from odradek.config.client.producer_settings import PRODUCER_SETTINGS
+
+if TYPE_CHECKING:
+    from odradek.cli.records.schema_encoding import SchemaEncoder
+
+# A file is written in larger batches than an application's records: each costs a request's share. With their headers they are below
+# what topics and requests take, where nobody has changed that; a topic that takes less gets them in parts.
+BATCH_BYTES: Final = 1_000_000
+CODECS: Final = ("none", "gzip", "snappy", "lz4", "zstd")
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.usage = "%(prog)s TOPIC [FILE...] [options]"
+    parser.add_argument("topic", metavar="TOPIC")
+    parser.add_argument("files", nargs="*", default=[STANDARD_INPUT], metavar="FILE", help="default: standard input, a record a line")
+    parser.add_argument("-f", "--format", choices=FORMATS, help="default: by the name; raw: a record a file; records: as consume -o json")
+    keys = parser.add_mutually_exclusive_group()
+    keys.add_argument("-k", "--key", metavar="KEY", help="the key of every record")
+    keys.add_argument("-K", "--key-delimiter", metavar="TEXT", help="what stands between key and value in a line")
+    keys.add_argument("--key-from", metavar="FIELD", help="the field of each value that is its key, such as customer.id")
+    parser.add_argument("-H", "--header", action="append", default=[], metavar="NAME=VALUE", help="of every record; can be repeated")
+    parser.add_argument("-p", "--partition", type=int, metavar="N", help="default: by the key")
+    parser.add_argument("--timestamp", type=timestamp_ms, metavar="TIME", help="default: now")
+    parser.add_argument("-Z", "--empty-is-null", action="store_true", help="an empty value deletes its key (a tombstone)")
+    parser.add_argument("-z", "--compression", choices=CODECS, default="none")
+    schemas = parser.add_argument_group("Avro, Protobuf and JSON Schema")
+    add_registry_argument(schemas, "take the newest schema there")
+    schemas.add_argument("--schema", type=Path, metavar="FILE", help="register and use this .avsc, .proto or .json")
+    schemas.add_argument("--message", metavar="NAME", help="which one, if a .proto has several")
+    schemas.add_argument("--subject", metavar="NAME", help="instead of TOPIC-value")
+    schemas.add_argument("--schema-in-header", action="store_true", help="put the schema's id into a header")
+    add_bootstrap_arguments(parser)
+    parser.add_argument("--set", action="append", default=[], metavar="NAME=VALUE", help="a setting of Kafka's producer")
+
+
+def run(options: argparse.Namespace) -> int:
+    own = settings_for(PRODUCER_SETTINGS, options)
+    settings = {
+        "batch.size": str(BATCH_BYTES),
+        **own,
+        "compression.type": options.compression,
+        **parse_assignments(options.set, option="--set"),
+    }
+    keep_freed_memory()
+    return asyncio.run(_produce(options, settings, _encoder(options)))
+
+
+def _encoder(options: argparse.Namespace) -> SchemaEncoder | None:
+    """What makes values of a schema, if that is asked for: a registry of the context alone changes nothing."""
+    if not (options.registry or options.schema or options.message or options.subject or options.schema_in_header):
+        return None
+    registry = registry_of(options)
+    if registry is None:
+        raise CommandFailed("a schema needs a registry", help_line="add --registry http://127.0.0.1:8081", code=ExitCode.WRONG_USAGE)
+    from odradek.cli.records.schema_encoding import SchemaEncoder
+
+    return SchemaEncoder(
+        registry,
+        options.topic,
+        schema_file=options.schema,
+        message=options.message,
+        subject=options.subject,
+        has_id_in_header=options.schema_in_header,
+    )
+
+
+async def _produce(options: argparse.Namespace, settings: dict[str, str], encoder: SchemaEncoder | None) -> int:
+    from odradek.client.producer import Producer
+
+    failure: CommandFailed | None = None
+    async with Producer(options.bootstrap, settings) as producer:
+        await find_topic(producer, options.topic, settings)
+        writing = RecordWriting(options, producer, encoder, time.monotonic)
+        try:
+            await writing.run()
+        except CommandFailed as error:
+            # What stands before a mistake is written, so that the rest can follow when it is mended.
+            failure = error
+        await producer.flush()
+        written, lost, reason = writing.outcome()
+    if failure is not None:
+        before = f"what stands before it is written: {written:,} record{'s' * (written != 1)}" if written else None
+        raise CommandFailed(failure.what, why=failure.why or before, help_line=failure.help_line, code=failure.code)
+    if sys.stderr.isatty():
+        print(f"{written:,} record{'s' * (written != 1)} written to {options.topic}", file=sys.stderr)
+    if reason is not None:
+        code = ExitCode.PARTLY_DONE if written else ExitCode.REFUSED
+        raise CommandFailed(f"{lost:,} of {written + lost:,} records were not written: {reason}", code=code)
+    return ExitCode.DONE

@@ -1,0 +1,212 @@
+"""From files or standard input to a producer: plain lines many at a time, and everything else record by record."""
+
+from __future__ import annotations
+
+import argparse
+import io
+import sys
+from collections.abc import AsyncGenerator, Callable, Iterable, Iterator
+from contextlib import closing
+from typing import TYPE_CHECKING, BinaryIO, Final, final
+
+from odradek.base.errors import Misuse, OdradekError
+from odradek.cli.common.assignments import parse_assignments
+from odradek.cli.output.status_line import status_line
+from odradek.cli.problems import CommandFailed, ExitCode
+from odradek.cli.records.input_progress import InputProgress
+from odradek.cli.records.read_ahead import ReadAhead
+from odradek.cli.records.record_input import LINES, InputRecord, field_of, format_of, line_blocks, records_in
+from odradek.client.core.line_block import LineBlock
+from odradek.client.delivery import Delivery
+from odradek.client.errors import ClientError
+from odradek.client.producer import BufferFull, Producer
+from odradek.config.client.producer_settings import MAX_REQUEST_SIZE
+from odradek.records.record import Header
+
+if TYPE_CHECKING:
+    from odradek.cli.records.schema_encoding import SchemaEncoder
+
+STANDARD_INPUT: Final = "-"
+PROGRESS_AFTER_S: Final = 2.0
+# More often nobody can read it.
+PROGRESS_EVERY_S: Final = 0.2
+# What is read before there is room for it.
+BLOCKS_AHEAD: Final = 4
+RECORDS_AHEAD: Final = 10_000
+
+
+@final
+class RecordWriting:
+    """Writes what the options of `odradek produce` name."""
+
+    def __init__(self, options: argparse.Namespace, producer: Producer, encoder: SchemaEncoder | None, now_s: Callable[[], float]) -> None:
+        self._options = options
+        self._producer = producer
+        self._encoder = encoder
+        self._now_s = now_s
+        self._began_s = now_s()
+        self._tells_from_s = 0.0
+        self._headers = parse_assignments(options.header, option="--header")
+        self._delimiter = None if options.key_delimiter is None else options.key_delimiter.encode().decode("unicode_escape").encode()
+        self._line, self._source = status_line(), InputProgress()
+        self._count = 0
+        self._error: ClientError | None = None
+        # The lines that are placed now, of which file they are, and how many of it came before them.
+        self._lines: LineBlock | None = None
+        self._name = ""
+        self._lines_before = 0
+
+    async def run(self) -> None:
+        """Read to the end, or to the first record that could not be written.
+
+        Raises:
+            CommandFailed: the input cannot be read, or does not fit.
+        """
+        options = self._options
+        formats = {options.format or format_of(name) for name in options.files}
+        given = (options.key, self._delimiter, options.key_from, options.partition, options.timestamp, self._encoder)
+        try:
+            if formats == {LINES} and not any(one is not None for one in given) and not self._headers and not options.empty_is_null:
+                await self._producer.send_stream(options.topic, self._read_lines())
+            else:
+                await self._run_by_record()
+        except ClientError as error:
+            self._error = error
+        except Misuse as error:
+            raise self._unsendable(error) from error
+        finally:
+            self._line.clear()
+
+    def outcome(self) -> tuple[int, int, ClientError | None]:
+        """How many records were written and how many were not, and why."""
+        done = self._producer.statistics()
+        return done.records, done.errors, self._error
+
+    def _unsendable(self, error: Misuse) -> CommandFailed:
+        """What the producer does not take, and where it stands."""
+        where = f"record {self._count + 1:,}"
+        if self._lines is not None:
+            where = f"{_title(self._name)}, line {self._lines_before + self._lines.passed:,}"
+        help_line = f"--set {MAX_REQUEST_SIZE.name}=BYTES, and max.message.bytes of the topic, allow larger ones"
+        return CommandFailed(f"{where}: {error}", help_line=help_line, code=ExitCode.WRONG_USAGE)
+
+    async def _read_lines(self) -> AsyncGenerator[LineBlock, None]:
+        async for blocks in ReadAhead(self._line_blocks(), BLOCKS_AHEAD):
+            for name, lines in blocks:
+                if name != self._name:
+                    self._name, self._lines_before = name, 0
+                self._lines = lines
+                yield lines
+                self._count += lines.count
+                self._lines_before += lines.passed
+                self._told()
+
+    async def _run_by_record(self) -> None:
+        if self._options.partition is not None:
+            await self._check_partition()
+        under_way: list[Delivery] = []
+        async for records in ReadAhead(self._records(), RECORDS_AHEAD):
+            for record in records:
+                delivery = self._send(record)
+                while delivery is None:
+                    await self._producer.room()
+                    delivery = self._send(record)
+                under_way.append(delivery)
+                self._count += 1
+            self._told()
+            under_way = self._left(under_way)
+            if self._error is not None:
+                return
+        await self._producer.flush()
+        self._left(under_way)
+
+    async def _check_partition(self) -> None:
+        """A number that was mistyped is told at once: the producer would wait for such a partition to be added."""
+        topic, index = self._options.topic, self._options.partition
+        count = await self._producer.partitions(topic)
+        if not 0 <= index < count:
+            raise CommandFailed(f"topic {topic} has the partitions 0 to {count - 1}, and not {index}", code=ExitCode.REFUSED)
+
+    def _send(self, record: InputRecord) -> Delivery | None:
+        """None where there is no room for it."""
+        options = self._options
+        key = record.key if options.key is None else options.key.encode()
+        if options.key_from is not None:
+            key = field_of(record, options.key_from)
+        headers = {**(record.headers or {}), **{name: value.encode() for name, value in self._headers.items()}}
+        value = None if options.empty_is_null and not record.value else record.value
+        named = [Header(name, content) for name, content in headers.items()]
+        if self._encoder is not None and value is not None:
+            try:
+                value = self._encoder.value(record, named)
+            except OdradekError as error:
+                what = f"record {self._count + 1:,} does not fit the schema: {error}"
+                raise CommandFailed(what, code=ExitCode.WRONG_USAGE) from error
+        try:
+            return self._producer.send(
+                options.topic,
+                value,
+                key=key,
+                partition=options.partition,
+                headers=named,
+                timestamp_ms=record.timestamp_ms if options.timestamp is None else options.timestamp,
+            )
+        except BufferFull:
+            return None
+
+    def _left(self, under_way: Iterable[Delivery]) -> list[Delivery]:
+        """Those that are not done; of the others, the first error is kept."""
+        left: list[Delivery] = []
+        for one in under_way:
+            if not one.is_done:
+                left.append(one)
+            elif self._error is None:
+                self._error = one.error
+        return left
+
+    def _told(self) -> None:
+        now_s = self._now_s()
+        elapsed_s = now_s - self._began_s
+        if elapsed_s > PROGRESS_AFTER_S and now_s >= self._tells_from_s:
+            # Where a file stands is asked of its thread, which takes its time.
+            self._tells_from_s = now_s + PROGRESS_EVERY_S
+            self._line.show(f"{self._count:,} records, {self._count / elapsed_s:,.0f} a second{self._source.left_text(now_s)}")
+
+    # What is read, in a thread
+
+    def _line_blocks(self) -> Iterator[tuple[str, LineBlock]]:
+        for name in self._options.files:
+            with closing(self._opened(name)) as file:
+                # Blank lines are no records.
+                for lines in line_blocks(file, _title(name), is_blank_kept=False):
+                    yield name, lines
+
+    def _records(self) -> Iterator[InputRecord]:
+        for name in self._options.files:
+            with closing(self._opened(name)) as file:
+                yield from records_in(file, _title(name), self._options.format or format_of(name), self._delimiter)
+
+    def _opened(self, name: str) -> BinaryIO:
+        if name == STANDARD_INPUT:
+            if sys.stdin.isatty():
+                print("type records, one a line; Ctrl-D ends", file=sys.stderr)
+            file = _standard_input()
+        else:
+            try:
+                file = io.FileIO(name)
+            except OSError as error:
+                raise CommandFailed(f"cannot read {name}: {(error.strerror or str(error)).lower()}", code=ExitCode.WRONG_USAGE) from error
+        self._source.begin(file, self._now_s())
+        return file
+
+
+def _standard_input() -> BinaryIO:
+    """Without a buffer: a thread that waits with one for a terminal could not be left alone at the end."""
+    try:
+        return io.FileIO(sys.stdin.fileno(), closefd=False)
+    except (OSError, ValueError):
+        return sys.stdin.buffer
+
+
+def _title(name: str) -> str:
+    return "standard input" if name == STANDARD_INPUT else name

@@ -1,0 +1,152 @@
+"""What goes into a topic by a schema: lines, objects and rows become Avro, Protobuf or JSON with a schema of the registry."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, Final, final
+
+from odradek.cli.common.chosen_registry import with_versions
+from odradek.cli.problems import CommandFailed, ExitCode
+from odradek.cli.records.record_input import InputRecord
+from odradek.cli.schema.file import read_schema_file
+from odradek.config.client import serde_settings as setting
+from odradek.records.record import Header
+from odradek.schema.parsed_schema import SchemaType
+from odradek.serde.errors import RegistryRefused
+from odradek.serde.registered_schema import RegisteredSchema, Schema
+from odradek.serde.registry_client import RegistryClient
+
+# The bytes of a value; the id of the schema may go into the headers.
+Writer = Callable[[Any, list[Header]], bytes | None]
+IN_HEADER: Final = "HeaderSchemaIdSerializer"
+
+
+@final
+class SchemaEncoder:
+    """For the values of one topic."""
+
+    def __init__(
+        self,
+        registry: RegistryClient,
+        topic: str,
+        *,
+        schema_file: Path | None,
+        message: str | None,
+        subject: str | None,
+        has_id_in_header: bool,
+    ) -> None:
+        """With a file its schema is registered, else the newest of the subject is taken. `message` is one of a schema of Protobuf.
+
+        Raises:
+            CommandFailed: there is no such schema or message, or the registry does not want it.
+        """
+        name = subject or f"{topic}-value"
+        self._registry = registry
+        self._topic = topic
+        try:
+            if schema_file is None:
+                self._schema = registry.latest(name)
+                self._message = self._chosen_message(self._schema.schema, message, name)
+            else:
+                schema = with_versions(registry, read_schema_file(schema_file))
+                # Before anything is registered.
+                self._message = self._chosen_message(schema, message, str(schema_file))
+                registered = registry.register(name, schema)
+                assert registered.id is not None, "what was registered has an id"
+                self._schema = registry.schema(registered.id)
+        except RegistryRefused as error:
+            help_line = "--schema FILE registers one, --subject names another" if schema_file is None else None
+            raise CommandFailed(str(error), help_line=help_line, code=ExitCode.REFUSED) from error
+        except ImportError as error:
+            raise _missing_library(error) from error
+        self._settings = {setting.USE_SCHEMA_ID.name: self._schema.id} | (
+            {setting.VALUE_SCHEMA_ID_SERIALIZER.name: IN_HEADER} if has_id_in_header else {}
+        )
+        self._is_string = False
+        self._of_row: Callable[[Any], Any] = lambda cells: cells
+        try:
+            self._write = self._writer(self._schema)
+        except ImportError as error:
+            raise _missing_library(error) from error
+
+    def value(self, record: InputRecord, headers: list[Header]) -> bytes | None:
+        """The value of a record by the schema; a tombstone stays one.
+
+        Raises:
+            SerdeError: it does not fit.
+        """
+        if record.value is None:
+            return None
+        return self._write(self._data(record), headers)
+
+    def _data(self, record: InputRecord) -> Any:
+        if record.fields is not None:
+            return self._of_row(record.fields) if record.is_row else record.fields
+        text = (record.value or b"").decode("utf-8", "surrogateescape")
+        try:
+            return text if self._is_string else json.loads(text)
+        except ValueError:
+            return text
+
+    def _chosen_message(self, schema: Schema, wanted: str | None, where: str) -> str:
+        """The full name of the message that is written; nothing where the format has none."""
+        if schema.schema_type is not SchemaType.PROTOBUF:
+            if wanted is not None:
+                raise CommandFailed(f"--message is for Protobuf, and {where} is {schema.schema_type}", code=ExitCode.WRONG_USAGE)
+            return ""
+        from odradek.serde.protobuf_files import FileOfMessages
+
+        file = FileOfMessages(schema, self._registry.referenced(schema))
+        names = file.names
+        if not names:
+            raise CommandFailed(f"{where} has no message", code=ExitCode.WRONG_USAGE)
+        known = f"{where} has {', '.join(names)}"
+        if wanted is None:
+            if len(names) > 1:
+                raise CommandFailed(
+                    "which message are the values?", why=known, help_line="--message NAME says it", code=ExitCode.WRONG_USAGE
+                )
+            return names[0]
+        found = file.full_name_of(wanted)
+        if found is None:
+            raise CommandFailed(f"there is no message {wanted}", why=known, code=ExitCode.WRONG_USAGE)
+        return found
+
+    def _writer(self, registered: RegisteredSchema) -> Writer:
+        match registered.schema.schema_type:
+            case SchemaType.AVRO:
+                return self._avro_writer(registered)
+            case SchemaType.JSON:
+                from odradek.serde.json_schema_serde import JsonSchemaSerde
+
+                serde = JsonSchemaSerde(self._registry, settings=self._settings)
+                return lambda data, headers: serde.serialize(self._topic, data, headers=headers)
+            case _:
+                return self._protobuf_writer(registered)
+
+    def _avro_writer(self, registered: RegisteredSchema) -> Writer:
+        from odradek.serde.avro_json import AvroFromJson
+        from odradek.serde.avro_parsing import parse_avro
+        from odradek.serde.avro_serde import AvroSerde
+
+        referenced = {name: one.text for name, one in self._registry.referenced(registered.schema).items()}
+        schema = parse_avro(registered.schema.text, referenced, is_strict=True).schema
+        self._is_string = schema == "string"
+        self._of_row = AvroFromJson(schema, is_text=True).value
+        reading, serde = AvroFromJson(schema), AvroSerde(self._registry, settings=self._settings)
+        return lambda data, headers: serde.serialize(self._topic, reading.value(data), headers=headers)
+
+    def _protobuf_writer(self, registered: RegisteredSchema) -> Writer:
+        from odradek.serde.protobuf_data import message_of
+        from odradek.serde.protobuf_files import FileOfMessages
+        from odradek.serde.protobuf_serde import ProtobufSerde
+
+        file = FileOfMessages(registered.schema, self._registry.referenced(registered.schema))
+        kind, serde = file.class_of(self._message), ProtobufSerde(self._registry, settings=self._settings)
+        return lambda data, headers: serde.serialize(self._topic, message_of(kind, data), headers=headers)
+
+
+def _missing_library(error: ImportError) -> CommandFailed:
+    return CommandFailed(f"schemas need more libraries: {error}", help_line="pip install 'odradek[serde]'")

@@ -1,0 +1,112 @@
+"""Writes records to a topic at a rate, with a live line, until they end or somebody presses Ctrl-C; what is under way still arrives."""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import signal
+import sys
+import time
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from typing import Final, final
+
+from odradek.cli.common.chosen_cluster import settings_for
+from odradek.cli.common.rate_limiter import Pace
+from odradek.cli.common.target_topic import find_topic
+from odradek.cli.output.status_line import status_line
+from odradek.cli.problems import ExitCode
+from odradek.client.delivery import Delivery
+from odradek.client.producer import BufferFull, Producer
+from odradek.config.client.producer_settings import PRODUCER_SETTINGS
+
+# Records between two looks at the clock, at what has failed, and at the network.
+STRIDE: Final = 256
+SHOW_EVERY_S: Final = 0.5
+
+
+@final
+@dataclass(frozen=True, slots=True)
+class Message:
+    """What goes into a record."""
+
+    value: bytes
+    key: bytes | None = None
+
+
+@contextmanager
+def interruption() -> Iterator[asyncio.Event]:
+    """An event that Ctrl-C sets, where it would end everything at once elsewhere."""
+    stopped = asyncio.Event()
+    loop = asyncio.get_running_loop()
+    # Only the main thread has signals.
+    with suppress(RuntimeError, ValueError, NotImplementedError):
+        loop.add_signal_handler(signal.SIGINT, stopped.set)
+    try:
+        yield stopped
+    finally:
+        with suppress(RuntimeError, ValueError, NotImplementedError):
+            loop.remove_signal_handler(signal.SIGINT)
+
+
+def produce_steadily(options: argparse.Namespace, topic: str, messages: Iterator[Message], *, rate: float | None, count: int | None) -> int:
+    """Write the messages to the cluster of `options`; `count` is how many there will be, where that is known."""
+    settings = settings_for(PRODUCER_SETTINGS, options)
+    return asyncio.run(_produce(options.bootstrap, settings, topic, messages, rate=rate, count=count))
+
+
+async def _produce(
+    bootstrap: str, settings: Mapping[str, str], topic: str, messages: Iterator[Message], *, rate: float | None, count: int | None
+) -> int:
+    began_s = shown_s = time.monotonic()
+    pace = Pace(rate, began_s)
+    line = status_line()
+    written = 0
+    under_way: list[Delivery] = []
+
+    def settle() -> None:
+        """Forget what is written. Raises what the first one failed with that is not."""
+        nonlocal under_way
+        for delivery in under_way:
+            if delivery.error is not None:
+                raise delivery.error
+        under_way = [delivery for delivery in under_way if not delivery.is_done]
+
+    with interruption() as stopped:
+        async with Producer(bootstrap, settings) as producer:
+            await find_topic(producer, topic, settings)
+            for message in messages:
+                has_paused = False
+                while not stopped.is_set() and (pause_s := pace.pause_s(time.monotonic())):
+                    has_paused = True
+                    with suppress(TimeoutError):
+                        await asyncio.wait_for(stopped.wait(), pause_s)
+                if stopped.is_set():
+                    break
+                while True:
+                    try:
+                        under_way.append(producer.send(topic, message.value, key=message.key))
+                        break
+                    except BufferFull:
+                        await producer.room()
+                pace.count()
+                written += 1
+                if written % STRIDE == 0 or has_paused:
+                    settle()
+                    await asyncio.sleep(0)
+                    now_s = time.monotonic()
+                    if now_s - shown_s > SHOW_EVERY_S:
+                        shown_s = now_s
+                        line.show(_progress(written, count, now_s - began_s))
+            await producer.flush()
+            settle()
+        line.clear()
+        print(f"{written:,} record{'s' * (written != 1)} written to {topic}", file=sys.stderr)
+        return ExitCode.INTERRUPTED if stopped.is_set() else ExitCode.DONE
+
+
+def _progress(written: int, count: int | None, elapsed_s: float) -> str:
+    rate = written / elapsed_s
+    left = "" if count is None else f", {(count - written) / rate:,.0f} s left"
+    return f"{written:,} records, {rate:,.0f} a second{left}"

@@ -1,0 +1,112 @@
+"""Keys and values as what they mean, by the schema that they were written with. What cannot be decoded stays bytes.
+
+Why it cannot is told once for each schema. A registry that cannot be reached is left alone for a while, so that records go on being shown.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Sequence
+from typing import Any, Final, final
+from uuid import UUID
+
+from odradek.base.errors import OdradekError
+from odradek.cli.records.shown_data import Decoded, plain
+from odradek.client.core.fetched_part import ConsumerRecord
+from odradek.records.record import Header
+from odradek.schema.parsed_schema import SchemaType
+from odradek.serde.errors import RegistryRefused, RegistryUnreachable, SerdeError
+from odradek.serde.frame import KEY_HEADER, VALUE_HEADER, Frame, read_frame
+from odradek.serde.registry_client import RegistryClient
+from odradek.serde.schema_choice import SchemaChoice
+
+ASK_AGAIN_S: Final = 30.0
+REASONS_MAX: Final = 10
+REFUSED_MAX: Final = 10_000
+
+# The data of a payload with a schema: topic, data, whether it is a key, headers.
+Reader = Callable[[str, bytes, bool, Sequence[Header]], Any]
+
+
+@final
+class SchemaDecoder:
+    """Asks a registry for schemas, and waits for it: do not use it in an event loop."""
+
+    def __init__(
+        self,
+        registry: RegistryClient,
+        tell: Callable[[str], None],
+        *,
+        is_expected: bool,
+        now_s: Callable[[], float] = time.monotonic,
+    ) -> None:
+        """With `is_expected`, a value without a schema is worth a word too."""
+        self._registry = registry
+        self._choice = SchemaChoice(registry, None, subject=None, rules=None)
+        self._tell = tell
+        self._is_expected = is_expected
+        self._now_s = now_s
+        self._readers: dict[SchemaType, Reader] = {}
+        self._told: set[object] = set()
+        self._refused: set[int | UUID] = set()
+        self._asks_from_s = 0.0
+
+    def record(self, record: ConsumerRecord) -> ConsumerRecord:
+        """The record with its key and value decoded, and without the headers that say how."""
+        key, value = self._decoded(record, record.key, is_key=True), self._decoded(record, record.value, is_key=False)
+        if key is record.key and value is record.value:
+            return record
+        done = {name for name, one, before in ((KEY_HEADER, key, record.key), (VALUE_HEADER, value, record.value)) if one is not before}
+        headers = [header for header in record.headers if header.key not in done]
+        return ConsumerRecord(record.topic, record.partition, record.offset, record.timestamp_ms, key, value, headers)
+
+    def _decoded(self, record: ConsumerRecord, data: bytes | None, *, is_key: bool) -> Any:
+        if data is None:
+            return None
+        try:
+            frame = read_frame(data, record.headers, is_key=is_key)
+        except SerdeError as error:
+            if self._is_expected and not is_key:
+                self._say("no schema", record, error)
+            return data
+        if frame.schema_id in self._refused or self._now_s() < self._asks_from_s:
+            return data
+        try:
+            return self._read(record, data, frame, is_key=is_key)
+        except RegistryUnreachable as error:
+            self._asks_from_s = self._now_s() + ASK_AGAIN_S
+            self._say("registry", record, error)
+        except (OdradekError, ImportError) as error:
+            # Whatever begins with a zero looks like a value with a schema: a number of Java's, for example.
+            if isinstance(error, RegistryRefused | ImportError) and len(self._refused) < REFUSED_MAX:
+                self._refused.add(frame.schema_id)
+            if not is_key:
+                self._say(frame.schema_id, record, error)
+        return data
+
+    def _read(self, record: ConsumerRecord, data: bytes, frame: Frame, *, is_key: bool) -> Any:
+        kind = self._choice.written_with(frame, record.topic, is_key=is_key).schema.schema_type
+        if kind is SchemaType.JSON:
+            return frame.payload
+        reader = self._readers.get(kind)
+        if reader is None:
+            reader = self._readers[kind] = self._reader_of(kind)
+        return Decoded(reader(record.topic, data, is_key, record.headers))
+
+    def _reader_of(self, kind: SchemaType) -> Reader:
+        if kind is SchemaType.AVRO:
+            from odradek.serde.avro_serde import AvroSerde
+
+            avro = AvroSerde(self._registry)
+            return lambda topic, data, is_key, headers: plain(avro.deserialize(topic, data, is_key=is_key, headers=headers))
+        # This one comes first, because it names what to install where it is missing.
+        from odradek.serde.protobuf_serde import ProtobufSerde  # isort: skip
+        from odradek.serde.protobuf_data import message_data
+
+        protobuf = ProtobufSerde(self._registry)
+        return lambda topic, data, is_key, headers: message_data(protobuf.deserialize(topic, data, is_key=is_key, headers=headers))
+
+    def _say(self, about: object, record: ConsumerRecord, error: Exception) -> None:
+        if about not in self._told and len(self._told) < REASONS_MAX:
+            self._told.add(about)
+            self._tell(f"offset {record.offset} of {record.topic}-{record.partition} is shown as its bytes: {error}")

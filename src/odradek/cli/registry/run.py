@@ -1,0 +1,73 @@
+"""`odradek registry`: a schema registry over any Kafka cluster, for every client of Confluent's.
+
+Here are the options; `odradek.cli.registry.serving` serves, and is only imported where its libraries are installed.
+"""
+
+from __future__ import annotations
+
+import argparse
+from importlib.util import find_spec
+from pathlib import Path
+from typing import Final
+
+from odradek.cli.common.chosen_cluster import add_bootstrap_arguments
+from odradek.cli.node.client_listener import HOST_DEFAULT
+from odradek.cli.node.properties import port_number
+from odradek.cli.node.run import add_log_arguments, start_logging
+from odradek.cli.problems import CommandFailed
+
+LIBRARIES: Final = ("starlette", "uvicorn")
+PORT_DEFAULT: Final = 8081
+TOPIC_DEFAULT: Final = "_schemas"
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    # `odradek up` has this module for its port, and no schemas.
+    from odradek.schema.compatibility import CompatibilityLevel
+
+    add_bootstrap_arguments(parser)
+    parser.add_argument("--host", default=HOST_DEFAULT, help=f"address to listen on; default: {HOST_DEFAULT}, this machine only")
+    parser.add_argument("--port", type=port_number, default=PORT_DEFAULT, help=f"default: {PORT_DEFAULT}; 0 takes any free one")
+    parser.add_argument("--topic", default=TOPIC_DEFAULT, help=f"where the schemas are kept; default: {TOPIC_DEFAULT}")
+    parser.add_argument(
+        "--compatibility",
+        type=str.upper,
+        choices=list(CompatibilityLevel),
+        default=CompatibilityLevel.BACKWARD,
+        metavar="LEVEL",
+        help="what new versions have to fit to where nothing is configured; default: BACKWARD",
+    )
+    parser.add_argument("--tls-certificate", type=Path, metavar="FILE", help="serve HTTPS with this certificate (PEM, with its chain)")
+    parser.add_argument("--tls-key", type=Path, metavar="FILE", help="its key, if that is in a file of its own")
+    parser.add_argument("--users", type=Path, metavar="FILE", help="let only these in, with Basic or Bearer login; default: everybody")
+    parser.add_argument("--advertised-host", metavar="HOST", help="where other registries of the same topic reach this one")
+    parser.add_argument("--requests-per-second", type=_rate, metavar="N", help="refuse what one address asks beyond; default: no limit")
+    add_log_arguments(parser, level_default="WARN")
+
+
+def require_libraries(what: str, extra: str = "registry") -> None:
+    """Raises CommandFailed if a library is missing that `what` needs. `extra` is what installs it."""
+    missing = [name for name in LIBRARIES if find_spec(name) is None]
+    if missing:
+        raise CommandFailed(
+            f"{what} needs {' and '.join(missing)}, which {'is' if len(missing) == 1 else 'are'} not installed",
+            help_line=f"pip install 'odradek[{extra}]'",
+        )
+
+
+def run(options: argparse.Namespace) -> int:
+    require_libraries("this command")
+    start_logging(options)
+    from odradek.cli.registry.serving import run_registry
+
+    return run_registry(options)
+
+
+def _rate(text: str) -> float:
+    try:
+        rate = float(text)
+    except ValueError:
+        rate = 0.0
+    if not 0 < rate < 1e9:
+        raise argparse.ArgumentTypeError(f"{text!r} is no number of requests")
+    return rate

@@ -1,0 +1,58 @@
+"""Runs the registry of `odradek registry` until it is stopped."""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import gc
+from collections.abc import Callable
+
+from odradek.cli.node.run import print_line
+from odradek.cli.problems import ExitCode
+from odradek.registry.leadership import ElectionSettings
+from odradek.registry.registry import Rules
+from odradek.registry.schemas_topic import TopicSettings
+from odradek.registry.serving import RegistrySettings, serving_registry
+from odradek.schema.compatibility import CompatibilityLevel
+from odradek.schema.formats import parse
+from odradek.web.limits import Limits
+from odradek.web.login import UserFile
+from odradek.web.serving import ServerAddress, TlsFiles, stopped_by_signal
+
+
+def run_registry(options: argparse.Namespace, on_serving: Callable[[str], None] | None = None) -> int:
+    """Serve as the options say; returns the exit code. `on_serving` gets the address, instead of a line on stdout.
+
+    Raises:
+        NoBrokerReached: the cluster cannot be reached.
+        StartRefused: the address or the topic is not as it has to be.
+    """
+    certificate, key = options.tls_certificate, options.tls_key
+    settings = RegistrySettings(
+        topic=TopicSettings(bootstrap=options.bootstrap, topic=options.topic, client=options.client_settings),
+        address=ServerAddress(options.host, options.port),
+        rules=Rules(level=CompatibilityLevel(options.compatibility)),
+        election=ElectionSettings(host=options.advertised_host),
+        login=None if options.users is None else UserFile.read(options.users, has_resources=True),
+        limits=Limits(requests_per_second=options.requests_per_second),
+        tls=None if certificate is None else TlsFiles(certificate=str(certificate), key=None if key is None else str(key)),
+    )
+    try:
+        asyncio.run(_serve(settings, on_serving))
+    finally:
+        gc.enable()
+    return ExitCode.DONE
+
+
+async def _serve(settings: RegistrySettings, on_serving: Callable[[str], None] | None) -> None:
+    # Nearly everything that a start makes is kept, so collections would only look at it again and again, then and later.
+    gc.disable()
+    async with serving_registry(settings, parse) as served:
+        gc.freeze()
+        gc.enable()
+        if on_serving is None:
+            topic = settings.topic
+            print_line(f"Odradek serves schemas at {served.url}   topic: {topic.topic} at {topic.bootstrap}   stop: Ctrl-C")
+        else:
+            on_serving(served.url)
+        await stopped_by_signal()

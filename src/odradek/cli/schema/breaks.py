@@ -1,0 +1,138 @@
+"""`odradek schema breaks`: whom a new schema breaks. The registry has the versions, the cluster has the groups.
+
+Records of any version that is kept may still be in a topic, and a consumer may have any of them as its own. So the new schema is compared
+with each, both ways, whatever the level of the subject. Exit code 1 says that a group reads the topic and a version does not fit.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import re
+from collections.abc import Collection, Sequence
+from pathlib import Path
+from typing import Final
+
+from odradek.cli.common.chosen_registry import add_registry_arguments, chosen_registry, earlier_schemas, parsed, settings_of_subject
+from odradek.cli.common.cluster_command import Report, add_cluster_arguments, perform
+from odradek.cli.output.table import JSON, table_lines, terminal_width
+from odradek.cli.problems import CommandFailed, ExitCode
+from odradek.cli.schema.differences import both_ways, difference_data, difference_lines
+from odradek.cli.schema.file import add_type_argument, read_schema_file
+from odradek.cli.topic.arguments import described_topics
+from odradek.client.admin.admin_client import AdminClient
+from odradek.client.core.group_description import CONSUMER, CONSUMER_PROTOCOL_TYPE, GroupDescription
+from odradek.client.core.group_lag import PartitionLag, total_lag
+from odradek.client.core.group_listing import CLASSIC
+from odradek.schema.compatibility import Incompatibility
+from odradek.schema.formats import under_policy
+
+# TopicNameStrategy, with the context of the registry in front of it: `:.staging:orders-value`.
+_SUBJECT: Final = re.compile(r"(?::[^:]*:)?(?P<topic>.+)-(?:value|key)", re.DOTALL)
+_VERSION_COLUMNS: Final = ("version", "new_reads_old", "old_reads_new")
+_GROUP_COLUMNS: Final = ("group", "state", "members", "lag")
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("file", type=Path, metavar="FILE", help="the new schema")
+    parser.add_argument("--subject", required=True, help="where it would be registered")
+    parser.add_argument("--topic", help="which topic has its records; default: the subject without -value or -key")
+    add_type_argument(parser)
+    add_registry_arguments(parser)
+    add_cluster_arguments(parser)
+
+
+def run(options: argparse.Namespace) -> int:
+    topic = options.topic or _topic_of(options.subject)
+    with chosen_registry(options) as registry:
+        _, policy = settings_of_subject(registry, options.subject)
+        new = under_policy(parsed(registry, read_schema_file(options.file, options.type), str(options.file)), policy)
+        verdicts = [both_ways(new, old) for old in earlier_schemas(registry, options.subject, policy)]
+
+    async def report(admin: AdminClient) -> Report:
+        described_topics(await admin.describe_topics([topic]), [topic])
+        groups = await _groups_that_read(admin, topic)
+        unfit = [one.version for one in verdicts if one.differences]
+        failures = [_broken(options, topic, len(groups), unfit)] if groups and unfit else []
+        if options.output == JSON:
+            return Report([json.dumps(_as_data(options.subject, topic, verdicts, groups), ensure_ascii=False)], failures)
+        return Report(_lines(options.subject, topic, verdicts, groups), failures)
+
+    return perform(options, report)
+
+
+def _topic_of(subject: str) -> str:
+    found = _SUBJECT.fullmatch(subject)
+    if found is None:
+        raise CommandFailed(
+            f"{subject} does not say which topic has its records",
+            why="only subjects that end in -value or -key begin with the name of a topic",
+            help_line="name it with --topic",
+            code=ExitCode.WRONG_USAGE,
+        )
+    return found["topic"]
+
+
+async def _groups_that_read(admin: AdminClient, topic: str) -> list[dict[str, object]]:
+    """The consumer groups with a member that subscribes to the topic, or with an offset in it."""
+    listed = await admin.list_groups(types=(CLASSIC, CONSUMER))
+    names = [group.group_id for group in listed if group.protocol_type in ("", CONSUMER_PROTOCOL_TYPE)]
+    # One that was deleted meanwhile reads nothing.
+    described = (await admin.describe_groups(names)).done.values()
+    lags = await admin.group_lags(described)
+    rows = [_group_row(group, [one for one in lags[group.group_id] if one.partition.topic == topic], topic) for group in described]
+    return [row for row in rows if row is not None]
+
+
+def _group_row(group: GroupDescription, partitions: Collection[PartitionLag], topic: str) -> dict[str, object] | None:
+    readers = [
+        member
+        for member in group.members
+        if topic in member.subscribed_topics or any(partition.topic == topic for partition in member.assignment)
+    ]
+    if not readers and not partitions:
+        return None
+    return {"group": group.group_id, "state": group.state, "members": len(readers), "lag": total_lag(one.lag for one in partitions)}
+
+
+def _broken(options: argparse.Namespace, topic: str, group_count: int, unfit: Sequence[int]) -> CommandFailed:
+    versions = f"version{'s' if len(unfit) > 1 else ''} {', '.join(map(str, unfit))}"
+    groups = "1 group that reads" if group_count == 1 else f"{group_count} groups that read"
+    return CommandFailed(
+        f"{options.file} breaks {groups} {topic}: it does not fit {versions} of {options.subject}",
+        help_line="give new fields a default and keep old ones, or write such records to a new topic",
+    )
+
+
+def _lines(subject: str, topic: str, verdicts: Sequence[Incompatibility], groups: Sequence[dict[str, object]]) -> list[str]:
+    width = terminal_width()
+    lines = table_lines(_GROUP_COLUMNS, groups, width=width) if groups else [f"no consumer group reads {topic}"]
+    rows = [
+        {
+            "version": one.version,
+            "new_reads_old": "no" if one.new_cannot_read else "yes",
+            "old_reads_new": "no" if one.old_cannot_read else "yes",
+        }
+        for one in verdicts
+    ]
+    lines += ["", *(table_lines(_VERSION_COLUMNS, rows, width=width) if rows else [f"{subject} has no version yet"])]
+    for one in verdicts:
+        if one.new_cannot_read:
+            lines += ["", f"what was written with version {one.version} cannot be read:", *difference_lines(one.new_cannot_read)]
+        if one.old_cannot_read:
+            lines += ["", f"who has version {one.version} cannot read new records:", *difference_lines(one.old_cannot_read)]
+    return lines
+
+
+def _as_data(subject: str, topic: str, verdicts: Sequence[Incompatibility], groups: Sequence[dict[str, object]]) -> dict[str, object]:
+    versions = [
+        {
+            "version": one.version,
+            "new_reads_old": not one.new_cannot_read,
+            "old_reads_new": not one.old_cannot_read,
+            "new_cannot_read": difference_data(one.new_cannot_read),
+            "old_cannot_read": difference_data(one.old_cannot_read),
+        }
+        for one in verdicts
+    ]
+    return {"subject": subject, "topic": topic, "groups": list(groups), "versions": versions}

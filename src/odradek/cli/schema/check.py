@@ -1,0 +1,45 @@
+"""`odradek schema check`: would a registry take this schema as the next version of a subject, and if not, why. Exit code 1 says no."""
+
+from __future__ import annotations
+
+import argparse
+import json
+from dataclasses import asdict
+from pathlib import Path
+
+from odradek.cli.common.chosen_registry import add_registry_arguments, chosen_registry, settings_of_subject, with_versions
+from odradek.cli.output.junit import TestCase, write_junit
+from odradek.cli.output.report import Report, add_output_argument
+from odradek.cli.output.table import JSON
+from odradek.cli.problems import CommandFailed, ExitCode
+from odradek.cli.schema.file import add_type_argument, read_schema_file
+from odradek.cli.schema.rejection import refusal_reasons
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("file", type=Path, metavar="FILE", help="the new schema")
+    parser.add_argument("--subject", required=True, help="where it would be registered")
+    parser.add_argument("--junit", type=Path, metavar="FILE", help="write the result there too, for a CI system")
+    add_type_argument(parser)
+    add_registry_arguments(parser)
+    add_output_argument(parser)
+
+
+def run(options: argparse.Namespace) -> int:
+    with chosen_registry(options) as registry:
+        schema = with_versions(registry, read_schema_file(options.file, options.type))
+        level, _ = settings_of_subject(registry, options.subject)
+        reasons = refusal_reasons(registry, options.subject, schema, str(options.file))
+    if options.junit is not None:
+        write_junit(options.junit, "odradek schema check", [TestCase(options.subject, str(options.file), [str(one) for one in reasons])])
+    if options.output == JSON:
+        row = {"subject": options.subject, "file": str(options.file), "level": level, "is_accepted": not reasons}
+        print(json.dumps({**row, "reasons": [asdict(one) for one in reasons]}, ensure_ascii=False))
+        return ExitCode.REFUSED if reasons else ExitCode.DONE
+    if not reasons:
+        return Report([f"{options.subject} would take {options.file} (level {level})"]).show()
+    failure = CommandFailed(
+        f"{options.subject} would not take {options.file} (level {level})",
+        help_line=f"`odradek schema diff {options.file} --subject {options.subject}` shows what has changed",
+    )
+    return Report([str(one) for one in reasons], [failure]).show()

@@ -1,0 +1,80 @@
+"""A schema in a file, as people and editors save it, with what it refers to in a small file beside it.
+
+`orders-value.avsc` refers to others in `orders-value.references.json`: `[{"name": "shop.Customer", "subject": "customers-value"}]`. With a
+`version` that one is meant, without it the latest. The ending of a file says its format, never its content: an Avro schema can be
+read as a JSON Schema that allows anything.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+from pathlib import Path
+from typing import Final
+
+from odradek.cli.common.text_file import read_text
+from odradek.cli.problems import CommandFailed, ExitCode
+from odradek.schema.parsed_schema import SchemaType
+from odradek.serde.registered_schema import Schema, SchemaReference
+
+TYPE_BY_ENDING: Final = {".avsc": SchemaType.AVRO, ".json": SchemaType.JSON, ".proto": SchemaType.PROTOBUF}
+ENDING_BY_TYPE: Final = {kind: ending for ending, kind in TYPE_BY_ENDING.items()}
+REFERENCES_ENDING: Final = ".references.json"
+# Of a file; registries take less. Whoever names a larger one has mistaken it.
+FILE_BYTES_MAX: Final = 16 << 20
+# The version of a reference that names none, until a registry has said which is the latest.
+LATEST: Final = -1
+
+
+def add_type_argument(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "--type",
+        type=str.upper,
+        choices=list(SchemaType),
+        metavar="TYPE",
+        help="AVRO, JSON or PROTOBUF; default: what the file's ending says (.avsc, .json, .proto)",
+    )
+
+
+def read_schema_file(path: Path, schema_type: SchemaType | None = None) -> Schema:
+    """The schema in a file. References without a version have `LATEST`.
+
+    Raises:
+        CommandFailed: it cannot be read, or its format is unknown.
+    """
+    kind = schema_type or TYPE_BY_ENDING.get(path.suffix.lower())
+    if kind is None:
+        raise CommandFailed(
+            f"{path} does not say which format it has",
+            help_line=f"call it {path.stem}.avsc, .json or .proto, or give --type AVRO, JSON or PROTOBUF",
+            code=ExitCode.WRONG_USAGE,
+        )
+    text = read_schema_text(path)
+    if not text.strip():
+        raise CommandFailed(f"{path} is empty", help_line="was it saved?")
+    return Schema(text, SchemaType(kind), _references(path.with_suffix(REFERENCES_ENDING)))
+
+
+def read_schema_text(path: Path) -> str:
+    """Raises CommandFailed if it cannot be read."""
+    return read_text(path, FILE_BYTES_MAX, "schema")
+
+
+def _references(path: Path) -> tuple[SchemaReference, ...]:
+    if not path.exists():
+        return ()
+    try:
+        found = json.loads(read_schema_text(path))
+        return tuple(_reference(one) for one in found)
+    except (ValueError, TypeError, KeyError, RecursionError) as error:
+        raise CommandFailed(
+            f"{path} has no references: {type(error).__name__}: {error}",
+            help_line='write them as [{"name": "shop.Customer", "subject": "customers-value", "version": 1}]; the version may be left out',
+        ) from error
+
+
+def _reference(one: dict[str, object]) -> SchemaReference:
+    name, subject, version = one["name"], one["subject"], one.get("version", LATEST)
+    if not isinstance(name, str) or not isinstance(subject, str) or not isinstance(version, int) or isinstance(version, bool):
+        raise TypeError("name and subject are texts, and version is a number")
+    return SchemaReference(name, subject, version)

@@ -1,0 +1,42 @@
+"""`odradek schema lint`: is this a schema, and what in it will hurt later. Exit code 1 where something is found."""
+
+from __future__ import annotations
+
+import argparse
+from dataclasses import asdict
+from pathlib import Path
+
+from odradek.cli.common.chosen_registry import add_registry_arguments, chosen_registry, parsed
+from odradek.cli.output.report import Report, add_output_argument
+from odradek.cli.output.table import JSON, json_lines
+from odradek.cli.problems import CommandFailed
+from odradek.cli.schema.file import add_type_argument, read_schema_file
+from odradek.schema.lint_rules import flaws
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("files", nargs="+", type=Path, metavar="FILE", help="schemas; a registry is asked only for those they refer to")
+    parser.add_argument("--allow", action="append", default=[], metavar="RULE", help="pass over what this rule finds, such as NO_DOC")
+    add_type_argument(parser)
+    add_registry_arguments(parser)
+    add_output_argument(parser)
+
+
+def run(options: argparse.Namespace) -> int:
+    allowed = {rule.upper() for rule in options.allow}
+    report = Report()
+    with chosen_registry(options) as registry:
+        for path in options.files:
+            try:
+                schema = parsed(registry, read_schema_file(path, options.type), str(path))
+            except CommandFailed as failure:
+                report.failures.append(failure)
+                continue
+            found = [one for one in flaws(schema) if one.rule not in allowed]
+            if options.output == JSON:
+                report.lines += json_lines({"file": str(path), **asdict(one)} for one in found)
+            else:
+                report.lines += [f"{path}: {one.path}: {one.explanation} [{one.rule}]" for one in found]
+            if found:
+                report.failures.append(CommandFailed(f"{path} has {len(found)} flaw{'s' if len(found) > 1 else ''}"))
+    return report.show()

@@ -1,0 +1,85 @@
+"""What a registry needs to follow a folder of schemas, subject by subject; those that others refer to come first.
+
+Nothing is deleted: subjects that the folder does not have stay as they are.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from graphlib import CycleError, TopologicalSorter
+from pathlib import Path
+
+from odradek.cli.common.chosen_registry import parsed, versions_of, with_versions
+from odradek.cli.problems import CommandFailed
+from odradek.cli.schema.file import LATEST
+from odradek.cli.schema.rejection import Reason, refusal_reasons, registered_version
+from odradek.schema.changes import Change, changes
+from odradek.serde.errors import RegistryRefused
+from odradek.serde.registered_schema import Schema
+from odradek.serde.registry_client import RegistryClient
+
+NEW, CHANGED, SAME, REFUSED = "new", "changed", "as it was", "refused"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Step:
+    """One subject. `result` is `new`, `changed`, `as it was` or `refused`."""
+
+    subject: str
+    file: Path
+    schema: Schema
+    result: str
+    changes: Sequence[Change] = ()
+    reasons: Sequence[Reason] = ()
+    # Subjects that get a version before; until then the registry cannot say whether it takes this one.
+    waits_for: Sequence[str] = ()
+
+
+def planned(registry: RegistryClient, folder: Mapping[str, tuple[Path, Schema]]) -> Iterator[Step]:
+    """The steps in the order in which they have to be taken.
+
+    Raises:
+        CommandFailed: schemas refer to each other in a circle.
+    """
+    coming: set[str] = set()
+    for subject in _referred_first(folder):
+        file, schema = folder[subject]
+        waits_for = sorted({one.subject for one in schema.references if one.version == LATEST} & coming)
+        try:
+            step = _step(registry, subject, file, schema, waits_for)
+        except (CommandFailed, RegistryRefused) as error:
+            reason = Reason(kind="REFUSED", explanation=str(error))
+            step = Step(subject=subject, file=file, schema=schema, result=REFUSED, reasons=[reason])
+        if step.result in (NEW, CHANGED):
+            coming.add(subject)
+        yield step
+
+
+def _referred_first(folder: Mapping[str, tuple[Path, Schema]]) -> list[str]:
+    needed = {subject: {one.subject for one in schema.references} & folder.keys() for subject, (_, schema) in folder.items()}
+    try:
+        return list(TopologicalSorter(needed).static_order())
+    except CycleError as error:
+        raise CommandFailed(f"schemas refer to each other in a circle: {' - '.join(error.args[1])}") from error
+
+
+def _step(registry: RegistryClient, subject: str, file: Path, schema: Schema, waits_for: Sequence[str]) -> Step:
+    there = versions_of(registry, subject)
+    result = CHANGED if there else NEW
+    if waits_for:
+        return Step(subject=subject, file=file, schema=schema, result=result, waits_for=waits_for)
+    settled = with_versions(registry, schema)
+    version = registered_version(registry, subject, settled)
+    if version is not None and version == there[-1]:
+        return Step(subject=subject, file=file, schema=schema, result=SAME)
+    if version is None:
+        reasons = refusal_reasons(registry, subject, settled, str(file))
+    else:
+        explanation = f"it is version {version}, and no registry makes an old version the latest; delete those after it, or change its doc"
+        reasons = [Reason(kind="OLD_VERSION", explanation=explanation)]
+    found: list[Change] = []
+    if there and not any(reason.kind == "INVALID_SCHEMA" for reason in reasons):
+        latest = parsed(registry, registry.version(subject, there[-1]).schema, f"version {there[-1]} of {subject}", is_new=False)
+        found = changes(latest, parsed(registry, settled, str(file)))
+    return Step(subject=subject, file=file, schema=schema, result=REFUSED if reasons else result, changes=found, reasons=reasons)

@@ -1,0 +1,95 @@
+"""Why a registry would not take a schema as the next version of a subject: every reason, and not only the first.
+
+The registry itself is asked, so that its settings and rules decide. What it names is the first version that does not fit; those before it
+are compared here.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Final
+
+from odradek.cli.common.chosen_registry import earlier_schemas, parsed, settings_of_subject
+from odradek.cli.problems import CommandFailed
+from odradek.schema.compatibility import CompatibilityLevel, Incompatibility, incompatibilities
+from odradek.schema.formats import under_policy
+from odradek.serde.registered_schema import Refusal, Schema
+from odradek.serde.registry_client import RegistryClient, registry_path
+
+# `error_code` of a schema that the registry does not understand, and of a subject that it does not have.
+INVALID_SCHEMA: Final = 42201
+NO_SUBJECT: Final = 40401
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Reason:
+    """`version` is the earlier one that does not fit, and `reader` says who could not read the other: the `new` schema or the `old` one."""
+
+    kind: str
+    explanation: str
+    version: int | None = None
+    reader: str | None = None
+    path: str | None = None
+
+    def __str__(self) -> str:
+        if self.version is None:
+            return f"{self.explanation} [{self.kind}]"
+        side = f"cannot read version {self.version}" if self.reader == "new" else f"version {self.version} cannot read it"
+        return f"{side}: {self.path}: {self.explanation} [{self.kind}]"
+
+
+def refusal_reasons(registry: RegistryClient, subject: str, schema: Schema, name: str) -> list[Reason]:
+    """Why the registry would not take a schema; empty where it would. `name` says where the schema came from.
+
+    Raises:
+        CommandFailed: the registry does not compare it.
+    """
+    if registered_version(registry, subject, schema) is not None:
+        # It stays the version that it is.
+        return []
+    reasons = list(_mode_reasons(registry, subject))
+    answer = registry.ask("POST", registry_path("compatibility", "subjects", subject, "versions") + "?verbose=true", schema.as_json())
+    if isinstance(answer, Refusal):
+        if answer.code == NO_SUBJECT:
+            return reasons
+        if answer.code != INVALID_SCHEMA:
+            raise CommandFailed(f"the registry does not compare {name}: {answer}")
+        return [*reasons, Reason(kind="INVALID_SCHEMA", explanation=answer.message)]
+    if answer["is_compatible"]:
+        return reasons
+    said = [Reason(kind="REFUSED", explanation=str(one)) for one in answer.get("messages") or ["the registry gives no reason"]]
+    return [*reasons, *(_every_reason(registry, subject, schema, name) or said)]
+
+
+def registered_version(registry: RegistryClient, subject: str, schema: Schema) -> int | None:
+    """The version of the subject that the schema is already; None where it is none."""
+    answer = registry.ask("POST", registry_path("subjects", subject), schema.as_json())
+    return None if isinstance(answer, Refusal) else int(answer["version"])
+
+
+def _mode_reasons(registry: RegistryClient, subject: str) -> Iterator[Reason]:
+    answer = registry.ask("GET", registry_path("mode", subject) + "?defaultToGlobal=true")
+    # Not every registry has modes.
+    mode = "" if isinstance(answer, Refusal) else answer["mode"]
+    if "READONLY" in mode:
+        yield Reason(kind="READ_ONLY", explanation=f"{subject} takes no new versions: its mode is {mode}")
+    elif mode == "IMPORT":
+        yield Reason(kind="IMPORT", explanation=f"{subject} takes schemas with their ids only: its mode is IMPORT")
+
+
+def _every_reason(registry: RegistryClient, subject: str, schema: Schema, name: str) -> list[Reason]:
+    level, policy = settings_of_subject(registry, subject)
+    try:
+        new = under_policy(parsed(registry, schema, name), policy)
+    except CommandFailed as invalid:
+        return [Reason(kind="INVALID_SCHEMA", explanation=invalid.what)]
+    earlier = earlier_schemas(registry, subject, policy)
+    return [reason for one in incompatibilities(new, earlier, CompatibilityLevel(level)) for reason in reasons_of(one)]
+
+
+def reasons_of(found: Incompatibility) -> Iterator[Reason]:
+    """What stands between a new schema and one earlier version, difference by difference."""
+    for reader, differences in (("new", found.new_cannot_read), ("old", found.old_cannot_read)):
+        for one in differences:
+            yield Reason(kind=one.kind, explanation=one.explanation, version=found.version, reader=reader, path=one.path)

@@ -1,0 +1,61 @@
+"""The plan of `odradek schema sync` in Markdown, for a pull request. What schemas say stands in it as code, and stays text."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from odradek.cli.schema.plan import CHANGED, NEW, REFUSED, SAME, Step
+from odradek.schema.changes import Change
+
+# Of each subject, and of each line. A comment on GitHub may have 65,536 characters.
+LINES_MAX: Final = 20
+CHARACTERS_MAX: Final = 300
+
+
+def markdown(steps: Sequence[Step]) -> str:
+    counts = Counter(step.result for step in steps)
+    summary = ", ".join(f"{counts[result]} {result}" for result in (REFUSED, NEW, CHANGED, SAME) if counts[result])
+    lines = [f"### Schemas: {summary or 'none'}", ""]
+    told = [step for step in steps if step.result != SAME]
+    if told:
+        lines += ["| subject | file | result |", "|---|---|---|"]
+        lines += [f"| {_cell(step.subject)} | {_cell(step.file.name)} | {step.result} |" for step in told]
+    for step in told:
+        details = list(_details(step))
+        if details:
+            further = [f"- and {len(details) - LINES_MAX} more"] if len(details) > LINES_MAX else []
+            lines += ["", f"{_code(step.subject)}:", "", *details[:LINES_MAX], *further]
+    return "\n".join(lines).rstrip() + "\n"
+
+
+def _details(step: Step) -> Iterator[str]:
+    yield from (f"- refused: {_code(str(reason))}" for reason in step.reasons)
+    yield from (f"- checked when {_code(subject)} has its new version" for subject in step.waits_for)
+    yield from (f"- {change.change} {_code(change.path)}{_sides(change)}" for change in step.changes)
+
+
+def _sides(change: Change) -> str:
+    sides = [
+        _code(value if isinstance(value, str) else json.dumps(value, ensure_ascii=False))
+        for value in (change.old, change.new)
+        if value is not None
+    ]
+    return f": {' → '.join(sides)}" if sides else ""
+
+
+def _code(text: str) -> str:
+    """A span of code that ends where the text ends, whatever is in it."""
+    line = " ".join(text.split()) or " "
+    if len(line) > CHARACTERS_MAX:
+        line = f"{line[:CHARACTERS_MAX]}…"
+    fence = "`" * (max(map(len, re.findall("`+", line)), default=0) + 1)
+    padding = " " if "`" in (line[0], line[-1]) else ""
+    return f"{fence}{padding}{line}{padding}{fence}"
+
+
+def _cell(text: str) -> str:
+    return _code(text).replace("|", "\\|")

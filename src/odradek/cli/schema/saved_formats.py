@@ -1,0 +1,135 @@
+"""Files in which people keep the schemas of a registry, told apart by what is in them:
+
+- what `GET /schemas` or `GET /subjects/S/versions/V` of Confluent's registry answers, alone, in a list or one after the other
+- records of `_schemas`, as kafka-console-consumer prints them with their keys, or as JSON with `key` and `value` or `payload`, which
+  `odradek consume -o json` and `kcat -J` print
+- backups of Karapace in all three versions
+- the ZIP file that Apicurio exports
+- what Glue's GetSchemaVersion answers
+"""
+
+from __future__ import annotations
+
+import binascii
+import json
+import re
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import Final
+
+from odradek.base.json_value import JsonObject, JsonValue, compact_json
+from odradek.cli.problems import CommandFailed, ExitCode
+from odradek.config.properties_file import decoded_text
+from odradek.registry.importing.apicurio import schemas_in_zip
+from odradek.registry.importing.glue import version_in_answer
+from odradek.registry.importing.karapace import records_of_version_3
+from odradek.registry.importing.saved_schemas import VERSIONS_MAX, SavedSchemas, SavedVersion, schemas_in_records
+
+FILE_BYTES_MAX: Final = 1 << 30
+HEX_BACKUP: Final = "/V2"
+METADATA: Final = b"/V3\n"
+# What stands between two JSON values: white space, or the separator that a tool was given for key and value.
+_BETWEEN: Final = re.compile(r"[\s,;|:#]*")
+
+
+def read_saved_schemas(path: Path) -> SavedSchemas:
+    """Raises CommandFailed if the file cannot be read, or has none of the forms."""
+    try:
+        if path.stat().st_size > FILE_BYTES_MAX:
+            raise CommandFailed(f"{path} has more than {FILE_BYTES_MAX >> 20} MiB", help_line="is it a file of schemas?")
+        data = path.read_bytes()
+    except OSError as error:
+        raise CommandFailed(f"{path} cannot be read: {error.strerror}", code=ExitCode.WRONG_USAGE) from error
+    try:
+        found = _schemas_in(path, data)
+    except (ValueError, KeyError, TypeError, RecursionError) as error:
+        raise CommandFailed(
+            f"{path} has no schemas in a form that is known here: {type(error).__name__}: {error}",
+            help_line="it takes answers of Confluent's registry and Glue, records of _schemas, backups of Karapace, and Apicurio's ZIP",
+        ) from error
+    if len(found.versions) > VERSIONS_MAX:
+        raise CommandFailed(f"{path} has more than {VERSIONS_MAX} schemas")
+    return found
+
+
+def _schemas_in(path: Path, data: bytes) -> SavedSchemas:
+    if data.startswith(b"PK"):
+        return schemas_in_zip(path)
+    if data.startswith(METADATA):
+        raise ValueError(f"it only describes a backup; name the file beside it that ends with .data, such as {path.stem}:0.data")
+    if path.suffix.lower() == ".data":
+        return schemas_in_records(records_of_version_3(data))
+    text, _ = decoded_text(data)
+    if text.startswith(HEX_BACKUP):
+        return schemas_in_records(_records_in_hex(text.splitlines()[1:]))
+    values = list(_values_in(text))
+    first = values[0] if values else None
+    if isinstance(first, list):
+        return schemas_in_records(
+            (str(key).encode(), None if value in (None, "null", "") else str(value).encode()) for key, value in _pairs(values)
+        )
+    if not isinstance(first, dict):
+        raise ValueError("it is empty, or no JSON")
+    rows = [value for value in values if isinstance(value, dict) or value is None]
+    if "keytype" in first:
+        return schemas_in_records(_keys_with_values(rows))
+    if "key" in first:
+        return schemas_in_records(
+            (_bytes(row["key"]) or b"", _bytes(row.get("value", row.get("payload")))) for row in rows if row is not None
+        )
+    objects = [row for row in rows if row is not None]
+    return SavedSchemas([version_in_answer(row) if "SchemaDefinition" in row else version_in_rest(row) for row in objects])
+
+
+def _values_in(text: str) -> Iterator[JsonValue]:
+    """All JSON values of a text, one after the other; a single list of objects stands for what is in it."""
+    decoder, position = json.JSONDecoder(), _after_separator(text, 0)
+    values: list[JsonValue] = []
+    while position < len(text):
+        value, position = decoder.raw_decode(text, position)
+        values.append(value)
+        position = _after_separator(text, position)
+    if len(values) == 1 and isinstance(values[0], list):
+        return iter(values[0])
+    return (one for value in values for one in (value if isinstance(value, list) else [value]))
+
+
+def _after_separator(text: str, position: int) -> int:
+    found = _BETWEEN.match(text, position)
+    return position if found is None else found.end()
+
+
+def _pairs(values: Sequence[JsonValue]) -> Iterator[tuple[JsonValue, JsonValue]]:
+    for value in values:
+        if not isinstance(value, list) or len(value) != 2:
+            raise ValueError("a record of the backup is no pair of key and value")
+        yield value[0], value[1]
+
+
+def _keys_with_values(rows: Sequence[JsonObject | None]) -> Iterator[tuple[bytes, bytes | None]]:
+    """A key may stand alone: a deletion without a value."""
+    for position, row in enumerate(rows):
+        if row is not None and "keytype" in row:
+            value = rows[position + 1] if position + 1 < len(rows) else None
+            yield compact_json(row), None if value is None or "keytype" in value else compact_json(value)
+
+
+def _records_in_hex(lines: Sequence[str]) -> Iterator[tuple[bytes, bytes | None]]:
+    for line in lines:
+        if line.strip():
+            key, _, value = line.partition("\t")
+            yield binascii.unhexlify(key.strip()), None if value.strip() == "null" else binascii.unhexlify(value.strip())
+
+
+def _bytes(value: JsonValue) -> bytes | None:
+    """A key or value that a tool has printed as text, or has taken apart already."""
+    return None if value is None else value.encode() if isinstance(value, str) else compact_json(value)
+
+
+def version_in_rest(row: JsonObject) -> SavedVersion:
+    """One version as Confluent's registry answers. Raises KeyError and TypeError if it is none."""
+    subject, version, schema_id, text = row["subject"], row["version"], row["id"], row["schema"]
+    if not isinstance(subject, str) or not isinstance(version, int) or not isinstance(schema_id, int) or not isinstance(text, str):
+        raise TypeError("subject and schema are texts, version and id are numbers")
+    body = {name: row[name] for name in ("schemaType", "references", "metadata", "ruleSet", "schema") if row.get(name)}
+    return SavedVersion(subject=subject, version=version, id=schema_id, body=body, is_deleted=row.get("deleted") is True)

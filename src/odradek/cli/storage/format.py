@@ -1,0 +1,157 @@
+"""`odradek storage format`: makes the directories of a server.properties into those of a node, as `kafka-storage format` does.
+
+The flags are Kafka's. What a file on disk gets from them is decided in `broker.formatting`; here is only what they mean: which cluster,
+who votes, and with which features a new cluster begins.
+"""
+
+from __future__ import annotations
+
+import argparse
+import random
+import secrets
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+from odradek.base.clock import SystemClock
+from odradek.base.errors import Misuse, SettingError
+from odradek.broker.formatting import FormatRequest, InitialQuorum, format_directories
+from odradek.broker.quorum.voters import initial_voters
+from odradek.cli.common.assignments import parse_assignments
+from odradek.cli.node.properties import read_properties_file
+from odradek.cli.problems import CommandFailed, ExitCode
+from odradek.cli.storage.scram_argument import scram_record
+from odradek.config.broker.settings_file import load_broker_settings
+from odradek.config.settings import Settings
+from odradek.metadata.feature_levels import (
+    ELIGIBLE_LEADER_REPLICAS_VERSION,
+    ELIGIBLE_LEADERS_SINCE,
+    KRAFT_VERSION,
+    METADATA_VERSION,
+    METADATA_VERSION_LATEST,
+    METADATA_VERSION_NAMES,
+    SUPPORTED_FEATURES,
+    metadata_version_of,
+)
+from odradek.protocol.internal_records.metadata import UserScramCredentialRecord
+from odradek.raft.voters import VoterSet
+from odradek.storage.files.filesystem import RealFileSystem
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("-t", "--cluster-id", required=True, metavar="ID", help="of `odradek storage random-uuid`; one for all nodes")
+    parser.add_argument("-c", "--config", required=True, type=Path, metavar="FILE", help="the server.properties of the node")
+    voters = parser.add_mutually_exclusive_group()
+    voters.add_argument("-s", "--standalone", action="store_true", help="this node alone is the quorum of a new cluster")
+    voters.add_argument("-N", "--no-initial-controllers", action="store_true", help="the node joins a quorum that is there")
+    voters.add_argument(
+        "-I",
+        "--initial-controllers",
+        metavar="LIST",
+        help="the quorum of a new cluster, each controller as id@host:port:directory; the same list for all nodes",
+    )
+    parser.add_argument("-g", "--ignore-formatted", action="store_true", help="leave directories that are formatted, format the others")
+    parser.add_argument("-r", "--release-version", metavar="VERSION", help="begin with the features of an earlier Kafka, as 4.0")
+    parser.add_argument(
+        "-f", "--feature", action="append", default=[], metavar="NAME=LEVEL", help="begin with this level of a feature; can be repeated"
+    )
+    parser.add_argument(
+        "-S",
+        "--add-scram",
+        action="append",
+        default=[],
+        metavar="MECHANISM=[...]",
+        help="a user who can log in from the beginning: 'SCRAM-SHA-256=[name=alice,password=SECRET]'; can be repeated",
+    )
+
+
+def run(options: argparse.Namespace) -> int:
+    file = read_properties_file(options.config)
+    settings = load_broker_settings(file.properties, file)
+    quorum = _quorum(options)
+    levels = _feature_levels(options.feature)
+    metadata_version = _metadata_version(options.release_version, levels.pop(METADATA_VERSION, None))
+    _check_features(levels, metadata_version, quorum)
+    request = FormatRequest(
+        cluster_id=options.cluster_id,
+        quorum=quorum,
+        metadata_version=metadata_version,
+        features=levels,
+        ignore_formatted=options.ignore_formatted,
+        voters=_voters(settings, options.initial_controllers),
+        users=[_user(text) for text in options.add_scram],
+    )
+    sentences = format_directories(settings, request, filesystem=RealFileSystem(), clock=SystemClock(), rng=random.SystemRandom())
+    for sentence in sentences:
+        print(sentence)
+    return ExitCode.DONE
+
+
+def _user(text: str) -> UserScramCredentialRecord:
+    try:
+        return scram_record(text, secrets.token_bytes)
+    except Misuse as error:
+        raise _wrong(f"--add-scram: {error}") from error
+
+
+def _quorum(options: argparse.Namespace) -> InitialQuorum:
+    if options.standalone:
+        return InitialQuorum.STANDALONE
+    if options.initial_controllers is not None:
+        return InitialQuorum.NAMED
+    return InitialQuorum.NONE if options.no_initial_controllers else InitialQuorum.STATIC
+
+
+def _voters(settings: Settings, text: str | None) -> VoterSet | None:
+    """The controllers of `--initial-controllers`."""
+    try:
+        return None if text is None else initial_voters(settings, text)
+    except SettingError as error:
+        raise _wrong(f"--initial-controllers: {error}") from error
+
+
+def _feature_levels(assignments: Sequence[str]) -> dict[str, int]:
+    """The levels of `--feature NAME=LEVEL`, all of them supported by this release."""
+    levels = {}
+    for name, text in parse_assignments(assignments, option="--feature").items():
+        supported = SUPPORTED_FEATURES.get(name)
+        if supported is None:
+            raise _wrong(f"--feature {name}: there is no such feature; there are {', '.join(sorted(SUPPORTED_FEATURES))}")
+        if not text.isdecimal() or not supported.minimum <= int(text) <= supported.maximum:
+            raise _wrong(f"--feature {name}={text}: the level is a number from {supported.minimum} to {supported.maximum}")
+        levels[name] = int(text)
+    return levels
+
+
+def _metadata_version(release: str | None, level: int | None) -> int:
+    """The level that was asked for: by the release that brought it, or by its number."""
+    if level is not None and release is not None:
+        raise _wrong(f"Use --release-version instead of --feature {METADATA_VERSION}=X to avoid ambiguity.")
+    if release is None:
+        return METADATA_VERSION_LATEST if level is None else level
+    found = metadata_version_of(release)
+    if found is None:
+        raise _wrong(f"--release-version {release} is unknown; there are {_names()}")
+    return found
+
+
+def _check_features(levels: Mapping[str, int], metadata_version: int, quorum: InitialQuorum) -> None:
+    """Refuse what cannot be together (`Formatter.calculateEffectiveFeatureLevels`)."""
+    if levels.get(ELIGIBLE_LEADER_REPLICAS_VERSION, 0) > 0 and metadata_version < ELIGIBLE_LEADERS_SINCE:
+        raise _wrong(
+            f"{ELIGIBLE_LEADER_REPLICAS_VERSION} could not be set to 1 "
+            f"because it depends on {METADATA_VERSION} level {ELIGIBLE_LEADERS_SINCE}"
+        )
+    # The version of the quorum is no matter of taste: it follows from who names the voters.
+    follows = 0 if quorum is InitialQuorum.STATIC else 1
+    if levels.get(KRAFT_VERSION, follows) != follows:
+        raise _wrong(
+            f"--feature {KRAFT_VERSION}={levels[KRAFT_VERSION]}: it is {follows} where the voters are {quorum.value}; leave it out"
+        )
+
+
+def _wrong(what: str) -> CommandFailed:
+    return CommandFailed(what, code=ExitCode.WRONG_USAGE)
+
+
+def _names() -> str:
+    return ", ".join(dict.fromkeys(name.partition("-")[0] for name in METADATA_VERSION_NAMES.values()))

@@ -1,0 +1,157 @@
+"""`odradek tier check`: whether the remote store has what the cluster believes, and what nobody knows any more.
+
+The store is listed first and the cluster asked afterwards: of every object that an upload has left by then the cluster knows. What came to
+the store in between, or what a list shows late, is asked for by name before it counts as missing. Only objects of topics that this cluster
+has written down are ever removed; what else is in the bucket may be another cluster's.
+"""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from odradek.base.errors import SettingError
+from odradek.broker.tiering.stores.bucket import Bucket, StoredObject
+from odradek.broker.tiering.stores.bucket_store import BucketStore
+from odradek.broker.tiering.stores.object_names import LOG, object_name, owner_of
+from odradek.broker.tiering.stores.opening import open_store
+from odradek.cli.common.assignments import parse_assignments
+from odradek.cli.common.cluster_command import Report, add_cluster_arguments, is_wanted, not_wanted, on_cluster
+from odradek.cli.node.properties import read_properties_file
+from odradek.cli.output.recovery_line import bytes_text
+from odradek.cli.output.table import JSON, Row, lines_of
+from odradek.cli.problems import CommandFailed, ExitCode
+from odradek.cli.tier.metadata import RemoteLogs, read_remote_logs
+from odradek.client.admin.admin_client import AdminClient
+from odradek.config.broker.own_settings import OWN_SETTINGS, REMOTE_STORE_URL
+from odradek.config.broker.remote_settings import REMOTE_LOG_STORAGE_SYSTEM_ENABLE
+from odradek.config.broker.remote_store import store_address
+from odradek.config.broker.table import BROKER_SETTINGS
+from odradek.config.settings import Settings
+from odradek.storage.files.filesystem import RealFileSystem
+from odradek.storage.tiered.remote_segment import RemoteSegment, SegmentState
+from odradek.storage.tiered.store import IndexType, NotInStore, StoreError
+
+# Of so many segments each missing object is asked for by name. Where more are missing, the store is another one, or empty.
+ASKED_MAX: Final = 1_000
+_COLUMNS: Final = ("problem", "object", "size")
+
+
+class Lost(NamedTuple):
+    """A segment of which the store lacks something: its batches, of which it may also have too few, or indexes."""
+
+    segment: RemoteSegment
+    names: Sequence[str]
+
+
+class Findings(NamedTuple):
+    """What does not agree: segments that the store has lost, objects that nobody knows, and objects that may be another cluster's."""
+
+    missing: Sequence[Lost]
+    orphans: Sequence[StoredObject]
+    foreign: Sequence[StoredObject]
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    which = parser.add_mutually_exclusive_group(required=True)
+    which.add_argument("-c", "--config", type=Path, metavar="FILE", help="the server.properties of a broker, which names the store")
+    which.add_argument("--store", metavar="URL", help="the store, as odradek.remote.store.url has it")
+    parser.add_argument(
+        "--set", action="append", default=[], metavar="NAME=VALUE", help="an option of the store, such as rsm.config.endpoint"
+    )
+    parser.add_argument("--remove", action="store_true", help="remove the objects that nobody knows")
+    parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
+    add_cluster_arguments(parser)
+
+
+def run(options: argparse.Namespace) -> int:
+    store = _store(options)
+
+    async def check(admin: AdminClient) -> int:
+        try:
+            objects = list(store.bucket.objects())
+            found = compare(objects, await read_remote_logs(admin, options.timeout / 1_000))
+            found = found._replace(missing=still_missing(store.bucket, found.missing))
+            return _report(options, store, found, len(objects)).show()
+        except StoreError as error:
+            raise CommandFailed(str(error)) from error
+
+    return on_cluster(options, check)
+
+
+def compare(objects: Sequence[StoredObject], remote: RemoteLogs) -> Findings:
+    """Hold the objects of a store against what the cluster knows."""
+    segments = remote.segments()
+    topic_ids = {topic_id for topic_id, _ in remote.logs}
+    sizes = {found.name: found.size for found in objects}
+    copied = [segment for segment in segments.values() if segment.state is SegmentState.COPY_FINISHED]
+    missing = [Lost(segment, names) for segment in copied if (names := _missing_names(segment, sizes))]
+    orphans, foreign = [], []
+    for found in objects:
+        owner = owner_of(found.name)
+        if owner is None or owner.topic_id not in topic_ids:
+            foreign.append(found)
+        elif owner.segment_id not in segments:
+            orphans.append(found)
+    return Findings(missing, orphans, foreign)
+
+
+def still_missing(bucket: Bucket, missing: Sequence[Lost]) -> list[Lost]:
+    """What the store does not have either when it is asked for it by name."""
+    asked = []
+    for segment, names in missing[:ASKED_MAX]:
+        sizes = {}
+        for name in names:
+            with suppress(NotInStore):
+                sizes[name] = bucket.size(name)
+        if left := _missing_names(segment, sizes, among=names):
+            asked.append(Lost(segment, left))
+    return [*asked, *missing[ASKED_MAX:]]
+
+
+def _missing_names(segment: RemoteSegment, sizes: Mapping[str, int], among: Sequence[str] | None = None) -> list[str]:
+    """Objects of a copied segment that are not in `sizes`, or are shorter or longer there than they should be."""
+    log_name = object_name(segment, LOG)
+    if among is None:
+        indexes = [index for index in IndexType if index is not IndexType.TRANSACTION or not segment.is_transaction_index_empty]
+        among = [log_name, *(object_name(segment, index.value) for index in indexes)]
+    return [name for name in among if name not in sizes or (name == log_name and sizes[name] != segment.size)]
+
+
+def _report(options: argparse.Namespace, store: BucketStore, found: Findings, objects_count: int) -> Report:
+    rows: list[Row] = [
+        # Nobody has written down how large an index was.
+        {"problem": "missing", "object": name, "size": lost.segment.size if name.endswith(f".{LOG}") else None}
+        for lost in found.missing
+        for name in lost.names
+    ]
+    rows += [{"problem": "orphan", "object": orphan.name, "size": orphan.size} for orphan in found.orphans]
+    report = Report(lines_of(options.output, _COLUMNS, rows) if rows or options.output == JSON else [])
+    if not rows:
+        report.notes.append(f"the store has all that the cluster knows of, and nothing else: {objects_count} objects")
+    if found.foreign:
+        report.notes.append(f"{len(found.foreign)} objects are not of this cluster and are left alone, such as {found.foreign[0].name}")
+    if found.missing:
+        what = f"the store lacks {len(found.missing)} segments that the cluster believes to be there: their records cannot be read"
+        report.failures.append(CommandFailed(what, code=ExitCode.REFUSED))
+    if found.orphans and options.remove:
+        size = bytes_text(sum(orphan.size for orphan in found.orphans))
+        if not is_wanted(options, f"remove {len(found.orphans)} objects of {size}?"):
+            return not_wanted()
+        store.bucket.delete([orphan.name for orphan in found.orphans])
+        report.notes.append(f"removed {len(found.orphans)} objects of {size}")
+    return report
+
+
+def _store(options: argparse.Namespace) -> BucketStore:
+    given: Mapping[str, str] = {REMOTE_STORE_URL.name: options.store} if options.store else read_properties_file(options.config).properties
+    given = {**given, **parse_assignments(options.set, option="--set"), REMOTE_LOG_STORAGE_SYSTEM_ENABLE.name: "true"}
+    try:
+        address = store_address(Settings.of({**BROKER_SETTINGS, **OWN_SETTINGS}, given))
+        assert address is not None
+        return open_store(address, RealFileSystem())
+    except (SettingError, StoreError) as error:
+        raise CommandFailed(str(error), code=ExitCode.WRONG_USAGE) from error

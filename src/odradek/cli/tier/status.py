@@ -1,0 +1,112 @@
+"""`odradek tier status`: what of each topic is in the remote store, what is on local disks, and what waits to be copied and why."""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from odradek.base.error_codes import ErrorCode
+from odradek.base.identifiers import EARLIEST_LOCAL_TIMESTAMP, TopicPartition
+from odradek.cli.common.cluster_command import Report, add_cluster_arguments, add_watch_argument, listing, look
+from odradek.cli.common.durations import local_text
+from odradek.cli.output.recovery_line import bytes_text
+from odradek.cli.output.table import JSON, Row
+from odradek.cli.tier.metadata import read_remote_logs
+from odradek.client.admin.admin_client import AdminClient
+from odradek.client.core.topic_calls import TopicSetting
+from odradek.config.topic.settings import REMOTE_LOG_COPY_DISABLE, REMOTE_STORAGE_ENABLE
+from odradek.storage.tiered.remote_log import RemoteLog
+from odradek.storage.tiered.remote_segment import RemoteSegment, SegmentState
+
+_COLUMNS: Final = ("topic", "partition", "remote_offsets", "remote_segments", "remote_size", "local_from", "end_offset", "waits")
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("topics", nargs="*", metavar="TOPIC", help="default: all with remote storage")
+    add_cluster_arguments(parser)
+    add_watch_argument(parser)
+
+
+def run(options: argparse.Namespace) -> int:
+    async def report(admin: AdminClient) -> Report:
+        return listing(
+            options.output, _COLUMNS, await _rows(admin, options), none="no topic has remote storage", dispensable=("local_from",)
+        )
+
+    return look(options, report)
+
+
+async def _rows(admin: AdminClient, options: argparse.Namespace) -> list[Row]:
+    remote = await read_remote_logs(admin, options.timeout / 1_000)
+    # Of topics that had the same name one after the other, the last counts.
+    logs = {
+        partition: max((log for _, log in found), key=_last_event_ms)
+        for partition, found in remote.by_partition().items()
+        if not options.topics or partition.topic in options.topics
+    }
+    cluster = await admin.describe_topics(options.topics or None)
+    names = [name for name, topic in cluster.topics.items() if topic.error_code == ErrorCode.NONE]
+    settings = (await admin.topic_settings(names, (REMOTE_STORAGE_ENABLE.name, REMOTE_LOG_COPY_DISABLE.name))).done
+    stopped = {topic for topic, values in settings.items() if _is_true(values, REMOTE_LOG_COPY_DISABLE.name)}
+    for topic, values in settings.items():
+        if _is_true(values, REMOTE_STORAGE_ENABLE.name):
+            # Of one that was created a moment ago nothing is remote, and people want to know why.
+            for index in cluster.topics[topic].partitions:
+                logs.setdefault(TopicPartition(topic, index), RemoteLog())
+    ends = await admin.log_end_offsets(logs)
+    timeout_s = options.timeout / 1_000
+    local = (await admin.offsets_at(ends, EARLIEST_LOCAL_TIMESTAMP, timeout_s=timeout_s)).done if ends else {}
+    return [
+        _row(
+            partition, log, local.get(partition), ends.get(partition), is_stopped=partition.topic in stopped, is_data=options.output == JSON
+        )
+        for partition, log in sorted(logs.items())
+    ]
+
+
+def _is_true(settings: Mapping[str, TopicSetting], name: str) -> bool:
+    return name in settings and settings[name].value == "true"
+
+
+def _last_event_ms(log: RemoteLog) -> int:
+    return max(segment.event_timestamp_ms for segment in log.segments())
+
+
+def _row(
+    partition: TopicPartition, log: RemoteLog, local_from: int | None, end_offset: int | None, *, is_stopped: bool, is_data: bool
+) -> Row:
+    segments = log.segments()
+    copied = [segment for segment in segments if segment.state is SegmentState.COPY_FINISHED]
+    copied_end = max((segment.end_offset for segment in copied), default=-1)
+    return {
+        "topic": partition.topic,
+        "partition": partition.partition,
+        "remote_offsets": f"{log.start_offset}-{copied_end}" if copied else None,
+        "remote_segments": len(copied),
+        "remote_size": log.size if is_data else bytes_text(log.size),
+        "local_from": local_from,
+        "end_offset": end_offset,
+        "waits": _waits(segments, copied_end, end_offset, is_stopped=is_stopped),
+    }
+
+
+def _waits(segments: Sequence[RemoteSegment], copied_end: int, end_offset: int | None, *, is_stopped: bool) -> str | None:
+    """Why records are not in the remote store, or segments not out of it."""
+    if end_offset is None:
+        return "the topic is deleted, and its segments will be"
+    leaving = sum(segment.state is SegmentState.DELETE_STARTED for segment in segments)
+    if leaving:
+        return f"{leaving} segment{'' if leaving == 1 else 's'} to be deleted"
+    waiting = end_offset - copied_end - 1
+    if waiting <= 0:
+        return None
+    under_way = [segment for segment in segments if segment.state is SegmentState.COPY_STARTED and segment.end_offset > copied_end]
+    if is_stopped:
+        reason = "remote.log.copy.disable is set"
+    elif under_way:
+        first = under_way[0]
+        reason = f"offsets {first.start_offset}-{first.end_offset} are being copied since {local_text(first.event_timestamp_ms)}"
+    else:
+        reason = "their segment is open, or a transaction in it"
+    return f"{waiting:,} record{'' if waiting == 1 else 's'}: {reason}"

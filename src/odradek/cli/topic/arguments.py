@@ -1,0 +1,64 @@
+"""Topics on the command line: which ones are meant, their settings, and what is said where one cannot be changed."""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from odradek.base.error_codes import ErrorCode
+from odradek.cli.common.cluster_command import Report, failed
+from odradek.cli.common.partition_arguments import refuse_undescribed
+from odradek.cli.output.table import lines_of
+from odradek.cli.problems import CommandFailed, ExitCode
+from odradek.client.core.cluster import Cluster, TopicDescription
+from odradek.client.errors import ClientError, Refused
+
+_HELP_BY_CODE: Final[Mapping[int, str]] = {
+    ErrorCode.TOPIC_ALREADY_EXISTS: "--if-not-exists leaves one alone that exists",
+    ErrorCode.INVALID_REPLICATION_FACTOR: "use --replication-factor 1, or start more nodes; `odradek up --nodes 3` starts three",
+    ErrorCode.UNKNOWN_TOPIC_OR_PARTITION: "`odradek topic list` has the names",
+    ErrorCode.INVALID_PARTITIONS: "a topic can only get more partitions; `odradek topic describe` says how many it has",
+}
+
+
+def add_topic_arguments(parser: argparse.ArgumentParser, *, nargs: str = "+") -> None:
+    """Topics by name."""
+    parser.add_argument("topics", metavar="TOPIC", nargs=nargs, help="one or more topics")
+
+
+def described_topics(cluster: Cluster, names: Sequence[str]) -> dict[str, TopicDescription]:
+    """The named topics in their order.
+
+    Raises:
+        CommandFailed: one does not exist, or cannot be described.
+    """
+    for name in names:
+        topic = cluster.topics.get(name)
+        refuse_undescribed(name, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION if topic is None else topic.error_code)
+    return {name: cluster.topics[name] for name in names}
+
+
+def unset_names(text: str) -> list[str]:
+    """The names of settings in `NAME,...`, for argparse."""
+    names = [name.strip() for name in text.split(",") if name.strip()]
+    if not names or any("=" in name for name in names):
+        raise argparse.ArgumentTypeError(f"{text!r} is no name of a setting")
+    return names
+
+
+def refused(topic: str, what: str, error: ClientError) -> CommandFailed:
+    """The failure of one topic, with what helps against it."""
+    code = error.code if isinstance(error, Refused) else None
+    return failed(f'topic "{topic}" {what}', error, _HELP_BY_CODE.get(code) if code is not None else None)
+
+
+def results(output: str, rows: Sequence[Mapping[str, object]], failures: Sequence[CommandFailed]) -> Report:
+    """What was done to topics, one a line."""
+    columns = list(rows[0]) if rows else []
+    return Report(lines_of(output, columns, rows) if rows else [], list(failures), done_count=len(rows))
+
+
+def nothing_asked() -> CommandFailed:
+    """`topic alter` without anything to alter."""
+    return CommandFailed("there is nothing to change: give --partitions, --replication-factor, --set or --unset", code=ExitCode.WRONG_USAGE)

@@ -1,0 +1,165 @@
+"""`odradek topic compact`: has the brokers compact topics now, and says how much room that makes.
+
+There is no request for it. Brokers compact by the topic's settings, so for as long as it takes the topic gets such that leave nothing to
+wait for, and then its own again. That works with Apache Kafka too, but for the last segment of a partition: it ends only when another
+record comes. With `--dry-run` the topics are read, and what a later record of the same key has replaced is counted.
+"""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Final
+
+from odradek.base.errors import CorruptRecords
+from odradek.base.identifiers import TopicPartition
+from odradek.cli.common.cluster_command import Report, add_change_arguments, add_cluster_arguments, change, is_wanted, not_wanted
+from odradek.cli.problems import CommandFailed, ExitCode
+from odradek.cli.topic.arguments import add_topic_arguments, described_topics, refused, results
+from odradek.client.admin.admin_client import AdminClient
+from odradek.client.core.cluster import TopicDescription
+from odradek.client.core.replica_calls import Replica
+
+POLICY: Final = "cleanup.policy"
+# Whatever is in the log is old enough, and however little of it is dirty, it is enough.
+HURRIED: Final[Mapping[str, str]] = {"min.cleanable.dirty.ratio": "0", "min.compaction.lag.ms": "0", "max.compaction.lag.ms": "1"}
+LOOK_INTERVAL_S: Final = 0.5
+# When no replica has changed its size for so long, and for as long as it took until then, all are taken for done.
+SETTLED_AFTER_S: Final = 3.0
+# A topic that does not become smaller is read, to find out whether there is anything to gain; a larger one would keep everybody busy.
+LOOKED_INTO_BYTES_MAX: Final = 64 << 20
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Count:
+    """What is in a topic, and what of it a later record has replaced."""
+
+    records: int
+    superseded: int
+    ratio: float
+    is_complete: bool
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    add_topic_arguments(parser)
+    add_cluster_arguments(parser)
+    add_change_arguments(parser)
+
+
+def run(options: argparse.Namespace) -> int:
+    names = list(dict.fromkeys(options.topics))
+
+    async def effect(admin: AdminClient) -> Report:
+        topics = described_topics(await admin.describe_topics(names), names)
+        settings = (await admin.topic_settings(names)).all()
+        for name in names:
+            if "compact" not in (settings[name][POLICY].value or "").split(","):
+                raise _not_compacted(name, settings[name][POLICY].value)
+        if not options.dry_run and not is_wanted(options, f"Compact {', '.join(names)}?"):
+            return not_wanted()
+        rows: list[dict[str, object]] = []
+        failures: list[CommandFailed] = []
+        for name in names:
+            before = await _size_of(admin, topics[name], options)
+            if options.dry_run:
+                rows.append(_prospect(name, before, await _counted(admin, topics[name])))
+                continue
+            own = {setting: settings[name][setting].value if settings[name][setting].is_own else None for setting in HURRIED}
+            after = await _compacted(admin, topics[name], own, before, options)
+            if after is None:
+                failures.append(_nothing_happened(name))
+            else:
+                rows.append({"topic": name, "bytes_before": before, "bytes_after": after, "freed_bytes": before - after})
+        return results(options.output, rows, failures)
+
+    return change(options, effect)
+
+
+def _prospect(name: str, size: int, count: _Count) -> dict[str, object]:
+    return {
+        "topic": name,
+        "records": count.records,
+        "superseded_records": count.superseded,
+        "bytes": size,
+        # Batches are compressed; what goes is taken to be as large in them as what stays.
+        "freed_bytes": int(size * count.ratio),
+        "result": "would be compacted" if count.is_complete else "would be compacted, and more would go",
+    }
+
+
+async def _counted(admin: AdminClient, topic: TopicDescription) -> _Count:
+    try:
+        counts = [await admin.superseded_records(TopicPartition(topic.name, index)) for index in sorted(topic.partitions)]
+    except CorruptRecords as error:
+        raise CommandFailed(f'topic "{topic.name}" cannot be read: {error}') from error
+    total = sum(count.bytes for count in counts)
+    return _Count(
+        records=sum(count.records for count in counts),
+        superseded=sum(count.superseded for count in counts),
+        ratio=sum(count.superseded_bytes for count in counts) / total if total else 0.0,
+        is_complete=all(count.is_complete for count in counts),
+    )
+
+
+async def _size_of(admin: AdminClient, topic: TopicDescription, options: argparse.Namespace) -> int:
+    """The bytes of all replicas."""
+    replicas = [Replica(TopicPartition(topic.name, index), node) for index, one in topic.partitions.items() for node in one.replica_ids]
+    total = 0
+    for broker_id in sorted({replica.broker_id for replica in replicas}):
+        partitions = [replica.partition for replica in replicas if replica.broker_id == broker_id]
+        total += sum((await admin.replica_sizes(broker_id, partitions, timeout_s=options.timeout / 1000)).values())
+    return total
+
+
+async def _compacted(
+    admin: AdminClient, topic: TopicDescription, own: Mapping[str, str | None], before: int, options: argparse.Namespace
+) -> int | None:
+    """Have the topic compacted; how large it is then, None if it has not become smaller in time although it could."""
+    altered = await admin.alter_topic_settings([topic.name], HURRIED)
+    for error in altered.refused.values():
+        raise refused(topic.name, "is not compacted", error)
+    try:
+        return await _settled(admin, topic, before, options)
+    finally:
+        (await admin.alter_topic_settings([topic.name], own)).all()
+
+
+async def _settled(admin: AdminClient, topic: TopicDescription, before: int, options: argparse.Namespace) -> int | None:
+    loop = asyncio.get_running_loop()
+    begun_s = since_s = loop.time()
+    size = before
+    is_looked_into = before > LOOKED_INTO_BYTES_MAX
+    while size < before or loop.time() < begun_s + options.timeout / 1000:
+        await asyncio.sleep(LOOK_INTERVAL_S)
+        found = await _size_of(admin, topic, options)
+        if found != size:
+            size, since_s = found, loop.time()
+        elif size < before and loop.time() - since_s >= max(SETTLED_AFTER_S, since_s - begun_s):
+            return size
+        elif size == before and loop.time() - begun_s >= SETTLED_AFTER_S and not is_looked_into:
+            is_looked_into = True
+            count = await _counted(admin, topic)
+            if count.is_complete and not count.superseded:
+                return size
+    return None
+
+
+def _not_compacted(name: str, policy: str | None) -> CommandFailed:
+    return CommandFailed(
+        f'topic "{name}" is not compacted: its {POLICY} is {policy or "empty"}',
+        help_line=f"odradek topic alter {name} --set {POLICY}=compact keeps only the last record of each key from then on",
+        code=ExitCode.WRONG_USAGE,
+    )
+
+
+def _nothing_happened(name: str) -> CommandFailed:
+    return CommandFailed(
+        f'topic "{name}" has not become smaller in the given time',
+        help_line=(
+            f"`odradek topic compact {name} --dry-run` says whether there is anything to gain; Apache Kafka leaves the last segment of a "
+            "partition alone until another record comes, and looks for work every log.cleaner.backoff.ms"
+        ),
+        code=ExitCode.TIMED_OUT,
+    )

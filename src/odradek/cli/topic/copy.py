@@ -1,0 +1,141 @@
+"""`odradek topic copy`: the records of a topic in another one, here or in another cluster, each as it was: key, headers, time, partition.
+
+The target gets the partitions and settings of the source where it does not exist yet. With another number of partitions, keys decide. What
+comes while the copy runs is left out; records of aborted transactions, too.
+"""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import os
+import sys
+import time
+from collections.abc import Mapping
+from typing import Final
+
+from odradek.base.identifiers import TopicPartition
+from odradek.cli.common.chosen_cluster import BOOTSTRAP_SERVERS, add_bootstrap_arguments, settings_for, settings_of_context
+from odradek.cli.common.cluster_command import CLIENT_ID
+from odradek.cli.common.offset_argument import BEGINNING, END, place
+from odradek.cli.common.offset_lookup import offsets_of
+from odradek.cli.output.status_line import status_line
+from odradek.cli.problems import CommandFailed, ExitCode
+from odradek.cli.records.steady_producer import SHOW_EVERY_S, interruption
+from odradek.client.admin.admin import Admin
+from odradek.client.consumer import Consumer
+from odradek.client.core.topic_calls import NewTopic
+from odradek.client.delivery import Delivery
+from odradek.client.producer import BufferFull, Producer
+from odradek.config.client.admin_settings import ADMIN_SETTINGS
+from odradek.config.client.consumer_settings import CONSUMER_SETTINGS
+from odradek.config.client.producer_settings import PRODUCER_SETTINGS
+
+TAKEN_MAX: Final = 5_000
+LOOK_S: Final = 0.2
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("source", metavar="TOPIC")
+    parser.add_argument("target", metavar="TARGET", help="it is created like the source where it does not exist")
+    parser.add_argument("--from", dest="begin", type=place, default=BEGINNING, metavar="WHEN", help="an offset, -10, 2h, 'yesterday 14:00'")
+    parser.add_argument("--to-context", metavar="CONTEXT", help="the cluster of the target; default: the same")
+    parser.add_argument("--dry-run", action="store_true", help="only say how much there is to copy")
+    add_bootstrap_arguments(parser)
+
+
+def run(options: argparse.Namespace) -> int:
+    if options.source == options.target and options.to_context is None:
+        raise CommandFailed("source and target are the same topic", code=ExitCode.WRONG_USAGE)
+    there = {BOOTSTRAP_SERVERS: options.bootstrap, **options.client_settings}
+    if options.to_context is not None:
+        there = settings_of_context(options.to_context, os.environ)
+    return asyncio.run(_copy(options, there))
+
+
+def _of(table: Mapping[str, object], settings: Mapping[str, str]) -> dict[str, str]:
+    return {name: value for name, value in settings.items() if name in table}
+
+
+async def _copy(options: argparse.Namespace, there: Mapping[str, str]) -> int:
+    reading = {"isolation.level": "read_committed", "allow.auto.create.topics": "false", "client.id": CLIENT_ID}
+    async with Consumer(options.bootstrap, {**settings_for(CONSUMER_SETTINGS, options), **reading}) as consumer:
+        count = await consumer.partition_count(options.source)
+        partitions = [TopicPartition(options.source, index) for index in range(count)]
+        await consumer.assign(partitions)
+        begins, ends = await offsets_of(consumer, options.begin), await offsets_of(consumer, END)
+        total = sum(max(0, ends[partition] - begins[partition]) for partition in partitions)
+        if options.dry_run:
+            print(f"{total:,} offsets of {count} partitions would be copied to {options.target}")
+            return ExitCode.DONE
+        for partition, offset in begins.items():
+            consumer.seek(partition, offset)
+        target_count = await _prepared_target(options, there, count)
+        async with Producer(None, {"linger.ms": "50", **_of(PRODUCER_SETTINGS, there)}) as producer:
+            return await _pump(options, consumer, producer, ends, total, keeps_partitions=target_count == count)
+
+
+async def _prepared_target(options: argparse.Namespace, there: Mapping[str, str], count: int) -> int:
+    """How many partitions the target has; it is created where it does not exist."""
+    async with Admin(None, _of(ADMIN_SETTINGS, there)) as target_admin:
+        found = (await target_admin.describe_topics([options.target])).topics.get(options.target)
+        if found is not None and found.partitions:
+            return len(found.partitions)
+        async with Admin(options.bootstrap, settings_for(ADMIN_SETTINGS, options)) as source_admin:
+            settings = (await source_admin.topic_settings([options.source])).all()[options.source]
+        own = {name: setting.value for name, setting in settings.items() if setting.is_own and setting.value is not None}
+        (await target_admin.create_topics({options.target: NewTopic(count, settings=own)})).all()
+        return count
+
+
+async def _pump(
+    options: argparse.Namespace,
+    consumer: Consumer,
+    producer: Producer,
+    ends: Mapping[TopicPartition, int],
+    total: int,
+    *,
+    keeps_partitions: bool,
+) -> int:
+    line = status_line()
+    began_s = shown_s = time.monotonic()
+    copied = 0
+    under_way: list[Delivery] = []
+    with interruption() as stopped:
+        while not stopped.is_set() and any(consumer.positions().get(partition, 0) < end for partition, end in ends.items()):
+            for record in await consumer.get_many(TAKEN_MAX, timeout_s=LOOK_S):
+                if record.offset >= ends[TopicPartition(record.topic, record.partition)]:
+                    continue
+                while True:
+                    try:
+                        sent = producer.send(
+                            options.target,
+                            record.value,
+                            key=record.key,
+                            partition=record.partition if keeps_partitions else None,
+                            headers=[(header.key, header.value) for header in record.headers],
+                            timestamp_ms=record.timestamp_ms,
+                        )
+                        break
+                    except BufferFull:
+                        await producer.room()
+                under_way.append(sent)
+                copied += 1
+            under_way = _still_under_way(under_way)
+            if (now_s := time.monotonic()) - shown_s > SHOW_EVERY_S and copied:
+                shown_s = now_s
+                rate = copied / (now_s - began_s)
+                line.show(f"{copied:,} of {total:,} records, {rate:,.0f} a second, {max(0, total - copied) / rate:,.0f} s left")
+        await producer.flush()
+        _still_under_way(under_way)
+        line.clear()
+    print(f"{copied:,} record{'s' * (copied != 1)} copied to {options.target}", file=sys.stderr)
+    return ExitCode.INTERRUPTED if stopped.is_set() else ExitCode.DONE
+
+
+def _still_under_way(deliveries: list[Delivery]) -> list[Delivery]:
+    """Those that are not written yet. Raises what the first one failed with that is not written at all."""
+    for delivery in deliveries:
+        if delivery.error is not None:
+            raise delivery.error
+    return [delivery for delivery in deliveries if not delivery.is_done]

@@ -1,0 +1,60 @@
+"""`odradek topic create`: creates topics; what is not given is as the cluster has it by default (`kafka-topics --create`)."""
+
+from __future__ import annotations
+
+import argparse
+
+from odradek.base.error_codes import ErrorCode
+from odradek.cli.common.assignments import parse_assignments
+from odradek.cli.common.cluster_command import Report, add_cluster_arguments, perform
+from odradek.cli.topic.arguments import add_topic_arguments, refused, results
+from odradek.client.admin.admin_client import AdminClient
+from odradek.client.core.topic_calls import DEFAULT, NewTopic
+from odradek.client.errors import Refused
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    add_topic_arguments(parser)
+    parser.add_argument("--partitions", type=count, default=DEFAULT, metavar="N", help="default: num.partitions of the cluster")
+    parser.add_argument(
+        "--replication-factor", type=count, default=DEFAULT, metavar="N", help="default: default.replication.factor of the cluster"
+    )
+    parser.add_argument(
+        "--set", "--config", action="append", default=[], metavar="NAME=VALUE", help="a setting of the topic; can be repeated"
+    )
+    parser.add_argument("--if-not-exists", action="store_true", help="leave topics alone that exist")
+    parser.add_argument("--dry-run", action="store_true", help="only say whether they could be created")
+    add_cluster_arguments(parser)
+
+
+def count(text: str) -> int:
+    """A number from 1 on, for argparse."""
+    if not text.isascii() or not text.isdecimal() or int(text) == 0:
+        raise argparse.ArgumentTypeError(f"{text!r} is not a number from 1 on")
+    return int(text)
+
+
+def run(options: argparse.Namespace) -> int:
+    topic = NewTopic(options.partitions, options.replication_factor, parse_assignments(options.set, option="--set"))
+    names = list(dict.fromkeys(options.topics))
+
+    async def effect(admin: AdminClient) -> Report:
+        outcomes = await admin.create_topics(dict.fromkeys(names, topic), is_dry_run=options.dry_run)
+        rows, failures = [], []
+        for name in names:
+            error = outcomes.refused.get(name)
+            if error is None:
+                created = outcomes.done[name]
+                result = "would be created" if options.dry_run else "created"
+                rows.append(_row(name, created.partition_count, created.replication_factor, result))
+            elif options.if_not_exists and isinstance(error, Refused) and error.code == ErrorCode.TOPIC_ALREADY_EXISTS:
+                rows.append(_row(name, None, None, "exists"))
+            else:
+                failures.append(refused(name, "is not created", error))
+        return results(options.output, rows, failures)
+
+    return perform(options, effect)
+
+
+def _row(name: str, partitions: int | None, replicas: int | None, result: str) -> dict[str, object]:
+    return {"topic": name, "partitions": partitions, "replicas": replicas, "result": result}

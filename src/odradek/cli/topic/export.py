@@ -1,0 +1,84 @@
+"""`odradek topic export`: a topic as Parquet files, which DuckDB, pandas, Spark and others read without a consumer.
+
+Here are the options; `odradek.cli.topic.export_run` does the work, and is only imported where pyarrow is installed.
+"""
+
+from __future__ import annotations
+
+import argparse
+import time
+from importlib.util import find_spec
+from typing import Final
+
+from odradek.cli.common.chosen_registry import add_registry_arguments
+from odradek.cli.common.cluster_command import add_cluster_arguments
+from odradek.cli.common.durations import span_type, timestamp_ms
+from odradek.cli.problems import CommandFailed
+from odradek.client.core.offset_plan import ResetTarget, ToEarliest, ToLatest, ToOffset, ToTimestamp
+
+LIBRARY: Final = "pyarrow"
+ISOLATION_LEVELS: Final = ("read_committed", "read_uncommitted")
+OTHER_FORMS: Final = (".csv", ".tsv", ".txt", ".json", ".ndjson", ".jsonl", ".xlsx", ".avro", ".orc")
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.usage = "%(prog)s TOPIC --to FILE.parquet|DIR|s3://BUCKET/PATH|gs://...|az://... [options]"
+    parser.add_argument("topic", metavar="TOPIC")
+    parser.add_argument(
+        "--to", type=_target, required=True, metavar="WHERE", help="one file if the name ends in .parquet, else a directory of files"
+    )
+    there = parser.add_mutually_exclusive_group()
+    there.add_argument("--overwrite", action="store_true", help="replace a file that exists")
+    there.add_argument("--resume", action="store_true", help="add to a directory what came since its last export")
+    which = parser.add_argument_group("which records")
+    which.add_argument("--partition", type=_partitions, metavar="N,...", help="only these partitions")
+    which.add_argument(
+        "--from", dest="begin", type=_moment, default=ToEarliest(), metavar="WHEN", help="offset, 2026-01-31T12:00 or 2h (ago)"
+    )
+    which.add_argument(
+        "--until", dest="end", type=_moment, default=ToLatest(), metavar="WHEN", help="the same; what is there is not included"
+    )
+    which.add_argument("--isolation-level", choices=ISOLATION_LEVELS, default=ISOLATION_LEVELS[0], help=f"default: {ISOLATION_LEVELS[0]}")
+    columns = parser.add_argument_group("columns")
+    columns.add_argument("--keys", choices=("auto", "text", "bytes"), default="auto", help="default: text, unless a sample is none")
+    columns.add_argument("--values", choices=("auto", "json", "text", "bytes"), default="auto", help="default: what a sample of them is")
+    add_registry_arguments(columns, "knows the fields of values with a schema")
+    add_cluster_arguments(parser)
+
+
+def run(options: argparse.Namespace) -> int:
+    if find_spec(LIBRARY) is None:
+        raise CommandFailed(f"this command needs {LIBRARY}, which is not installed", help_line="pip install 'odradek[tables]'")
+    from odradek.cli.topic.export_run import export_topic
+
+    return export_topic(options)
+
+
+def _target(text: str) -> str:
+    """A name that promises another form would be that of a directory."""
+    if text.lower().endswith(OTHER_FORMS):
+        raise argparse.ArgumentTypeError(
+            f"{text} would hold Parquet: name it FILE.parquet; `odradek consume TOPIC -e` prints lines and JSON"
+        )
+    return text
+
+
+def _partitions(text: str) -> tuple[int, ...]:
+    parts = text.split(",")
+    if not all(part.isascii() and part.isdigit() for part in parts):
+        raise argparse.ArgumentTypeError(f"{text!r} is no list of partitions; write 0,1")
+    return tuple(dict.fromkeys(map(int, parts)))
+
+
+def _moment(text: str) -> ResetTarget:
+    """An offset, a time, or a span before now."""
+    if text.isascii() and text.isdigit():
+        return ToOffset(int(text))
+    try:
+        return ToTimestamp(max(0, time.time_ns() // 1_000_000 - span_type(unit=None)(text)))
+    except argparse.ArgumentTypeError:
+        pass
+    try:
+        return ToTimestamp(max(0, timestamp_ms(text)))
+    except argparse.ArgumentTypeError:
+        raise argparse.ArgumentTypeError(f"{text!r} is no offset, no time like 2026-01-31T12:00 and no span like 2h or 7d") from None

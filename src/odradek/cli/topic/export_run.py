@@ -1,0 +1,242 @@
+"""Carries an export out: which offsets, which columns, then fetch by fetch into the files, with the figures on stderr."""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import os
+import sys
+import time
+from collections.abc import Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, aclosing
+from dataclasses import dataclass
+from typing import Final, final
+
+import pyarrow as pa
+
+from odradek.base.errors import CorruptRecords
+from odradek.base.identifiers import TopicPartition
+from odradek.cli.common.chosen_registry import chosen_registry
+from odradek.cli.common.cluster_command import Report, on_cluster
+from odradek.cli.common.partition_arguments import PartitionSelection, refuse_unusable, selected
+from odradek.cli.output.recovery_line import SHOWN_AFTER_MS, bytes_text, duration_text
+from odradek.cli.output.status_line import status_line
+from odradek.cli.output.table import JSON, lines_of
+from odradek.cli.problems import CommandFailed, ExitCode
+from odradek.client.admin.admin_client import AdminClient
+from odradek.client.arrow_batches import as_table
+from odradek.client.core.fetch_calls import IsolationLevel
+from odradek.client.core.offset_plan import ResetTarget, ToTimestamp
+from odradek.client.core.reading_plan import OffsetRange, ReadingPlan
+from odradek.client.partition_reader import PartitionReader, ReadBatches
+from odradek.iceberg.registered_values import RegisteredValues, with_originals
+from odradek.tables.destination import Destination, UnknownDestination, destination
+from odradek.tables.layout import Form, Layout, NoObjects, misfit_count
+from odradek.tables.topic_files import ExistingFiles, ForeignFiles, TopicFiles
+
+# The first and the last records of some partitions say what the others are like.
+SAMPLE_PARTITIONS_MAX: Final = 8
+SAMPLE_RECORDS_MAX: Final = 1_000
+SAMPLE_FETCH_BYTES: Final = 256 << 10
+
+Ranges = Mapping[TopicPartition, OffsetRange]
+
+
+@final
+@dataclass(slots=True)
+class _Figures:
+    """How far an export has come."""
+
+    offsets_total: int
+    offsets_done: int = 0
+    bytes_read: int = 0
+    records: int = 0
+    misfits: int = 0
+
+    def text(self, elapsed_ms: int) -> str:
+        """One sentence; offsets without a record that readers see count as done."""
+        parts = [f"exporting: {self.offsets_done:,} of {self.offsets_total:,} records"]
+        if elapsed_ms and self.offsets_done:
+            parts.append(f"{bytes_text(self.bytes_read * 1_000 // elapsed_ms)}/s")
+            parts.append(f"{duration_text(elapsed_ms * (self.offsets_total - self.offsets_done) // self.offsets_done)} left")
+        return ", ".join(parts)
+
+
+def export_topic(options: argparse.Namespace) -> int:
+    """Export the topic that the options name; returns the exit code."""
+    try:
+        target = destination(options.to, os.environ)
+        existing = _existing(target, options)
+    except UnknownDestination as error:
+        raise CommandFailed(str(error), code=ExitCode.WRONG_USAGE) from error
+    except OSError as error:
+        raise CommandFailed(f"{options.to} cannot be read: {error}") from error
+
+    try:
+        with ExitStack() as stack:
+            has_registry = options.registry is not None or options.registry_config is not None
+            values = RegisteredValues(stack.enter_context(chosen_registry(options))) if has_registry else None
+
+            async def work(admin: AdminClient) -> int:
+                return (await _exported(admin, options, target, existing, values)).show()
+
+            return on_cluster(options, work)
+    except KeyboardInterrupt:
+        kept = "nothing was written" if target.is_file else "files that were finished are whole, and --resume goes on behind them"
+        print(f"\ninterrupted: {kept}", file=sys.stderr)
+        return ExitCode.INTERRUPTED
+
+
+def _existing(target: Destination, options: argparse.Namespace) -> ExistingFiles | None:
+    """What an export into a directory goes on from.
+
+    Raises:
+        CommandFailed: something is there that must not be written over.
+    """
+    if target.is_file:
+        if options.resume:
+            raise CommandFailed("--resume is for a directory, and --to names a file", code=ExitCode.WRONG_USAGE)
+        if not options.overwrite and target.exists():
+            raise CommandFailed(f"{options.to} exists", help_line="--overwrite replaces it")
+        return None
+    if options.overwrite:
+        raise CommandFailed("--overwrite is for a file, and --to names a directory", code=ExitCode.WRONG_USAGE)
+    if not options.resume:
+        if target.tables():
+            raise CommandFailed(f"{options.to} has tables already", help_line="--resume adds what came since, or name another directory")
+        return None
+    try:
+        return ExistingFiles(target, options.topic)
+    except ForeignFiles as error:
+        raise CommandFailed(
+            f"{error} in {options.to} is not from an export of {options.topic}", help_line="name another directory"
+        ) from error
+
+
+async def _exported(
+    admin: AdminClient, options: argparse.Namespace, target: Destination, existing: ExistingFiles | None, values: RegisteredValues | None
+) -> Report:
+    isolation_level = IsolationLevel[options.isolation_level.upper()]
+    timeout_s = options.timeout / 1_000
+    reader = PartitionReader(admin.requester, timeout_s, isolation_level)
+    ranges = await _ranges(admin, options, reader, existing)
+    if existing is not None and existing.schema is not None:
+        layout = Layout.of_schema(existing.schema)
+    else:
+        sampler = PartitionReader(admin.requester, timeout_s, isolation_level, fetch_bytes_max=SAMPLE_FETCH_BYTES)
+        layout = await _layout(options, sampler, ranges, values)
+    figures = _Figures(sum(map(len, ranges.values())))
+    plan = ReadingPlan(ranges)
+    try:
+        writer = _Writer(target, options.topic, layout, figures, values)
+        await _written(reader, plan, writer)
+    except OSError as error:
+        raise CommandFailed(f"{options.to} cannot be written: {error}") from error
+    except CorruptRecords as error:
+        raise CommandFailed(f"a record cannot be read: {error}") from error
+    files = writer.files
+    row = {"topic": options.topic, "partitions": len(ranges), "records": figures.records, "files": files.files_count}
+    size = {"size_bytes": files.bytes_written} if options.output == JSON else {"size": bytes_text(files.bytes_written)}
+    report = Report(lines_of(options.output, [*row, *size, "to"], [row | size | {"to": options.to}]))
+    report.notes = [
+        f"warning: {one.partition} lost offsets {one.offsets.first} to {one.offsets.until - 1} before they were read"
+        for one in plan.deleted
+    ]
+    if figures.misfits:
+        report.notes.append(f"note: {figures.misfits:,} keys or values do not fit their columns; key_bytes and value_bytes have them")
+    return report
+
+
+async def _ranges(admin: AdminClient, options: argparse.Namespace, reader: PartitionReader, existing: ExistingFiles | None) -> Ranges:
+    """What to read of each partition. Its end is that of now, so that an export of a busy topic ends too."""
+    cluster = await admin.describe_topics([options.topic])
+    partitions = selected([PartitionSelection(options.topic, options.partition)], cluster)
+    refuse_unusable(partitions, cluster)
+    readable = await reader.ends(partitions)
+    begin = await _offsets(admin, options.begin, partitions)
+    end = await _offsets(admin, options.end, partitions)
+    if existing is not None:
+        begin |= {one: existing.next_offsets[one.partition] for one in partitions if one.partition in existing.next_offsets}
+    return {one: OffsetRange(begin[one], min(end[one], readable[one])) for one in partitions}
+
+
+async def _offsets(admin: AdminClient, target: ResetTarget, partitions: Sequence[TopicPartition]) -> dict[TopicPartition, int]:
+    plan = await admin.plan_offsets(target, partitions, {})
+    if not isinstance(target, ToTimestamp):
+        for warning in plan.warnings:
+            print(f"warning: {warning}", file=sys.stderr)
+    return plan.offsets
+
+
+async def _layout(options: argparse.Namespace, reader: PartitionReader, ranges: Ranges, values: RegisteredValues | None) -> Layout:
+    """The columns, by what was asked for and by some of the records.
+
+    Raises:
+        CommandFailed: values are not what they were said to be.
+    """
+    sample: list[pa.Table] = []
+    for partition, wanted in list(ranges.items())[:SAMPLE_PARTITIONS_MAX]:
+        first_end = min(wanted.first + SAMPLE_RECORDS_MAX, wanted.until)
+        for part in (OffsetRange(wanted.first, first_end), OffsetRange(max(first_end, wanted.until - SAMPLE_RECORDS_MAX), wanted.until)):
+            async with aclosing(reader.read(ReadingPlan({partition: part}))) as fetches:
+                async for batches in fetches:
+                    raw = as_table(batches)
+                    sample.append(raw if values is None else values.as_json(options.topic, raw))
+                    # The rest of the part is as good, and would take another fetch.
+                    break
+    try:
+        return Layout.chosen(keys=Form(options.keys), values=Form(options.values), sample=sample)
+    except NoObjects:
+        raise CommandFailed(
+            f"no value in a sample of {sum(map(len, sample)):,} records is a JSON object with fields",
+            help_line="use --values text or bytes",
+        ) from None
+
+
+@final
+class _Writer:
+    """Turns fetches into rows of the files; its methods run in one thread."""
+
+    def __init__(self, target: Destination, topic: str, layout: Layout, figures: _Figures, values: RegisteredValues | None) -> None:
+        self.figures = figures
+        self.files = TopicFiles(target, topic, layout.schema)
+        self._topic = topic
+        self._layout = layout
+        self._values = values
+
+    def write(self, read: ReadBatches) -> None:
+        raw = as_table(read)
+        if self._values is None:
+            table = self._layout.arranged(raw)
+        else:
+            table = with_originals(self._layout.arranged(self._values.as_json(self._topic, raw)), raw)
+        next_offset = min(read.fetched.next_offset, read.wanted.until)
+        self.files.write(read.partition.partition, read.wanted.first, next_offset, table)
+        self.figures.records += len(table)
+        self.figures.misfits += misfit_count(table)
+        self.figures.bytes_read += len(read.fetched.batches)
+        self.figures.offsets_done += next_offset - read.wanted.first
+
+
+async def _written(reader: PartitionReader, plan: ReadingPlan, writer: _Writer) -> None:
+    """Write everything that the plan wants."""
+    line = status_line()
+    loop = asyncio.get_running_loop()
+    started_s = time.monotonic()
+    is_whole = False
+    try:
+        # Leaving the pool waits for its thread, so that nothing is written any more when the files are abandoned.
+        with ThreadPoolExecutor(1, "export") as pool:
+            async with aclosing(reader.read(plan)) as fetches:
+                async for read in fetches:
+                    await loop.run_in_executor(pool, writer.write, read)
+                    elapsed_ms = round((time.monotonic() - started_s) * 1_000)
+                    if elapsed_ms >= SHOWN_AFTER_MS:
+                        line.show(writer.figures.text(elapsed_ms))
+            await loop.run_in_executor(pool, writer.files.finish)
+        is_whole = True
+    finally:
+        line.clear()
+        if not is_whole:
+            writer.files.abandon()

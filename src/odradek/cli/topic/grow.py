@@ -1,0 +1,54 @@
+"""`odradek topic grow`: more partitions, for more consumers at once. Which partition a key belongs to changes with their number."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+
+from odradek.cli.common.cluster_command import Report, add_change_arguments, add_cluster_arguments, change, is_wanted, not_wanted
+from odradek.cli.problems import CommandFailed
+from odradek.cli.topic.arguments import described_topics, refused, results
+from odradek.cli.topic.create import count
+from odradek.client.admin.admin_client import AdminClient
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("topic", metavar="TOPIC")
+    parser.add_argument("partitions", metavar="N", type=count, help="how many partitions there shall be in all")
+    add_cluster_arguments(parser)
+    add_change_arguments(parser)
+
+
+def run(options: argparse.Namespace) -> int:
+    name: str = options.topic
+
+    async def effect(admin: AdminClient) -> Report:
+        before = len(described_topics(await admin.describe_topics([name]), [name])[name].partitions)
+        if options.partitions <= before:
+            raise CommandFailed(
+                f'topic "{name}" has {before} partitions already',
+                help_line="a topic can only grow; `odradek topic copy` fills a smaller one",
+            )
+        settings = (await admin.topic_settings([name], ["cleanup.policy"])).done.get(name, {})
+        notes = ["warning: new records of a key may go to another partition than its old ones, and their order is lost between the two"]
+        if (policy := settings.get("cleanup.policy")) is not None and "compact" in (policy.value or ""):
+            notes.append("warning: the topic is compacted, and will keep the last record of a key in the old partition beside the new one")
+        # Who is asked reads them before.
+        if not options.dry_run and not options.yes:
+            print("\n".join(notes), file=sys.stderr)
+            notes = []
+        if not options.dry_run and not is_wanted(options, f"Give {name} {options.partitions} partitions instead of {before}, for good?"):
+            return not_wanted()
+        outcomes = await admin.add_partitions({name: options.partitions}, is_dry_run=options.dry_run)
+        row = {
+            "topic": name,
+            "before": before,
+            "partitions": options.partitions,
+            "result": "would grow" if options.dry_run else "has grown",
+        }
+        failures = [refused(name, "does not grow", error) for error in outcomes.refused.values()]
+        report = results(options.output, [] if failures else [row], failures)
+        report.notes += notes
+        return report
+
+    return change(options, effect)

@@ -1,0 +1,40 @@
+"""`odradek topic list`: every topic, how large it is, and how many of its partitions lack replicas in sync (`kafka-topics --list`)."""
+
+from __future__ import annotations
+
+import argparse
+from typing import Final
+
+from odradek.cli.common.cluster_command import Report, add_cluster_arguments, add_watch_argument, glance, listing
+from odradek.client.admin.cluster_view import ClusterView
+from odradek.client.core.cluster import NO_LEADER, TopicDescription
+
+_COLUMNS: Final = ("topic", "partitions", "replicas", "out_of_sync", "leaderless")
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--exclude-internal", action="store_true", help="leave out the topics that Kafka keeps for itself")
+    add_cluster_arguments(parser)
+    add_watch_argument(parser)
+
+
+def run(options: argparse.Namespace) -> int:
+    async def report(cluster: ClusterView) -> Report:
+        topics = sorted((await cluster.describe_topics(None)).topics.values(), key=lambda topic: topic.name)
+        rows = [_row(topic) for topic in topics if not (options.exclude_internal and topic.is_internal)]
+        return listing(options.output, _COLUMNS, rows, none="there is no topic; `odradek topic create NAME` creates one")
+
+    return glance(options, report)
+
+
+def _row(topic: TopicDescription) -> dict[str, object]:
+    partitions = topic.partitions.values()
+    return {
+        "topic": topic.name,
+        "partitions": len(partitions),
+        # While partitions are moved, some have more than the others.
+        "replicas": min((len(partition.replica_ids) for partition in partitions), default=None),
+        "out_of_sync": sum(bool(partition.out_of_sync_ids) for partition in partitions),
+        "leaderless": sum(partition.leader_id == NO_LEADER for partition in partitions),
+        "internal": topic.is_internal,
+    }

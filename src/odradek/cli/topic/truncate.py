@@ -1,0 +1,64 @@
+"""`odradek topic truncate`: deletes records and keeps the topic: all, or those before an offset or a time (`kafka-delete-records`)."""
+
+from __future__ import annotations
+
+import argparse
+
+from odradek.cli.common.cluster_command import Report, add_change_arguments, add_cluster_arguments, change, is_wanted, not_wanted
+from odradek.cli.common.offset_argument import END, Place, place
+from odradek.cli.common.partition_arguments import partition_selection, refuse_unusable, selected
+from odradek.cli.topic.arguments import refused, results
+from odradek.client.admin.admin_client import AdminClient
+from odradek.client.core.offset_plan import ResetTarget, ToEarliest, ToLatest, ToOffset, ToTimestamp
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "topics", metavar="TOPIC[:P,...]", nargs="+", type=partition_selection, help="one or more topics, or some partitions"
+    )
+    parser.add_argument(
+        "--before", type=place, default=END, metavar="WHEN", help="keep what came then or later: an offset, -10, 7d; default: delete all"
+    )
+    add_cluster_arguments(parser)
+    add_change_arguments(parser)
+
+
+def run(options: argparse.Namespace) -> int:
+    target = _target(options.before)
+    # As with `consume --from -10`, the last ten of each partition stay.
+    kept = max(0, -(options.before.offset or 0))
+
+    async def effect(admin: AdminClient) -> Report:
+        cluster = await admin.describe_topics({one.topic for one in options.topics})
+        partitions = selected(options.topics, cluster)
+        refuse_unusable(partitions, cluster)
+        begins = (await admin.plan_offsets(ToEarliest(), partitions, {})).offsets
+        plan = await admin.plan_offsets(target, partitions, {})
+        offsets = {partition: max(begins[partition], offset - kept) for partition, offset in plan.offsets.items()}
+        number = sum(offset - begins[partition] for partition, offset in offsets.items())
+        if number and not options.dry_run and not is_wanted(options, f"Delete {number:,} offsets of records in {len(offsets)} partitions?"):
+            return not_wanted()
+        refusals = {} if options.dry_run else (await admin.delete_records(offsets)).refused
+        rows: list[dict[str, object]] = [
+            {
+                "topic": partition.topic,
+                "partition": partition.partition,
+                "begins_at": offset,
+                "deleted": offset - begins[partition],
+                "result": "would be deleted" if options.dry_run else "deleted",
+            }
+            for partition, offset in sorted(offsets.items())
+            if partition not in refusals
+        ]
+        return results(options.output, rows, [refused(str(one), "is not truncated", error) for one, error in refusals.items()])
+
+    return change(options, effect)
+
+
+def _target(before: Place) -> ResetTarget:
+    """The first offset that stays, but for those that are counted from the end."""
+    if before.timestamp_ms is not None:
+        return ToTimestamp(before.timestamp_ms)
+    if before.is_end or (before.offset is not None and before.offset < 0):
+        return ToLatest()
+    return ToEarliest() if before.offset is None else ToOffset(before.offset)

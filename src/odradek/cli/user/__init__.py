@@ -1,0 +1,37 @@
+"""`odradek user`: look after users and their passwords."""
+
+from typing import Final
+
+from odradek.cli.entry import Entry
+
+COMMAND: Final = Entry(
+    "look after users and their passwords",
+    verbs={
+        "list": Entry(
+            "list who can log in with SCRAM",
+            "odradek.cli.user.list",
+            examples=("odradek user list", "odradek user list alice -o json"),
+        ),
+        "create": Entry(
+            "let somebody log in with a password",
+            "odradek.cli.user.create",
+            examples=(
+                "odradek user create alice --password-file secret.txt",
+                "odradek user create bob --mechanism SCRAM-SHA-512 --dry-run",
+            ),
+        ),
+        "password": Entry(
+            "give a user another password",
+            "odradek.cli.user.password",
+            examples=(
+                "odradek user password alice --dry-run",
+                "odradek user password alice --password-stdin --yes < secret.txt",
+            ),
+        ),
+        "delete": Entry(
+            "take the password of a user away",
+            "odradek.cli.user.delete",
+            examples=("odradek user delete alice --dry-run", "odradek user delete alice --yes"),
+        ),
+    },
+)

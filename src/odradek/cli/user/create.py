@@ -1,0 +1,36 @@
+"""`odradek user create`: somebody who can log in with SCRAM (`kafka-configs --add-config 'SCRAM-SHA-512=[...]'`)."""
+
+from __future__ import annotations
+
+import argparse
+
+from odradek.cli.common.cluster_command import Report, add_cluster_arguments, perform
+from odradek.cli.common.password_input import add_password_arguments, given_password
+from odradek.cli.output.table import lines_of
+from odradek.cli.problems import CommandFailed
+from odradek.cli.user.arguments import COLUMNS, add_mechanism_argument, chosen_mechanisms, credential_rows, user_name
+from odradek.client.admin.admin_client import AdminClient
+from odradek.client.core.credential_calls import ITERATIONS_DEFAULT
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("user", type=user_name, metavar="NAME")
+    add_password_arguments(parser)
+    add_mechanism_argument(parser)
+    parser.add_argument("--dry-run", action="store_true", help="only say whether there is such a user")
+    add_cluster_arguments(parser)
+
+
+def run(options: argparse.Namespace) -> int:
+    name, mechanisms = options.user, chosen_mechanisms(options)
+
+    async def effect(admin: AdminClient) -> Report:
+        if name in await admin.users.list([name]):
+            help_line = f"`odradek user password {name}` gives them another password"
+            return Report(failures=[CommandFailed(f"there is a user {name} already", help_line=help_line)])
+        if not options.dry_run:
+            await admin.users.set_password(name, given_password(options, name), mechanism=mechanisms)
+        rows = credential_rows(name, dict.fromkeys(mechanisms, ITERATIONS_DEFAULT), "would be created" if options.dry_run else "created")
+        return Report(lines_of(options.output, (*COLUMNS, "result"), rows))
+
+    return perform(options, effect)

@@ -1,0 +1,1 @@
+"""Readers for the export formats of other schema registries."""

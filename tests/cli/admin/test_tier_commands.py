@@ -1,0 +1,129 @@
+"""`odradek tier ...` on a node that copies to a directory: what is remote, and what the store lacks or has too much."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from odradek.broker.tiering.stores.bucket_store import BucketStore
+from odradek.cli.problems import ExitCode
+from odradek.cli.tier.check import compare, still_missing
+from odradek.cli.tier.metadata import RemoteLogs
+from odradek.storage.files.descriptors import DescriptorReserve
+from odradek.storage.files.filesystem import RealFileSystem
+from odradek.storage.tiered.store import IndexType, SegmentFiles
+from tests.broker.tiering.test_node_with_store import TIERED, create_topic, now_ms, wait_until
+from tests.broker.tiering.test_stores import BATCHES, SEGMENT, Batches
+from tests.cli.conftest import Shell
+from tests.storage.tiered.segments import remote_log, remote_segment
+from tests.support.memory_bucket import MemoryBucket
+from tests.support.node_in_process import NodeInProcess
+from tests.support.raw_produce import batch_of, produce
+
+SEGMENTS = 3
+
+
+@pytest.fixture(scope="module")
+def archive(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return tmp_path_factory.mktemp("archive")
+
+
+@pytest.fixture(scope="module")
+def node(archive: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeInProcess]:
+    """With a topic of which so many segments are in the store, and a record that is not."""
+    settings = {**TIERED, "odradek.remote.store.url": archive.as_uri(), "log.dirs": str(tmp_path_factory.mktemp("data"))}
+    with NodeInProcess(settings, RealFileSystem(DescriptorReserve())) as node:
+        client = node.client()
+        create_topic(client, "orders", {"remote.storage.enable": "true", "internal.segment.bytes": "300"})
+        for _ in range(SEGMENTS + 1):
+            produce(client, "orders", 0, batch_of([bytes(150)], timestamp_ms=now_ms()))
+        client.close()
+        wait_until(lambda: len(list(archive.rglob("*.log"))) == SEGMENTS)
+        yield node
+
+
+def copied(shell: Shell) -> object:
+    rows = shell("tier", "status", "-o", "json").rows
+    return rows[0]["remote_segments"] if rows else 0
+
+
+def test_status_shows_what_is_remote_and_what_waits(shell: Shell) -> None:
+    deadline = time.monotonic() + 20
+    while copied(shell) != SEGMENTS:
+        assert time.monotonic() < deadline
+
+    (row,) = shell("tier", "status", "orders", "-o", "json").rows
+
+    assert (row["remote_offsets"], row["end_offset"], row["local_from"]) == ("0-2", 4, 0)
+    assert row["waits"] == "1 record: their segment is open, or a transaction in it"
+    assert shell("tier", "status", "others", "-o", "json").rows == []
+
+
+def test_status_says_why_nothing_of_a_new_topic_is_remote(shell: Shell, node: NodeInProcess) -> None:
+    with closing(node.client()) as client:
+        create_topic(client, "invoices", {"remote.storage.enable": "true"})
+        produce(client, "invoices", 0, batch_of([b"first"], timestamp_ms=now_ms()))
+
+    (row,) = shell("tier", "status", "invoices", "-o", "json").rows
+
+    assert (row["remote_segments"], row["end_offset"], row["waits"]) == (0, 1, "1 record: their segment is open, or a transaction in it")
+
+
+def test_check_finds_nothing_where_all_is_well(shell: Shell, archive: Path) -> None:
+    checked = shell("tier", "check", "--store", archive.as_uri())
+
+    assert (checked.code, checked.out) == (ExitCode.DONE, "")
+    assert "the store has all that the cluster knows of, and nothing else: 15 objects" in checked.err
+
+
+def test_check_removes_what_nobody_knows_and_leaves_what_may_be_anothers(shell: Shell, archive: Path) -> None:
+    known = sorted(archive.rglob("*.log"))[0]
+    orphan = known.with_name("00000000000000000000-5L6g3nShT-eMCtK--X86sw.log")
+    orphan.write_bytes(b"left")
+    foreign = archive / "orders-5L6g3nShT-eMCtK--X86sw" / "0" / known.name
+    foreign.parent.mkdir(parents=True)
+    foreign.write_bytes(b"another cluster's")
+
+    found = shell("tier", "check", "--store", archive.as_uri(), "-o", "json")
+    removed = shell("tier", "check", "--store", archive.as_uri(), "--remove", "--yes")
+
+    assert [(row["problem"], row["size"]) for row in found.rows] == [("orphan", 4)]
+    assert "removed 1 objects of 4 B" in removed.err
+    assert (orphan.exists(), foreign.exists(), known.exists()) == (False, True, True)
+    assert "1 objects are not of this cluster and are left alone" in removed.err
+    foreign.unlink()
+
+
+def test_check_names_segments_that_the_store_has_lost(shell: Shell, archive: Path) -> None:
+    """Without its index a segment cannot be read either."""
+    lost = [sorted(archive.rglob("*.log"))[-1], sorted(archive.rglob("*.index"))[0]]
+    contents = [path.read_bytes() for path in lost]
+    for path in lost:
+        path.unlink()
+
+    checked = shell("tier", "check", "--store", archive.as_uri(), "-o", "json")
+    for path, content in zip(lost, contents, strict=True):
+        path.write_bytes(content)
+
+    assert checked.code == ExitCode.REFUSED
+    assert sorted((row["problem"], row["object"], row["size"]) for row in checked.rows) == [
+        ("missing", str(path.relative_to(archive)), size) for path, size in ((lost[1], None), (lost[0], len(contents[0])))
+    ]
+    assert "the store lacks 2 segments" in checked.err
+
+
+def test_segment_that_came_after_the_listing_is_not_missing() -> None:
+    """On a busy cluster segments are copied between the two looks, and some stores list what they have a little later."""
+    bucket = MemoryBucket()
+    BucketStore(bucket).copy(SEGMENT, SegmentFiles(Batches(BATCHES), dict.fromkeys(IndexType, b"entries")))
+    gone = remote_segment(2, 200, 299)
+    remote = RemoteLogs({(SEGMENT.topic_id, 0): remote_log(SEGMENT, gone)})
+
+    missing = compare([], remote).missing
+
+    assert [lost.segment.segment_id for lost in missing] == [SEGMENT.segment_id, gone.segment_id]
+    assert still_missing(bucket, missing) == missing[1:]

@@ -1,0 +1,61 @@
+"""`odradek up --registry`: one command for a node and a registry, and one signal that stops both."""
+
+from __future__ import annotations
+
+import os
+import re
+import signal
+import socket
+import subprocess
+import sys
+from pathlib import Path
+
+import httpx
+import pytest
+
+from odradek.cli.main import main
+
+READY = re.compile(r"Odradek serves Kafka clients at 127\.0\.0\.1:\d+   schemas: (http://localhost:\d+)   data: (.+)   stop: Ctrl-C\n")
+
+
+def test_schemas_are_served_at_the_printed_address_until_one_signal_stops_both(tmp_path: Path) -> None:
+    command = [sys.executable, "-m", "odradek", "up", "--registry-port", "0", "--port", "0", "--data", str(tmp_path / "data")]
+    environment = {**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)}
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, env=environment) as process:
+        try:
+            assert process.stdout is not None
+            ready = READY.fullmatch(process.stdout.readline())
+            assert ready is not None
+            assert ready[2] == str(tmp_path / "data")
+            registered = httpx.post(f"{ready[1]}/subjects/orders-value/versions", json={"schema": '"string"'}, timeout=60)
+            assert (registered.status_code, registered.json()["id"]) == (200, 1)
+            process.send_signal(signal.SIGINT)
+            # Its end closes stdout for good, which the registry has too.
+            assert process.communicate(timeout=60) == ("", "")
+            assert process.returncode == 0
+        finally:
+            process.kill()
+    assert (tmp_path / "data" / ".kafka_cleanshutdown").exists()
+
+
+def test_nothing_is_written_when_a_library_of_the_registry_is_missing(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr("odradek.cli.registry.run.find_spec", lambda name: None)
+
+    assert main(["up", "--registry", "--data", str(tmp_path / "data")]) == 1
+    assert capsys.readouterr().err == (
+        "error: --registry needs starlette and uvicorn, which are not installed\n  help: pip install 'odradek[registry]'\n"
+    )
+    assert not (tmp_path / "data").exists()
+
+
+def test_nothing_is_written_when_the_port_of_the_registry_is_taken(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        port = taken.getsockname()[1]
+        assert main(["up", "--registry-port", str(port), "--port", "0", "--data", str(tmp_path / "data")]) == 1
+
+    error = capsys.readouterr().err
+    assert f"cannot listen on port {port} of localhost for listener schemas" in error
+    assert "--registry-port" in error
+    assert not (tmp_path / "data").exists()
