@@ -37,7 +37,7 @@ from benchmarks.load.http_requests import run_http_load
 from benchmarks.report import machine
 from benchmarks.topics import create_topic
 from odradek.base.interpreted import hot_modules, is_compiled
-from odradek.client.producer import Producer
+from odradek.client.producer.producer import Producer
 from odradek.registry.core.schema_version import Content, SchemaVersion
 from odradek.registry.core.topic_records import schema_record
 

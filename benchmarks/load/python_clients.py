@@ -46,10 +46,10 @@ class Stopwatch:
 
 
 def odradek_load(kind: str, stopwatch: Stopwatch) -> Load:
-    import odradek.client.arrow_batches  # noqa: F401  # which is imported when the first table is asked for
+    import odradek.client.consumer.arrow_batches  # noqa: F401  # which is imported when the first table is asked for
     from odradek.base.identifiers import TopicPartition
-    from odradek.client.consumer import Consumer
-    from odradek.client.producer import BufferFull, Producer
+    from odradek.client.consumer.consumer import Consumer
+    from odradek.client.producer.producer import BufferFull, Producer
 
     producer_settings = {"linger.ms": LINGER_MS, "batch.size": BATCH_BYTES}
 

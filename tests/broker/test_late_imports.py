@@ -57,7 +57,7 @@ NOT_AT_THE_START = {
     "odradek.broker.metrics.pushed_metrics",
     "odradek.broker.metrics.text",
     "odradek.cli.node.port_owner",
-    "odradek.client.core.address",
+    "odradek.client.connection.core.address",
     "odradek.config.group.table",
     "odradek.protocol.messages.vote",
     "odradek.schema.compatibility",

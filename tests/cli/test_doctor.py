@@ -16,7 +16,7 @@ import pytest
 from odradek.base.error_codes import ErrorCode
 from odradek.cli.doctor.finding import Finding
 from odradek.cli.doctor.run import findings
-from odradek.client.core.address import Address
+from odradek.client.connection.core.address import Address
 from odradek.protocol.message import Message
 from odradek.protocol.messages.api_versions import ApiVersion, ApiVersionsRequest, ApiVersionsResponse
 from odradek.protocol.messages.describe_cluster import DescribeClusterBroker, DescribeClusterRequest, DescribeClusterResponse

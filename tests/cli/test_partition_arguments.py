@@ -10,7 +10,7 @@ from odradek.base.identifiers import TopicPartition
 from odradek.cli.common.partition_arguments import PartitionSelection, as_data, compact, partition_selection, refuse_unusable, selected
 from odradek.cli.output.table import flowing_lines, json_lines, table_lines
 from odradek.cli.problems import CommandFailed
-from odradek.client.core.cluster import NO_LEADER, Cluster, PartitionDescription, TopicDescription
+from odradek.client.connection.core.cluster import NO_LEADER, Cluster, PartitionDescription, TopicDescription
 
 
 def topic(name: str, *leaders: int) -> TopicDescription:

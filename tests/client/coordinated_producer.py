@@ -7,12 +7,12 @@ from typing import Any
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import TopicPartition
-from odradek.client.core.accumulator import Accumulator
-from odradek.client.core.group_membership import GroupMembership
-from odradek.client.core.keyed_call import Call, K, Outcomes, V
-from odradek.client.core.pending_batch import RECORD_OVERHEAD_MAX
-from odradek.client.producer_limits import limits_of
-from odradek.client.transactions import ProducerIdentity
+from odradek.client.connection.core.keyed_call import Call, K, Outcomes, V
+from odradek.client.consumer.core.group_membership import GroupMembership
+from odradek.client.producer.core.accumulator import Accumulator
+from odradek.client.producer.core.pending_batch import RECORD_OVERHEAD_MAX
+from odradek.client.producer.limits import limits_of
+from odradek.client.producer.transactions import ProducerIdentity
 from odradek.config.client.load import load_client_settings
 from odradek.config.client.producer_settings import PRODUCER_SETTINGS
 from odradek.protocol.message import Message

@@ -26,8 +26,8 @@ from odradek.client.admin.admin import Admin
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.other_groups import ShareGroups, StreamsGroups
 from odradek.client.admin.resources import ClusterFeatures, ClusterSettings, LogDirectories
-from odradek.client.consumer import Consumer
-from odradek.client.producer import Producer
+from odradek.client.consumer.consumer import Consumer
+from odradek.client.producer.producer import Producer
 
 ADDRESS: Final = "127.0.0.1:9092"
 ORDERS: Final = TopicPartition("orders", 0)

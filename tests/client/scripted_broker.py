@@ -9,7 +9,7 @@ from contextlib import suppress
 from types import TracebackType
 from typing import Self
 
-from odradek.client.core.address import Address
+from odradek.client.connection.core.address import Address
 from odradek.protocol import apis
 from odradek.protocol.headers import decode_request_header, encode_response_header
 from odradek.protocol.message import Message

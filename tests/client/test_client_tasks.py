@@ -9,13 +9,13 @@ from typing import Any
 
 import pytest
 
-from odradek.client.client_tasks import ClientBroken, ClientTasks
-from odradek.client.core.accumulator import Accumulator, Identity
-from odradek.client.core.address import Address
-from odradek.client.core.cluster import Broker, Cluster
-from odradek.client.producer import Producer
-from odradek.client.producer_limits import limits_of
-from odradek.client.transactions import ProducerIdentity
+from odradek.client.connection.core.address import Address
+from odradek.client.connection.core.cluster import Broker, Cluster
+from odradek.client.producer.core.accumulator import Accumulator, Identity
+from odradek.client.producer.limits import limits_of
+from odradek.client.producer.producer import Producer
+from odradek.client.producer.transactions import ProducerIdentity
+from odradek.client.runtime.client_tasks import ClientBroken, ClientTasks
 from odradek.config.client.load import load_client_settings
 from odradek.config.client.producer_settings import PRODUCER_SETTINGS
 from odradek.testing import Kafka
@@ -48,7 +48,7 @@ def test_record_fails_at_once_when_its_producer_has_a_mistake(monkeypatch: pytes
 
     async def scenario(address: str) -> None:
         async with Producer(address) as producer:
-            monkeypatch.setattr("odradek.client.sender.Sender._request", fail)
+            monkeypatch.setattr("odradek.client.producer.sender.Sender._request", fail)
             with pytest.raises(ClientBroken):
                 await producer.send("orders", b"x")
             with pytest.raises(ClientBroken):

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import pytest
 
 from odradek.client.admin.admin import Admin
-from odradek.client.producer import Producer
+from odradek.client.producer.producer import Producer
 from odradek.testing import Kafka
 from tests.client.docstring_examples import ORDERS, Documented, check_syntax, documented, run_examples
 

@@ -9,10 +9,10 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from odradek.client.consumer import Consumer
+from odradek.client.consumer.consumer import Consumer
 from odradek.client.errors import ClientError
-from odradek.client.producer import Producer
-from odradek.client.transactions import Fenced
+from odradek.client.producer.producer import Producer
+from odradek.client.producer.transactions import Fenced
 from odradek.testing import Faults, Kafka
 
 RECORDS = 60

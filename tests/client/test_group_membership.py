@@ -9,14 +9,14 @@ from contextlib import asynccontextmanager
 import pytest
 
 from odradek.base.error_codes import ErrorCode
-from odradek.client import group_membership
-from odradek.client.connection import ClientIdentity
-from odradek.client.core.address import parse_addresses
+from odradek.client.connection.broker_connection import ClientIdentity
+from odradek.client.connection.core.address import parse_addresses
+from odradek.client.connection.node_pool import NodePool
+from odradek.client.connection.requester import Requester
+from odradek.client.consumer.group_coordinator import ELSEWHERE, GroupCoordinator
 from odradek.client.errors import Refused
-from odradek.client.group_coordinator import ELSEWHERE, GroupCoordinator
-from odradek.client.group_membership import GroupMembership, GroupTerms
-from odradek.client.node_pool import NodePool
-from odradek.client.requester import Requester
+from odradek.client.services import group_membership
+from odradek.client.services.group_membership import GroupMembership, GroupTerms
 from odradek.protocol.messages.join_group import JoinGroupResponse
 from odradek.testing import Kafka
 

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from odradek.client.group_predecessor import Predecessor
+from odradek.client.services.group_predecessor import Predecessor
 from odradek.protocol.messages.describe_groups import DescribedGroup, DescribedGroupMember, DescribeGroupsResponse
 from odradek.protocol.messages.leave_group import MemberIdentity
 

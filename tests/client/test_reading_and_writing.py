@@ -12,11 +12,11 @@ import pytest
 
 from odradek.base.errors import Misuse, SettingError
 from odradek.base.identifiers import TopicPartition
-from odradek.client.consumer import Consumer
-from odradek.client.core.fetched_part import ConsumerRecord
+from odradek.client.consumer.consumer import Consumer
+from odradek.client.consumer.core.fetched_part import ConsumerRecord
+from odradek.client.consumer.position_finder import NoOffset
 from odradek.client.errors import ClientError, Refused
-from odradek.client.position_finder import NoOffset
-from odradek.client.producer import BufferFull, Producer
+from odradek.client.producer.producer import BufferFull, Producer
 from tests.support.node_in_process import NodeInProcess
 
 WAIT_S = 20

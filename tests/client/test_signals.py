@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from odradek.client.signals import Signal, first_of
+from odradek.client.runtime.signals import Signal, first_of
 
 
 async def turns() -> None:

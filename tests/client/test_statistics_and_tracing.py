@@ -13,9 +13,9 @@ from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 
 from odradek.base.identifiers import TopicPartition
-from odradek.client.consumer import Consumer
+from odradek.client.consumer.consumer import Consumer
 from odradek.client.errors import ClientError
-from odradek.client.producer import Producer
+from odradek.client.producer.producer import Producer
 from odradek.testing.kafka import Kafka
 
 ORDERS = TopicPartition("orders", 0)
@@ -93,6 +93,6 @@ def test_processing_a_record_goes_on_with_the_trace_of_who_sent_it(spans: InMemo
 
 
 def test_clients_do_not_import_opentelemetry_when_the_program_does_not() -> None:
-    asked = "import sys, odradek.client.producer, odradek.client.consumer; print([name for name in sys.modules if 'opentelemetry' in name])"
+    asked = "import sys, odradek.client.producer.producer, odradek.client.consumer.consumer; print([name for name in sys.modules if 'opentelemetry' in name])"
 
     assert subprocess.run([sys.executable, "-c", asked], capture_output=True, text=True, check=True).stdout.strip() == "[]"

@@ -13,7 +13,7 @@ import pytest
 
 from odradek.base.error_codes import ErrorCode
 from odradek.client.errors import ClientError
-from odradek.client.transactions import Fenced
+from odradek.client.producer.transactions import Fenced
 from tests.client.coordinated_producer import CoordinatedProducer
 from tests.coordinator.transaction.transaction_scenario import TransactionScenario
 

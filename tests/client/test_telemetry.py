@@ -15,11 +15,11 @@ from odradek.base.identifiers import TopicPartition, Uuid
 from odradek.broker.metrics.address import MetricsAddress
 from odradek.broker.metrics.otlp import Point, _fields, _label, points_of
 from odradek.cli.main import main
-from odradek.client.consumer import Consumer
-from odradek.client.core.client_metrics import ClientMetric, encoded, metrics_of_consumer, since
-from odradek.client.core.statistics import Counters
-from odradek.client.core.telemetry import INTERVAL_MS_DEFAULT, Subscription, TelemetrySchedule
-from odradek.client.producer import Producer
+from odradek.client.consumer.consumer import Consumer
+from odradek.client.metrics.core.client_metrics import ClientMetric, encoded, metrics_of_consumer, since
+from odradek.client.metrics.core.statistics import Counters
+from odradek.client.metrics.core.telemetry import INTERVAL_MS_DEFAULT, Subscription, TelemetrySchedule
+from odradek.client.producer.producer import Producer
 from odradek.protocol.messages.get_telemetry_subscriptions import GetTelemetrySubscriptionsResponse
 from odradek.records.compression import Codec
 from tests.support.node_in_process import NodeInProcess

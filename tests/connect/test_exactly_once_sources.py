@@ -15,7 +15,7 @@ import pytest
 
 from odradek.base.errors import StartRefused
 from odradek.client.blocking import Consumer, Producer
-from odradek.client.transactions import Fenced
+from odradek.client.producer.transactions import Fenced
 from odradek.connect.connectors.jdbc.database import Database
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.plugin.connector import SourceConnector

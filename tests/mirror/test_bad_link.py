@@ -16,7 +16,7 @@ from odradek.base.errors import SettingError
 from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.admin import Admin
 from odradek.client.errors import ClientError
-from odradek.client.transactions import Fenced
+from odradek.client.producer.transactions import Fenced
 from odradek.mirror.core.clusters import MirroredCluster
 from odradek.mirror.core.flow import Flow
 from odradek.mirror.core.topic_names import Naming

@@ -10,8 +10,8 @@ import pytest
 
 from odradek.client.admin.admin import Admin
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.producer import Producer
-from odradek.client.transactions import Fenced
+from odradek.client.producer.producer import Producer
+from odradek.client.producer.transactions import Fenced
 from odradek.mirror.core.access import OF_TOPICS
 from odradek.mirror.running import FlowRun
 from odradek.security.acl import Acl, AclOperation, Permission, ResourceKind

@@ -8,7 +8,7 @@ import pytest
 
 from odradek.base.errors import CorruptRecords
 from odradek.base.identifiers import TopicPartition
-from odradek.client.core.topic_calls import NewTopic
+from odradek.client.admin.core.topic_calls import NewTopic
 from odradek.mirror.core.copied_offsets import CopiedOffsets, Run, runs_of
 from odradek.mirror.core.flow import EVERYTHING, SETTINGS_EXCLUDED, expressions
 from odradek.mirror.core.internal_records import place_key, place_value, read_place, read_run, read_run_key, run_key, run_value

@@ -16,7 +16,7 @@ from odradek.base.identifiers import TopicPartition
 from odradek.cli.main import main
 from odradek.client.admin.admin import Admin
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.producer import Producer
+from odradek.client.producer.producer import Producer
 from odradek.mirror.core.internal_records import checkpoint, heartbeat, offset_sync, read_checkpoint
 from odradek.testing import Kafka
 from odradek.testing.topics import ReadRecord

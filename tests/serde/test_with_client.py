@@ -10,8 +10,8 @@ import pytest
 
 from odradek.base.identifiers import TopicPartition
 from odradek.client import blocking
-from odradek.client.consumer import Consumer
-from odradek.client.producer import Producer
+from odradek.client.consumer.consumer import Consumer
+from odradek.client.producer.producer import Producer
 from odradek.client.serialization import UnreadableRecord
 from odradek.serde.avro_serde import AvroSerde
 from odradek.serde.errors import SerdeError, UnfitValue

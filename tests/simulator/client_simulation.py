@@ -13,7 +13,7 @@ import asyncio
 from collections.abc import Callable, Coroutine, Mapping, Sequence
 
 from odradek.base.error_codes import ErrorCode
-from odradek.client.core.topic_calls import NewTopic
+from odradek.client.admin.core.topic_calls import NewTopic
 from odradek.client.errors import ClientError, Refused
 from tests.simulator.checkers.handed_out import HandedOut
 from tests.simulator.checkers.transaction_operations import Isolation, Place

@@ -21,12 +21,12 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar, final
 
 from odradek.base.identifiers import TopicPartition
-from odradek.client import consumer as asynchronous_consumer
-from odradek.client import producer as asynchronous_producer
-from odradek.client.core.fetched_part import ConsumerRecord
-from odradek.client.core.group_membership import GroupMembership
-from odradek.client.core.statistics import Statistics
-from odradek.client.delivery import RecordMetadata
+from odradek.client.consumer import consumer as asynchronous_consumer
+from odradek.client.consumer.core.fetched_part import ConsumerRecord
+from odradek.client.consumer.core.group_membership import GroupMembership
+from odradek.client.metrics.core.statistics import Statistics
+from odradek.client.producer import producer as asynchronous_producer
+from odradek.client.producer.delivery import RecordMetadata
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -71,7 +71,7 @@ class LoopThread:
 
 @final
 class Producer:
-    """As `odradek.client.producer.Producer`, with the same arguments. Threads may share it.
+    """As `odradek.client.producer.producer.Producer`, with the same arguments. Threads may share it.
 
     >>> with Producer("127.0.0.1:9092") as producer:
     ...     written = producer.send("drinks", "tea", key="anna").result()
@@ -164,7 +164,7 @@ class Producer:
 
 @final
 class Consumer:
-    """As `odradek.client.consumer.Consumer`, with the same arguments. One thread at a time may use it.
+    """As `odradek.client.consumer.consumer.Consumer`, with the same arguments. One thread at a time may use it.
 
     >>> with Consumer("127.0.0.1:9092", {"group.id": "shipping", "auto.offset.reset": "earliest"}) as consumer:
     ...     consumer.subscribe("orders")

@@ -11,7 +11,7 @@ from typing import final
 
 from odradek.base.error_codes import error_entry
 from odradek.base.errors import OdradekError
-from odradek.client.core.address import Address
+from odradek.client.connection.core.address import Address
 
 
 class ClientError(OdradekError):

@@ -16,7 +16,7 @@ from odradek.client.errors import ClientError
 from odradek.records.record import Header
 
 if TYPE_CHECKING:
-    from odradek.client.core.fetched_part import ConsumerRecord
+    from odradek.client.consumer.core.fetched_part import ConsumerRecord
 
 # The bytes of a key or value of a topic.
 Serializer = Callable[[str, Any], bytes | None]

@@ -10,8 +10,8 @@ from typing import Any, Final, final
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.admin import Admin
-from odradek.client.consumer import Consumer
-from odradek.client.core.fetched_part import ConsumerRecord
+from odradek.client.consumer.consumer import Consumer
+from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.connect.client_settings import ClientSettings
 from odradek.connect.core.configs import Config
 from odradek.connect.core.connector_settings import SinkSettings

@@ -20,8 +20,8 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 from odradek.base.errors import StartRefused
 from odradek.base.json_value import compact_json
 from odradek.client.admin.admin import Admin
-from odradek.client.group_access import GroupAccess, group_access
-from odradek.client.state_topics import TopicPlan
+from odradek.client.services.group_access import GroupAccess, group_access
+from odradek.client.services.state_topics import TopicPlan
 from odradek.connect.client_settings import ClientSettings
 from odradek.connect.config_providers import ConfigProviders
 from odradek.connect.core.configs import session_key_record

@@ -19,10 +19,10 @@ import pyarrow as pa
 
 from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.arrow_batches import as_table
-from odradek.client.core.offset_plan import ToEarliest
-from odradek.client.core.reading_plan import OffsetRange, ReadingPlan
-from odradek.client.partition_reader import PartitionReader
+from odradek.client.admin.core.offset_plan import ToEarliest
+from odradek.client.consumer.arrow_batches import as_table
+from odradek.client.consumer.core.reading_plan import OffsetRange, ReadingPlan
+from odradek.client.consumer.partition_reader import PartitionReader
 from odradek.iceberg.registered_values import RegisteredValues, with_originals
 from odradek.tables.iceberg_table import IcebergTable
 from odradek.tables.layout import Form, Layout

@@ -12,9 +12,9 @@ from typing import Final, Self, final
 
 from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.delivery import Delivery
 from odradek.client.errors import ClientError
-from odradek.client.producer import BufferFull, Producer
+from odradek.client.producer.delivery import Delivery
+from odradek.client.producer.producer import BufferFull, Producer
 from odradek.mirror.core.clusters import MirroredCluster
 from odradek.mirror.core.flow import Flow
 from odradek.mirror.core.internal_records import heartbeat, offset_sync

@@ -15,10 +15,10 @@ from types import TracebackType
 from typing import Final, Self, final
 
 from odradek.base.identifiers import TopicPartition
-from odradek.client.consumer import Consumer
-from odradek.client.core.fetched_part import ConsumerRecord
-from odradek.client.delivery import Delivery
-from odradek.client.producer import BufferFull, Producer
+from odradek.client.consumer.consumer import Consumer
+from odradek.client.consumer.core.fetched_part import ConsumerRecord
+from odradek.client.producer.delivery import Delivery
+from odradek.client.producer.producer import BufferFull, Producer
 from odradek.mirror.core.copied_offsets import CopiedOffsets, Run, runs_of
 from odradek.mirror.core.flow import Flow
 from odradek.mirror.core.internal_records import place_key, place_value, run_key, run_value

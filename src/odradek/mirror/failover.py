@@ -14,8 +14,8 @@ from typing import Final, final
 from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.admin import Admin
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.core.group_description import DEAD, EMPTY
-from odradek.client.core.offset_calls import Committed
+from odradek.client.admin.core.group_description import DEAD, EMPTY
+from odradek.client.admin.core.offset_calls import Committed
 from odradek.client.errors import ClientError, Refused
 from odradek.mirror.core.flow import Flow
 from odradek.mirror.core.group_places import GroupPlace, places_in_copy, places_in_original

@@ -8,8 +8,8 @@ from typing import Final, final
 
 from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.core.group_description import CONSUMER_PROTOCOL_TYPE, DEAD, EMPTY
-from odradek.client.core.group_listing import GroupListing
+from odradek.client.admin.core.group_description import CONSUMER_PROTOCOL_TYPE, DEAD, EMPTY
+from odradek.client.admin.core.group_listing import GroupListing
 from odradek.mirror.announcing import Announcing
 from odradek.mirror.core.copied_offsets import CopiedOffsets
 from odradek.mirror.core.flow import Flow

@@ -9,8 +9,8 @@ from typing import Final, final
 from odradek.base.identifiers import EARLIEST_TIMESTAMP, TopicPartition
 from odradek.client.admin.admin import Admin
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.core.reading_plan import OffsetRange, ReadingPlan
-from odradek.client.partition_reader import PartitionReader
+from odradek.client.consumer.core.reading_plan import OffsetRange, ReadingPlan
+from odradek.client.consumer.partition_reader import PartitionReader
 from odradek.mirror.core.flow import Flow
 from odradek.mirror.reading import has_run, places_of
 

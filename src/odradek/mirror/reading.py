@@ -10,8 +10,8 @@ from typing import Final
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import LATEST_TIMESTAMP, TopicPartition
 from odradek.client.admin.admin import Admin
-from odradek.client.consumer import Consumer
-from odradek.client.core.fetched_part import ConsumerRecord
+from odradek.client.consumer.consumer import Consumer
+from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.mirror.core.clusters import MirroredCluster
 from odradek.mirror.core.copied_offsets import CopiedOffsets, Run
 from odradek.mirror.core.flow import Flow

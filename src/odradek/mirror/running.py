@@ -9,10 +9,10 @@ from typing import Final, final
 
 from odradek.client.admin.admin import Admin
 from odradek.client.admin.admin_client import wall_clock_ms
-from odradek.client.core.backoff import retry_backoff_ms
+from odradek.client.connection.core.backoff import retry_backoff_ms
 from odradek.client.errors import ClientError
-from odradek.client.loop_time import monotonic_ms
-from odradek.client.transactions import Fenced
+from odradek.client.producer.transactions import Fenced
+from odradek.client.runtime.loop_time import monotonic_ms
 from odradek.mirror.access_keeping import AccessKeeping
 from odradek.mirror.announcing import Announcing
 from odradek.mirror.copying import Copying

@@ -9,7 +9,7 @@ from typing import final
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.core.topic_calls import NewTopic
+from odradek.client.admin.core.topic_calls import NewTopic
 from odradek.client.errors import ClientError, Refused
 from odradek.mirror.core.flow import Flow
 from odradek.mirror.core.topic_changes import TopicState, topic_changes

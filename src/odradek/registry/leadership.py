@@ -13,10 +13,10 @@ from dataclasses import dataclass, replace
 from typing import Final, final
 
 from odradek.base.error_codes import ErrorCode
+from odradek.client.consumer.group_coordinator import ELSEWHERE
 from odradek.client.errors import ClientError
-from odradek.client.group_access import GroupAccess
-from odradek.client.group_coordinator import ELSEWHERE
-from odradek.client.group_membership import GroupMembership, GroupTerms
+from odradek.client.services.group_access import GroupAccess
+from odradek.client.services.group_membership import GroupMembership, GroupTerms
 from odradek.protocol.messages.join_group import JoinGroupResponse
 from odradek.registry.core.election import DUPLICATE_URLS, PROTOCOL, PROTOCOL_TYPE, Assignment, Identity, assignment_in, elect, identity_in
 from odradek.registry.core.refusal import Code, Refusal

@@ -12,17 +12,17 @@ from typing import Final, final
 from odradek.base.errors import StartRefused
 from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.connection import VERSION, ClientIdentity
-from odradek.client.connector import connector_for
-from odradek.client.consumer import Consumer
-from odradek.client.core.address import parse_addresses
-from odradek.client.core.fetched_part import ConsumerRecord
+from odradek.client.connection.broker_connection import VERSION, ClientIdentity
+from odradek.client.connection.connector import connector_for
+from odradek.client.connection.core.address import parse_addresses
+from odradek.client.connection.node_pool import NodePool
+from odradek.client.connection.requester import Requester
+from odradek.client.consumer.consumer import Consumer
+from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.client.errors import ClientError
-from odradek.client.group_access import GroupAccess, group_access
-from odradek.client.node_pool import NodePool
-from odradek.client.producer import Producer
-from odradek.client.requester import Requester
-from odradek.client.state_topics import READING, WRITING, StateTopics, TopicPlan, prepared
+from odradek.client.producer.producer import Producer
+from odradek.client.services.group_access import GroupAccess, group_access
+from odradek.client.services.state_topics import READING, WRITING, StateTopics, TopicPlan, prepared
 from odradek.config.client.common_settings import BOOTSTRAP_SERVERS
 from odradek.config.client.consumer_settings import CONSUMER_SETTINGS
 from odradek.config.client.load import load_client_settings

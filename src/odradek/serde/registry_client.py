@@ -21,7 +21,7 @@ from urllib.parse import quote, urlencode
 from uuid import UUID
 
 from odradek.base.errors import Misuse
-from odradek.client.secure_connector import tls_context
+from odradek.client.connection.secure_connector import tls_context
 from odradek.config.client import registry_settings as setting
 from odradek.config.client.load import Given, load_client_settings
 from odradek.config.client.security_settings import SECURITY_SETTINGS

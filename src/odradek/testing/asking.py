@@ -8,8 +8,8 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Final, TypeVar
 
 from odradek.client.admin.admin_client import AdminClient, connected
-from odradek.client.connection import VERSION, ClientIdentity
-from odradek.client.core.address import parse_addresses
+from odradek.client.connection.broker_connection import VERSION, ClientIdentity
+from odradek.client.connection.core.address import parse_addresses
 
 Result = TypeVar("Result")
 

@@ -17,12 +17,12 @@ from typing import Any, Final, final
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.core.group_lag import total_lag
-from odradek.client.core.reading_plan import OffsetRange, ReadingPlan
-from odradek.client.core.topic_calls import NewTopic
+from odradek.client.admin.core.group_lag import total_lag
+from odradek.client.admin.core.topic_calls import NewTopic
+from odradek.client.consumer.core.reading_plan import OffsetRange, ReadingPlan
+from odradek.client.consumer.partition_reader import PartitionReader
 from odradek.client.errors import Refused
-from odradek.client.partition_reader import PartitionReader
-from odradek.client.producer import Producer
+from odradek.client.producer.producer import Producer
 from odradek.records.record import Record
 from odradek.testing.asking import TIMEOUT_S, aside, ask
 

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from odradek.client.admin.admin import Admin
-from odradek.client.core.config_calls import Resource
+from odradek.client.admin.core.config_calls import Resource
 from odradek.client.errors import ClientError
 from odradek.config.resource_type import ResourceType
 from tests.broker.authentication.secured_node import PASSWORD, addresses, jaas, secured_settings

@@ -17,9 +17,9 @@ import kafka  # type: ignore[import-untyped]
 import pytest
 
 from odradek.base.identifiers import TopicPartition
-from odradek.client.consumer import Consumer
+from odradek.client.consumer.consumer import Consumer
 from odradek.client.errors import ClientError
-from odradek.client.producer import Producer
+from odradek.client.producer.producer import Producer
 from tests.broker.authentication.secured_node import PASSWORD, addresses, secured_settings
 from tests.support.certificates import Authority
 from tests.support.node_in_process import NodeInProcess

@@ -10,7 +10,7 @@ import pytest
 
 from odradek.base.error_codes import ErrorCode
 from odradek.client.admin.admin import Admin
-from odradek.client.core.token_calls import DelegationToken
+from odradek.client.admin.core.token_calls import DelegationToken
 from odradek.client.errors import ClientError, Refused
 from tests.broker.authentication.secured_node import addresses, jaas
 from tests.support.node_in_process import NodeInProcess

@@ -14,9 +14,9 @@ from odradek.base.clock import SystemClock
 from odradek.base.identifiers import TopicPartition
 from odradek.broker.formatting import FormatRequest, InitialQuorum, format_directories
 from odradek.cli.main import main
-from odradek.client.consumer import Consumer
+from odradek.client.consumer.consumer import Consumer
 from odradek.client.errors import ClientError
-from odradek.client.producer import Producer
+from odradek.client.producer.producer import Producer
 from tests.broker.authentication.secured_node import PASSWORD, addresses, jaas, secured_settings
 from tests.support.certificates import Authority
 from tests.support.node_in_process import NodeInProcess

@@ -15,7 +15,7 @@ from odradek.base.clock import ManualClock
 from odradek.base.errors import Misuse, SettingError
 from odradek.broker.authentication.token_keys import FETCH_INTERVAL_MS_MIN, TokenKeys
 from odradek.client.errors import ClientError
-from odradek.client.producer import Producer
+from odradek.client.producer.producer import Producer
 from tests.broker.authentication.secured_node import addresses, secured_settings
 from tests.support.node_in_process import NodeInProcess
 

@@ -10,8 +10,8 @@ from odradek.base.identifiers import TopicPartition
 from odradek.cli.broker.drain import refuse_too_few
 from odradek.cli.cluster.replica_moves import byte_rate, moved_text, progress_text
 from odradek.cli.problems import CommandFailed, ExitCode
-from odradek.client.core.move_progress import MoveProgress
-from odradek.client.core.replica_moves import Move
+from odradek.client.admin.core.move_progress import MoveProgress
+from odradek.client.admin.core.replica_moves import Move
 from tests.cli.conftest import Shell
 from tests.support.cluster_work import ClusterWork
 

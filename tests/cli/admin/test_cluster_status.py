@@ -5,9 +5,9 @@ from __future__ import annotations
 from odradek.base.identifiers import ZERO_UUID, TopicPartition
 from odradek.cli.cluster.status import PARTITIONS_SHOWN_MAX, ClusterStatus, status_data, status_lines
 from odradek.cli.problems import ExitCode
-from odradek.client.core.address import Address
-from odradek.client.core.cluster import NO_LEADER, PartitionDescription
-from odradek.client.core.cluster_calls import BrokerListing, ClusterListing, QuorumDescription, QuorumReplica
+from odradek.client.admin.core.cluster_calls import BrokerListing, ClusterListing, QuorumDescription, QuorumReplica
+from odradek.client.connection.core.address import Address
+from odradek.client.connection.core.cluster import NO_LEADER, PartitionDescription
 from tests.cli.conftest import Shell
 from tests.support.cluster_work import ClusterWork
 

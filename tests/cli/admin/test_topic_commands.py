@@ -9,9 +9,9 @@ import pytest
 from odradek.base.identifiers import TopicPartition
 from odradek.cli.problems import ExitCode
 from odradek.cli.topic.isr_explanation import why_lines
-from odradek.client.core.address import Address
-from odradek.client.core.cluster import NO_LEADER, PartitionDescription, TopicDescription
-from odradek.client.core.missing_replicas import Cause, MissingReplica
+from odradek.client.admin.core.missing_replicas import Cause, MissingReplica
+from odradek.client.connection.core.address import Address
+from odradek.client.connection.core.cluster import NO_LEADER, PartitionDescription, TopicDescription
 from tests.cli.conftest import Shell
 from tests.support.cluster_work import ClusterWork
 

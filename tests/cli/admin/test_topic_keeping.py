@@ -18,9 +18,9 @@ from pyiceberg.catalog import load_catalog
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.admin_client import connected
-from odradek.client.connection import ClientIdentity
-from odradek.client.core.address import parse_addresses
-from odradek.client.partition_reader import PartitionReader
+from odradek.client.connection.broker_connection import ClientIdentity
+from odradek.client.connection.core.address import parse_addresses
+from odradek.client.consumer.partition_reader import PartitionReader
 from odradek.iceberg.registered_values import RegisteredValues
 from odradek.iceberg.topic_writer import TopicKeeping
 from odradek.serde.avro_serde import AvroSerde

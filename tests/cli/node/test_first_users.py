@@ -9,7 +9,7 @@ import pytest
 
 from odradek.cli.main import main
 from odradek.client.errors import ClientError
-from odradek.client.producer import Producer
+from odradek.client.producer.producer import Producer
 from odradek.storage.files.filesystem import RealFileSystem
 from tests.broker.authentication.secured_node import addresses
 from tests.support.node_in_process import SETTINGS, NodeInProcess

@@ -13,8 +13,8 @@ from odradek.cli.node.joining import Invitation, invitation, member_properties
 from odradek.cli.node.membership import Membership
 from odradek.cli.node.quorum_growth import VOTERS_MAX, new_voters
 from odradek.cli.problems import CommandFailed, ExitCode
-from odradek.client.core.address import Address
-from odradek.client.core.cluster_calls import BrokerListing, ClusterListing, QuorumDescription, QuorumReplica
+from odradek.client.admin.core.cluster_calls import BrokerListing, ClusterListing, QuorumDescription, QuorumReplica
+from odradek.client.connection.core.address import Address
 from odradek.config.broker.table import DEFAULT_REPLICATION_FACTOR, NODE_ID
 from tests.support.node_in_process import NodeInProcess
 

@@ -19,7 +19,7 @@ from pathlib import Path
 import pytest
 
 from odradek.cli.main import main
-from odradek.client.core.address import Address, parse_addresses
+from odradek.client.connection.core.address import Address, parse_addresses
 from odradek.protocol.messages.create_topics import CreatableTopic, CreateTopicsRequest, CreateTopicsResponse
 from odradek.protocol.messages.metadata import MetadataRequest, MetadataResponse
 from tests.support.wire_client import WireClient

@@ -9,7 +9,7 @@ import pytest
 
 from odradek.cli.records.record_output import JSON, KCAT, RAW, VALUE, YAML, printer
 from odradek.cli.records.shown_data import Decoded
-from odradek.client.core.fetched_part import ConsumerRecord
+from odradek.client.consumer.core.fetched_part import ConsumerRecord
 
 ORDER = Decoded({"id": 7, "amount": Decimal("12.50")})
 

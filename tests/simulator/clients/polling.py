@@ -6,8 +6,8 @@ import asyncio
 from collections.abc import Collection, Sequence
 
 from odradek.base.identifiers import TopicPartition
-from odradek.client.consumer import Consumer
-from odradek.client.core.fetched_part import ConsumerRecord
+from odradek.client.consumer.consumer import Consumer
+from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from tests.simulator.checkers.handed_out import HandedOut
 from tests.simulator.checkers.history import BrokenPromise
 from tests.simulator.checkers.transaction_operations import Isolation, Place, Polled

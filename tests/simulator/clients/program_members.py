@@ -7,10 +7,10 @@ from collections.abc import Collection
 from functools import partial
 
 from odradek.base.identifiers import TopicPartition
-from odradek.client.consumer import Consumer
+from odradek.client.consumer.consumer import Consumer
 from odradek.client.errors import ClientError
-from odradek.client.producer import Producer
-from odradek.client.transactions import Fenced
+from odradek.client.producer.producer import Producer
+from odradek.client.producer.transactions import Fenced
 from tests.simulator.checkers.handed_out import HandedOut
 from tests.simulator.checkers.transaction_operations import (
     EndAcknowledged,

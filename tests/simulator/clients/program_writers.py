@@ -9,10 +9,10 @@ from __future__ import annotations
 import asyncio
 from functools import partial
 
-from odradek.client.delivery import Delivery
 from odradek.client.errors import ClientError
-from odradek.client.producer import Producer
-from odradek.client.transactions import Fenced
+from odradek.client.producer.delivery import Delivery
+from odradek.client.producer.producer import Producer
+from odradek.client.producer.transactions import Fenced
 from tests.simulator.checkers.transaction_operations import (
     Acknowledged,
     EndAcknowledged,

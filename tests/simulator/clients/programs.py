@@ -13,9 +13,9 @@ from collections.abc import Coroutine, Mapping
 from typing import Final
 
 from odradek.client.admin.admin import Admin
-from odradek.client.connector import Connector
-from odradek.client.consumer import Consumer
-from odradek.client.producer import Producer
+from odradek.client.connection.connector import Connector
+from odradek.client.consumer.consumer import Consumer
+from odradek.client.producer.producer import Producer
 from tests.simulator.clients.group_witness import GroupWitness
 from tests.simulator.cluster_scene import ClusterScene
 from tests.simulator.machine.stream import connector_of

@@ -1,4 +1,4 @@
-"""The streams of asyncio over simulated sockets, so that a whole `odradek.client` runs in the simulation (`client.connector`).
+"""The streams of asyncio over simulated sockets, so that a whole `odradek.client` runs in the simulation (`client.connection.connector`).
 
 The transport does what that of asyncio does with a socket of the operating system: it hands on what arrives, keeps what does not fit into
 the pipe, and tells the protocol above to rest meanwhile.
@@ -10,8 +10,8 @@ import asyncio
 from collections.abc import Callable
 from typing import Protocol, cast
 
-from odradek.client.connector import Connector
-from odradek.client.core.address import Address
+from odradek.client.connection.connector import Connector
+from odradek.client.connection.core.address import Address
 from tests.simulator.machine.network import SimulatedHost
 from tests.simulator.machine.socket import SimulatedSocket
 from tests.simulator.machine.virtual_loop import Life, VirtualLoop

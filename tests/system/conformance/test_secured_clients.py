@@ -29,8 +29,8 @@ from joserfc import jwt
 from joserfc.jwk import ECKey, KeySet
 
 from odradek.base.identifiers import TopicPartition
-from odradek.client.consumer import Consumer
-from odradek.client.producer import Producer
+from odradek.client.consumer.consumer import Consumer
+from odradek.client.producer.producer import Producer
 from tests.broker.authentication.secured_node import addresses, jaas, secured_settings
 from tests.connect.scripted_http import Answer, Asked, ScriptedServer
 from tests.support import tool_server

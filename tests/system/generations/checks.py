@@ -15,10 +15,10 @@ from typing import Final
 
 from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.admin import Admin
-from odradek.client.consumer import Consumer
-from odradek.client.core.topic_calls import NewTopic
-from odradek.client.core.transaction_calls import TransactionFilter
-from odradek.client.producer import Producer
+from odradek.client.admin.core.topic_calls import NewTopic
+from odradek.client.admin.core.transaction_calls import TransactionFilter
+from odradek.client.consumer.consumer import Consumer
+from odradek.client.producer.producer import Producer
 
 CODECS: Final = ("none", "gzip", "snappy", "lz4", "zstd")
 # The client's own words for what came later than the broker.

@@ -14,7 +14,7 @@ import pytest
 
 from odradek.client.admin.admin import Admin
 from odradek.client.errors import ClientError
-from odradek.client.producer import Producer
+from odradek.client.producer.producer import Producer
 from tests.support import reference_kafka
 from tests.support.kerberos_realm import REALM, SERVICE, USER, Realm, make_realm
 from tests.support.node_in_process import NodeInProcess

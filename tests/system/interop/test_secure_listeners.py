@@ -22,15 +22,15 @@ from odradek.base.identifiers import TopicPartition
 from odradek.cli.main import main
 from odradek.client.admin.admin import Admin
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.consumer import Consumer
-from odradek.client.core.config_calls import Resource
-from odradek.client.core.credential_calls import ScramMechanism
-from odradek.client.core.quota_calls import entity
-from odradek.client.core.replica_calls import Replica
-from odradek.client.core.share_group_calls import ShareStart
-from odradek.client.core.topic_calls import NewTopic
+from odradek.client.admin.core.config_calls import Resource
+from odradek.client.admin.core.credential_calls import ScramMechanism
+from odradek.client.admin.core.quota_calls import entity
+from odradek.client.admin.core.replica_calls import Replica
+from odradek.client.admin.core.share_group_calls import ShareStart
+from odradek.client.admin.core.topic_calls import NewTopic
+from odradek.client.consumer.consumer import Consumer
 from odradek.client.errors import ClientError, Refused
-from odradek.client.producer import Producer
+from odradek.client.producer.producer import Producer
 from odradek.config.resource_type import ConfigSource, ResourceType
 from odradek.security.acl import Acl, AclFilter, AclOperation, PatternType, Permission, ResourceKind
 from tests.support import reference_kafka

@@ -7,10 +7,10 @@ from contextlib import contextmanager
 from unittest.mock import patch
 
 from odradek.base.identifiers import TopicPartition
-from odradek.client.consumer import Consumer
-from odradek.client.core.accumulator import Accumulator
-from odradek.client.core.pending_batch import PendingBatch
+from odradek.client.consumer.consumer import Consumer
 from odradek.client.errors import ClientError
+from odradek.client.producer.core.accumulator import Accumulator
+from odradek.client.producer.core.pending_batch import PendingBatch
 from odradek.records.builder import NO_SEQUENCE
 from tests.simulator.client_simulation import simulate_client
 from tests.simulator.cluster_faults import ClusterFaultBudget, ClusterFaultKind

@@ -20,9 +20,9 @@ from odradek.cli.bench.latencies import Latencies
 from odradek.cli.common.rate_limiter import Pace
 from odradek.cli.common.target_topic import find_topic
 from odradek.cli.problems import CommandFailed
-from odradek.client.consumer import Consumer
-from odradek.client.delivery import Delivery
-from odradek.client.producer import BufferFull, Producer
+from odradek.client.consumer.consumer import Consumer
+from odradek.client.producer.delivery import Delivery
+from odradek.client.producer.producer import BufferFull, Producer
 from odradek.config.client.consumer_settings import CONSUMER_SETTINGS
 
 TELL_EVERY_S: Final = 0.25

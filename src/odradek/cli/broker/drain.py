@@ -14,10 +14,10 @@ from odradek.cli.common.cluster_command import Report, change
 from odradek.cli.problems import CommandFailed
 from odradek.cli.quorum.voters import node_number
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.admin.agreeing_view import agreeing_view
+from odradek.client.admin.consistent_view import agreeing_view
+from odradek.client.admin.core.replica_moves import ReplicaIds, moves_under_way, plan_drain, planned_replicas
 from odradek.client.admin.replica_mover import lift_limits
-from odradek.client.core.cluster import NO_LEADER, Cluster
-from odradek.client.core.replica_moves import ReplicaIds, moves_under_way, plan_drain, planned_replicas
+from odradek.client.connection.core.cluster import NO_LEADER, Cluster
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

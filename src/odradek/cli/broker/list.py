@@ -11,9 +11,9 @@ from odradek.cli.common.cluster_command import Report, add_cluster_arguments, ad
 from odradek.cli.output.recovery_line import bytes_text
 from odradek.cli.output.table import TABLE
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.admin.agreeing_view import agreeing_view
+from odradek.client.admin.consistent_view import agreeing_view
+from odradek.client.admin.core.replica_calls import Replica
 from odradek.client.admin.replica_mover import replica_sizes
-from odradek.client.core.replica_calls import Replica
 
 _COLUMNS: Final = ("broker", "address", "rack", "state", "leads", "replicas", "size")
 

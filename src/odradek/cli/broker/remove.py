@@ -13,9 +13,9 @@ from odradek.cli.output.table import lines_of
 from odradek.cli.problems import CommandFailed
 from odradek.cli.quorum.voters import node_number
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.admin.agreeing_view import agreeing_view
-from odradek.client.core.cluster import Cluster
-from odradek.client.core.cluster_calls import BrokerListing, QuorumDescription
+from odradek.client.admin.consistent_view import agreeing_view
+from odradek.client.admin.core.cluster_calls import BrokerListing, QuorumDescription
+from odradek.client.connection.core.cluster import Cluster
 from odradek.client.errors import UnsupportedByBroker
 
 

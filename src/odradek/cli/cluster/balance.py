@@ -7,9 +7,9 @@ import argparse
 from odradek.cli.cluster.replica_moves import add_move_arguments, carried_out, serving_brokers
 from odradek.cli.common.cluster_command import Report, change
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.admin.agreeing_view import agreeing_view
+from odradek.client.admin.consistent_view import agreeing_view
+from odradek.client.admin.core.replica_moves import moves_under_way, plan_balance, planned_replicas
 from odradek.client.admin.replica_mover import lift_limits
-from odradek.client.core.replica_moves import moves_under_way, plan_balance, planned_replicas
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

@@ -15,11 +15,11 @@ from odradek.cli.output.recovery_line import bytes_text, duration_text
 from odradek.cli.output.status_line import status_line
 from odradek.cli.output.table import JSON, Row, json_lines, table_lines, terminal_width
 from odradek.client.admin.admin_client import AdminClient
+from odradek.client.admin.core.cluster_calls import ClusterListing
+from odradek.client.admin.core.move_progress import MoveProgress
+from odradek.client.admin.core.replica_moves import Move
 from odradek.client.admin.replica_mover import leader_sizes, limit_copying, move_replicas
-from odradek.client.core.cluster import Cluster
-from odradek.client.core.cluster_calls import ClusterListing
-from odradek.client.core.move_progress import MoveProgress
-from odradek.client.core.replica_moves import Move
+from odradek.client.connection.core.cluster import Cluster
 
 # So that a plan fits on a screen; `-o json` has all.
 MOVES_SHOWN_MAX: Final = 20

@@ -15,10 +15,10 @@ from odradek.base.quick_dataclass import dataclass
 from odradek.cli.common.cluster_command import Report, add_cluster_arguments, add_watch_argument, glance
 from odradek.cli.output.recovery_line import duration_text
 from odradek.cli.output.table import JSON, flowing_lines, table_lines, terminal_width
-from odradek.client.admin.agreeing_view import agreeing_view
 from odradek.client.admin.cluster_view import ClusterView
-from odradek.client.core.cluster import NO_LEADER, Cluster, PartitionDescription
-from odradek.client.core.cluster_calls import BrokerListing, ClusterListing, QuorumDescription
+from odradek.client.admin.consistent_view import agreeing_view
+from odradek.client.admin.core.cluster_calls import BrokerListing, ClusterListing, QuorumDescription
+from odradek.client.connection.core.cluster import NO_LEADER, Cluster, PartitionDescription
 from odradek.client.errors import UnsupportedByBroker
 
 # So that everything fits on a screen; `-o json` has all.

@@ -14,7 +14,7 @@ from odradek.cli.problems import CommandFailed, ExitCode
 
 if TYPE_CHECKING:
     from odradek.base.errors import OdradekError
-    from odradek.client.connector import Connector
+    from odradek.client.connection.connector import Connector
 
 BOOTSTRAP_DEFAULT: Final = "127.0.0.1:9092"
 BOOTSTRAP_SERVERS: Final = "bootstrap.servers"
@@ -109,10 +109,10 @@ def connector_with(given: Mapping[str, str]) -> Connector:
         SettingError: a value is not allowed.
     """
     if not given:
-        from odradek.client.connector import connect_plaintext
+        from odradek.client.connection.connector import connect_plaintext
 
         return connect_plaintext
-    from odradek.client.connector import connector_for
+    from odradek.client.connection.connector import connector_for
     from odradek.config.client.load import load_client_settings
     from odradek.config.client.security_settings import SECURITY_SETTINGS
 

@@ -23,12 +23,12 @@ from odradek.cli.output.report import Report as Report
 from odradek.cli.output.report import listing as listing
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.client.admin.cluster_view import ClusterView
-from odradek.client.core.address import Address, parse_addresses
+from odradek.client.connection.core.address import Address, parse_addresses
 from odradek.client.errors import ClientError, DeadlinePassed, NoBrokerReached
 
 if TYPE_CHECKING:
     from odradek.client.admin.admin_client import AdminClient
-    from odradek.client.requester import Requester
+    from odradek.client.connection.requester import Requester
 
 TIMEOUT_DEFAULT: Final = "30s"
 WATCH_DEFAULT: Final = "2s"
@@ -81,7 +81,7 @@ def glance(options: argparse.Namespace, report: Callable[[ClusterView], Coroutin
         return shown.show()
 
     def work(requester: Requester) -> Awaitable[int]:
-        from odradek.client.admin.questions import Questions
+        from odradek.client.admin.requests import Questions
 
         return _showing(options, report)(ClusterView(Questions(requester, options.timeout / 1_000)))
 
@@ -90,7 +90,7 @@ def glance(options: argparse.Namespace, report: Callable[[ClusterView], Coroutin
 
 def _reported_directly(options: argparse.Namespace, report: Callable[[ClusterView], Coroutine[object, object, Report]]) -> Report | None:
     """The report, if a plain connection is allowed and enough for it."""
-    from odradek.client.admin.direct_questions import DirectQuestions, NotAnswered, finished
+    from odradek.client.admin.blocking_requests import DirectQuestions, NotAnswered, finished
 
     if getattr(options, "client_settings", {}).get("security.protocol", "PLAINTEXT").upper() != "PLAINTEXT":
         return None
@@ -195,9 +195,9 @@ def _addresses(options: argparse.Namespace) -> Sequence[Address]:
 def _connected(options: argparse.Namespace, work: Callable[[Requester], Awaitable[int]]) -> int:
     import asyncio
 
-    from odradek.client.connection import VERSION, ClientIdentity
-    from odradek.client.node_pool import NodePool
-    from odradek.client.requester import Requester
+    from odradek.client.connection.broker_connection import VERSION, ClientIdentity
+    from odradek.client.connection.node_pool import NodePool
+    from odradek.client.connection.requester import Requester
 
     addresses = _addresses(options)
     identity = ClientIdentity(CLIENT_ID, VERSION)

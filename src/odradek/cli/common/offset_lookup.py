@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, TopicPartition
 from odradek.cli.common.offset_argument import Place
-from odradek.client.consumer import Consumer
+from odradek.client.consumer.consumer import Consumer
 
 
 async def offsets_of(consumer: Consumer, where: Place) -> Mapping[TopicPartition, int]:

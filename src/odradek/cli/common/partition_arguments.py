@@ -12,7 +12,7 @@ from odradek.base.identifiers import TopicPartition
 from odradek.base.quick_dataclass import dataclass
 from odradek.cli.common.chosen_cluster import TOPIC_NAMES
 from odradek.cli.problems import CommandFailed
-from odradek.client.core.cluster import NO_LEADER, Cluster
+from odradek.client.connection.core.cluster import NO_LEADER, Cluster
 from odradek.client.errors import Refused
 
 if TYPE_CHECKING:

@@ -11,7 +11,7 @@ from odradek.client.errors import DeadlinePassed, Refused
 from odradek.config.client.producer_settings import MAX_BLOCK_MS
 
 if TYPE_CHECKING:
-    from odradek.client.producer import Producer
+    from odradek.client.producer.producer import Producer
 
 # A topic that is not there yet may be made by the first question about it; longer than this it takes no cluster.
 TOPIC_WAIT_S: Final = 10.0

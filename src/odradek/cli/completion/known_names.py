@@ -32,8 +32,8 @@ def _of_cluster(kind: str, options: argparse.Namespace) -> Sequence[str]:
     import asyncio
 
     from odradek.client.admin.admin_client import connected
-    from odradek.client.connection import VERSION, ClientIdentity
-    from odradek.client.core.address import parse_addresses
+    from odradek.client.connection.broker_connection import VERSION, ClientIdentity
+    from odradek.client.connection.core.address import parse_addresses
 
     async def asked() -> Sequence[str]:
         identity = ClientIdentity("odradek-completion", VERSION)

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from odradek.cli.problems import CommandFailed, ExitCode
-from odradek.client.core.config_calls import Resource
+from odradek.client.admin.core.config_calls import Resource
 from odradek.config.resource_type import CLUSTER_DEFAULT, ResourceType
 
 KINDS: Final[Mapping[str, ResourceType]] = {

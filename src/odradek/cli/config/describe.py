@@ -8,7 +8,7 @@ from typing import Final
 from odradek.cli.common.cluster_command import Report, add_cluster_arguments, add_watch_argument, failed, glance, listing
 from odradek.cli.config.arguments import add_resource_arguments, resources_of, text_of
 from odradek.client.admin.cluster_view import ClusterView
-from odradek.client.core.config_calls import Resource
+from odradek.client.admin.core.config_calls import Resource
 from odradek.config.resource_type import ConfigSource, ResourceType
 
 _COLUMNS: Final = ("resource", "setting", "value", "source")

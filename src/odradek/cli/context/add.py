@@ -16,8 +16,8 @@ from odradek.cli.context.arguments import CLIENT_SETTINGS, saved_contexts
 from odradek.cli.context.store import context_name, write_contexts
 from odradek.cli.node.properties import read_properties_file
 from odradek.cli.problems import CommandFailed, ExitCode
-from odradek.client.connector import connector_for
-from odradek.client.core.address import parse_addresses
+from odradek.client.connection.connector import connector_for
+from odradek.client.connection.core.address import parse_addresses
 from odradek.config.client.load import load_client_settings
 from odradek.config.client.security_settings import SASL_JAAS_CONFIG, SASL_PASSWORD, SASL_USERNAME
 

@@ -11,8 +11,8 @@ from odradek.base.errors import OdradekError
 from odradek.base.quick_dataclass import dataclass
 from odradek.cli.doctor.finding import Finding
 from odradek.cli.doctor.port_inspection import Spoken, first_response, is_certificate_missing
-from odradek.client.connector import Connector, connect_plaintext
-from odradek.client.core.address import Address
+from odradek.client.connection.connector import Connector, connect_plaintext
+from odradek.client.connection.core.address import Address
 from odradek.protocol.messages.api_versions import ApiVersionsRequest
 
 # What OpenSSL finds wrong with a certificate (X509_V_ERR_...), and what to do about it.

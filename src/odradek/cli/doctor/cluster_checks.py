@@ -10,9 +10,9 @@ from odradek.base.error_codes import ErrorCode
 from odradek.cli.doctor.finding import Finding
 from odradek.cli.doctor.port_inspection import CLIENT_ID
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.core.cluster import NO_LEADER
-from odradek.client.core.cluster_calls import ClusterListing
-from odradek.client.core.config_calls import Resource
+from odradek.client.admin.core.cluster_calls import ClusterListing
+from odradek.client.admin.core.config_calls import Resource
+from odradek.client.connection.core.cluster import NO_LEADER
 from odradek.client.errors import ClientError, Refused
 from odradek.config.resource_type import ResourceType
 

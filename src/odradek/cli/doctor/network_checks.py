@@ -10,8 +10,8 @@ from odradek.base.quick_dataclass import dataclass
 from odradek.cli.doctor.authentication_checks import OPEN, ClientLogin, login_ailment, mismatch
 from odradek.cli.doctor.finding import Finding
 from odradek.cli.doctor.port_inspection import Spoken, Stranger, inspect_port
-from odradek.client.core.address import Address
-from odradek.client.core.negotiation import BrokerVersions
+from odradek.client.connection.core.address import Address
+from odradek.client.connection.core.negotiation import BrokerVersions
 from odradek.protocol.messages.fetch import FetchRequest
 from odradek.protocol.messages.metadata import MetadataRequest
 from odradek.protocol.messages.produce import ProduceRequest

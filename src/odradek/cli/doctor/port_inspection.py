@@ -15,7 +15,7 @@ from typing import Final, final
 
 from odradek.base.errors import ProtocolViolation
 from odradek.base.quick_dataclass import dataclass
-from odradek.client.core.address import Address
+from odradek.client.connection.core.address import Address
 from odradek.protocol.headers import RequestHeader, encode_request_header
 from odradek.protocol.message import Message
 from odradek.protocol.messages.api_versions import ApiVersion, ApiVersionsRequest, ApiVersionsResponse

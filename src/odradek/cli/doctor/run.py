@@ -25,10 +25,10 @@ from odradek.cli.doctor.port_inspection import CLIENT_ID
 from odradek.cli.output.table import JSON
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.client.admin.admin_client import connected
-from odradek.client.connection import VERSION, ClientIdentity
-from odradek.client.core.address import Address, parse_addresses
+from odradek.client.connection.broker_connection import VERSION, ClientIdentity
+from odradek.client.connection.core.address import Address, parse_addresses
+from odradek.client.connection.requester import Deadline
 from odradek.client.errors import ClientError
-from odradek.client.requester import Deadline
 
 DEFAULT_MECHANISM: Final = "GSSAPI"
 

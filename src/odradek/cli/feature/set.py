@@ -9,7 +9,7 @@ from odradek.cli.common.cluster_command import Report, add_change_arguments, add
 from odradek.cli.output.table import lines_of
 from odradek.cli.problems import CommandFailed
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.core.feature_calls import LevelChange
+from odradek.client.admin.core.feature_calls import LevelChange
 
 LEVEL_MAX: Final = 2**15 - 1
 _COLUMNS: Final = ("feature", "before", "level", "result")

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Final
 
 from odradek.cli.common.cluster_command import Report, failed
 from odradek.cli.problems import CommandFailed, ExitCode
-from odradek.client.core.group_description import CONSUMER, CONSUMER_PROTOCOL_TYPE, GroupDescription, MemberDescription
-from odradek.client.core.group_listing import CLASSIC
+from odradek.client.admin.core.group_description import CONSUMER, CONSUMER_PROTOCOL_TYPE, GroupDescription, MemberDescription
+from odradek.client.admin.core.group_listing import CLASSIC
 from odradek.client.errors import Refused
 
 if TYPE_CHECKING:

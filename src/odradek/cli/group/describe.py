@@ -13,8 +13,8 @@ from odradek.cli.common.cluster_command import Report, add_cluster_arguments, ad
 from odradek.cli.group.arguments import add_group_arguments, described_groups
 from odradek.cli.output.table import JSON, flowing_lines, table_lines, terminal_width
 from odradek.client.admin.cluster_view import ClusterView
-from odradek.client.core.group_description import GroupDescription
-from odradek.client.core.group_lag import PartitionLag, total_lag
+from odradek.client.admin.core.group_description import GroupDescription
+from odradek.client.admin.core.group_lag import PartitionLag, total_lag
 
 _COLUMNS: Final = ("topic", "partition", "current_offset", "log_end_offset", "lag", "member", "client_id", "host")
 

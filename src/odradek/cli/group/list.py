@@ -11,8 +11,8 @@ from odradek.cli.output.table import JSON
 from odradek.client.admin.cluster_view import ClusterView
 
 if TYPE_CHECKING:
-    from odradek.client.core.group_description import GroupDescription
-    from odradek.client.core.group_listing import GroupListing
+    from odradek.client.admin.core.group_description import GroupDescription
+    from odradek.client.admin.core.group_listing import GroupListing
 
 # `GroupState.java`, `GroupType.java`.
 STATES: Final = ("Stable", "Empty", "PreparingRebalance", "CompletingRebalance", "Assigning", "Reconciling", "NotReady", "Dead")
@@ -43,7 +43,7 @@ def run(options: argparse.Namespace) -> int:
 
 
 async def _add_lag(cluster: ClusterView, rows: list[dict[str, object]]) -> None:
-    from odradek.client.core.group_lag import total_lag
+    from odradek.client.admin.core.group_lag import total_lag
 
     # A group of another type, or one that was deleted meanwhile, has no lag.
     described = (await cluster.describe_groups([str(row["group"]) for row in rows])).done

@@ -12,7 +12,7 @@ from odradek.cli.common.partition_arguments import as_data, compact
 from odradek.cli.group.arguments import add_group_arguments, described_groups
 from odradek.cli.output.table import JSON, lines_of, terminal_width
 from odradek.client.admin.cluster_view import ClusterView
-from odradek.client.core.group_description import GroupDescription, MemberDescription
+from odradek.client.admin.core.group_description import GroupDescription, MemberDescription
 
 _COLUMNS: Final = ("group", "member", "client_id", "host", "partitions", "assignment")
 # Only some groups have these; a table leaves them out where there is none.

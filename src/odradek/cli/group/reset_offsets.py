@@ -25,8 +25,8 @@ from odradek.cli.output.report import OUTPUTS
 from odradek.cli.output.table import TABLE, lines_of, terminal_width
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.core.offset_calls import CommittedByPartition, ErrorByPartition
-from odradek.client.core.offset_plan import (
+from odradek.client.admin.core.offset_calls import CommittedByPartition, ErrorByPartition
+from odradek.client.admin.core.offset_plan import (
     OffsetPlan,
     ResetTarget,
     ShiftBy,

@@ -19,9 +19,9 @@ from odradek.cli.common.cluster_command import CLIENT_ID
 from odradek.cli.node.local_cluster import replication_properties
 from odradek.cli.problems import CommandFailed
 from odradek.client.admin.admin_client import connected
-from odradek.client.connection import VERSION, ClientIdentity
-from odradek.client.core.address import Address
-from odradek.client.core.cluster_calls import ClusterListing, QuorumDescription
+from odradek.client.admin.core.cluster_calls import ClusterListing, QuorumDescription
+from odradek.client.connection.broker_connection import VERSION, ClientIdentity
+from odradek.client.connection.core.address import Address
 from odradek.client.errors import ClientError
 from odradek.storage.directories.meta_properties import read_meta_properties
 from odradek.storage.files.filesystem import RealFileSystem

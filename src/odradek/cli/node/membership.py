@@ -21,7 +21,7 @@ from odradek.config.broker.node_settings import NODE_ID
 from odradek.config.broker.settings_file import load_broker_settings
 
 if TYPE_CHECKING:
-    from odradek.client.core.address import Address
+    from odradek.client.connection.core.address import Address
 
 JOINED_PROPERTIES: Final = "joined.properties"
 
@@ -76,7 +76,7 @@ def cluster_addresses(text: str) -> Sequence[Address]:
     Raises:
         argparse.ArgumentTypeError: there is none, or one is malformed.
     """
-    from odradek.client.core.address import parse_addresses
+    from odradek.client.connection.core.address import parse_addresses
 
     try:
         return parse_addresses(text)

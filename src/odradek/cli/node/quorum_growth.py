@@ -17,11 +17,11 @@ from odradek.cli.cluster.status import SILENT_MS_MIN
 from odradek.cli.common.chosen_cluster import connector_with
 from odradek.cli.common.cluster_command import CLIENT_ID
 from odradek.client.admin.admin_client import AdminClient, connected
+from odradek.client.admin.core.voter_calls import NewVoter
 from odradek.client.admin.registered_controllers import registered_controllers
-from odradek.client.connection import VERSION, ClientIdentity
-from odradek.client.connector import Connector
-from odradek.client.core.address import parse_addresses
-from odradek.client.core.voter_calls import NewVoter
+from odradek.client.connection.broker_connection import VERSION, ClientIdentity
+from odradek.client.connection.connector import Connector
+from odradek.client.connection.core.address import parse_addresses
 from odradek.client.errors import ClientError
 from odradek.config.broker.node_settings import NODE_ID
 from odradek.config.settings import Settings

@@ -14,9 +14,9 @@ from odradek.cli.common.cluster_command import Report, add_change_arguments, add
 from odradek.cli.problems import CommandFailed
 from odradek.cli.quorum.voters import changed, node_number, refuse_fixed_voters, refused
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.core.address import Address, parse_addresses
-from odradek.client.core.cluster_calls import QuorumDescription
-from odradek.client.core.voter_calls import NewVoter
+from odradek.client.admin.core.cluster_calls import QuorumDescription
+from odradek.client.admin.core.voter_calls import NewVoter
+from odradek.client.connection.core.address import Address, parse_addresses
 from odradek.client.errors import Refused
 
 LISTENER_DEFAULT: Final = "CONTROLLER"

@@ -14,7 +14,7 @@ from odradek.cli.common.durations import iso_text
 from odradek.cli.output.recovery_line import duration_text
 from odradek.cli.output.table import JSON, flowing_lines, table_lines, terminal_width
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.core.cluster_calls import QuorumDescription, QuorumReplica
+from odradek.client.admin.core.cluster_calls import QuorumDescription, QuorumReplica
 
 _COLUMNS: Final = ("node", "role", "address", "log_end_offset", "lag", "last_fetch", "directory_id")
 

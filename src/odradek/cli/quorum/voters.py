@@ -10,7 +10,7 @@ from odradek.base.identifiers import ZERO_UUID
 from odradek.cli.common.cluster_command import Report, failed
 from odradek.cli.output.table import lines_of
 from odradek.cli.problems import CommandFailed
-from odradek.client.core.cluster_calls import QuorumDescription
+from odradek.client.admin.core.cluster_calls import QuorumDescription
 from odradek.client.errors import Refused
 
 NODE_ID_MAX: Final = 2**31 - 1

@@ -14,7 +14,7 @@ from odradek.cli.cluster.replica_moves import byte_rate
 from odradek.cli.output.report import Report
 from odradek.cli.output.table import TABLE, json_lines
 from odradek.cli.problems import CommandFailed, ExitCode
-from odradek.client.core.quota_calls import QuotaEntity, Quotas
+from odradek.client.admin.core.quota_calls import QuotaEntity, Quotas
 from odradek.security.quota_keys import (
     CLIENT_ID,
     CONNECTION_CREATION_RATE,

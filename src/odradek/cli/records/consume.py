@@ -26,7 +26,7 @@ from odradek.cli.records.record_filter import condition
 from odradek.cli.records.record_output import OUTPUTS, VALUE
 from odradek.cli.records.record_printing import BY_SCHEMA, DECODINGS, RecordPrinting
 from odradek.cli.records.record_rate import RecordRate
-from odradek.client.consumer import Consumer
+from odradek.client.consumer.consumer import Consumer
 from odradek.config.client.consumer_settings import CONSUMER_SETTINGS
 
 # How long nothing may come before a look at whether the end is reached.

@@ -85,7 +85,7 @@ def _encoder(options: argparse.Namespace) -> SchemaEncoder | None:
 
 
 async def _produce(options: argparse.Namespace, settings: dict[str, str], encoder: SchemaEncoder | None) -> int:
-    from odradek.client.producer import Producer
+    from odradek.client.producer.producer import Producer
 
     failure: CommandFailed | None = None
     async with Producer(options.bootstrap, settings) as producer:

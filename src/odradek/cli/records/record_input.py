@@ -16,7 +16,7 @@ from odradek.cli.common.input_error import mistake
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.cli.records.json_values import values_in
 from odradek.cli.records.table_rows import rows_in
-from odradek.client.core.line_block import LineBlock
+from odradek.client.producer.core.line_block import LineBlock
 
 # Files of other programs that somebody may take for text, by their first bytes.
 _PACKED: Final = (

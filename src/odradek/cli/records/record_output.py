@@ -10,7 +10,7 @@ from typing import Any, Final
 from odradek.cli.output.colours import coloured_json
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.cli.records.shown_data import Decoded, compact_json, text_or_base64
-from odradek.client.core.fetched_part import ConsumerRecord
+from odradek.client.consumer.core.fetched_part import ConsumerRecord
 
 VALUE: Final = "value"
 JSON: Final = "json"

@@ -15,7 +15,7 @@ from odradek.cli.output.status_line import PlainLines, StatusLine
 from odradek.cli.records.message_pack import NoMessagePack, unpacked
 from odradek.cli.records.record_output import RAW, VALUE, envelope, printer, value_bytes
 from odradek.cli.records.shown_data import Decoded, plain
-from odradek.client.core.fetched_part import ConsumerRecord
+from odradek.client.consumer.core.fetched_part import ConsumerRecord
 
 # How values are decoded (`--decode`).
 BY_SCHEMA: Final = "schema"

@@ -16,10 +16,10 @@ from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.cli.records.input_progress import InputProgress
 from odradek.cli.records.read_ahead import ReadAhead
 from odradek.cli.records.record_input import LINES, InputRecord, field_of, format_of, line_blocks, records_in
-from odradek.client.core.line_block import LineBlock
-from odradek.client.delivery import Delivery
 from odradek.client.errors import ClientError
-from odradek.client.producer import BufferFull, Producer
+from odradek.client.producer.core.line_block import LineBlock
+from odradek.client.producer.delivery import Delivery
+from odradek.client.producer.producer import BufferFull, Producer
 from odradek.config.client.producer_settings import MAX_REQUEST_SIZE
 from odradek.records.record import Header
 

@@ -17,8 +17,8 @@ from odradek.cli.common.rate_limiter import Pace
 from odradek.cli.common.target_topic import find_topic
 from odradek.cli.output.status_line import status_line
 from odradek.cli.problems import ExitCode
-from odradek.client.delivery import Delivery
-from odradek.client.producer import BufferFull, Producer
+from odradek.client.producer.delivery import Delivery
+from odradek.client.producer.producer import BufferFull, Producer
 from odradek.config.client.producer_settings import PRODUCER_SETTINGS
 
 # Records between two looks at the clock, at what has failed, and at the network.

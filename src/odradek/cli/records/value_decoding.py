@@ -12,7 +12,7 @@ from uuid import UUID
 
 from odradek.base.errors import OdradekError
 from odradek.cli.records.shown_data import Decoded, plain
-from odradek.client.core.fetched_part import ConsumerRecord
+from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.records.record import Header
 from odradek.schema.parsed_schema import SchemaType
 from odradek.serde.errors import RegistryRefused, RegistryUnreachable, SerdeError

@@ -21,9 +21,9 @@ from odradek.cli.schema.differences import both_ways, difference_data, differenc
 from odradek.cli.schema.file import add_type_argument, read_schema_file
 from odradek.cli.topic.arguments import described_topics
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.core.group_description import CONSUMER, CONSUMER_PROTOCOL_TYPE, GroupDescription
-from odradek.client.core.group_lag import PartitionLag, total_lag
-from odradek.client.core.group_listing import CLASSIC
+from odradek.client.admin.core.group_description import CONSUMER, CONSUMER_PROTOCOL_TYPE, GroupDescription
+from odradek.client.admin.core.group_lag import PartitionLag, total_lag
+from odradek.client.admin.core.group_listing import CLASSIC
 from odradek.schema.compatibility import Incompatibility
 from odradek.schema.formats import under_policy
 

@@ -9,8 +9,8 @@ from odradek.base.errors import CorruptRecords
 from odradek.base.identifiers import TopicPartition, Uuid
 from odradek.cli.problems import CommandFailed
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.core.reading_plan import OffsetRange, ReadingPlan
-from odradek.client.partition_reader import PartitionReader
+from odradek.client.consumer.core.reading_plan import OffsetRange, ReadingPlan
+from odradek.client.consumer.partition_reader import PartitionReader
 from odradek.records.batch import decode_records, iterate_batches
 from odradek.storage.tiered.metadata_codec import REMOTE_LOG_METADATA_TOPIC, decode_remote_record, identity_of
 from odradek.storage.tiered.remote_log import RemoteLog

@@ -14,7 +14,7 @@ from odradek.cli.output.recovery_line import bytes_text
 from odradek.cli.output.table import JSON, Row
 from odradek.cli.tier.metadata import read_remote_logs
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.core.topic_calls import TopicSetting
+from odradek.client.admin.core.topic_calls import TopicSetting
 from odradek.config.topic.settings import REMOTE_LOG_COPY_DISABLE, REMOTE_STORAGE_ENABLE
 from odradek.storage.tiered.remote_log import RemoteLog
 from odradek.storage.tiered.remote_segment import RemoteSegment, SegmentState

@@ -18,8 +18,8 @@ from odradek.cli.problems import CommandFailed
 from odradek.cli.topic.arguments import add_topic_arguments, described_topics, nothing_asked, refused, results, unset_names
 from odradek.cli.topic.create import count
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.core.cluster import TopicDescription
-from odradek.client.core.replica_placement import place_replicas
+from odradek.client.admin.core.replica_placement import place_replicas
+from odradek.client.connection.core.cluster import TopicDescription
 from odradek.client.errors import ClientError
 
 

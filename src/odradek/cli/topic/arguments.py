@@ -11,7 +11,7 @@ from odradek.cli.common.cluster_command import Report, failed
 from odradek.cli.common.partition_arguments import refuse_undescribed
 from odradek.cli.output.table import lines_of
 from odradek.cli.problems import CommandFailed, ExitCode
-from odradek.client.core.cluster import Cluster, TopicDescription
+from odradek.client.connection.core.cluster import Cluster, TopicDescription
 from odradek.client.errors import ClientError, Refused
 
 _HELP_BY_CODE: Final[Mapping[int, str]] = {

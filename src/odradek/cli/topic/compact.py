@@ -19,8 +19,8 @@ from odradek.cli.common.cluster_command import Report, add_change_arguments, add
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.cli.topic.arguments import add_topic_arguments, described_topics, refused, results
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.core.cluster import TopicDescription
-from odradek.client.core.replica_calls import Replica
+from odradek.client.admin.core.replica_calls import Replica
+from odradek.client.connection.core.cluster import TopicDescription
 
 POLICY: Final = "cleanup.policy"
 # Whatever is in the log is old enough, and however little of it is dirty, it is enough.

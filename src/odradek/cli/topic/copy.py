@@ -23,10 +23,10 @@ from odradek.cli.output.status_line import status_line
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.cli.records.steady_producer import SHOW_EVERY_S, interruption
 from odradek.client.admin.admin import Admin
-from odradek.client.consumer import Consumer
-from odradek.client.core.topic_calls import NewTopic
-from odradek.client.delivery import Delivery
-from odradek.client.producer import BufferFull, Producer
+from odradek.client.admin.core.topic_calls import NewTopic
+from odradek.client.consumer.consumer import Consumer
+from odradek.client.producer.delivery import Delivery
+from odradek.client.producer.producer import BufferFull, Producer
 from odradek.config.client.admin_settings import ADMIN_SETTINGS
 from odradek.config.client.consumer_settings import CONSUMER_SETTINGS
 from odradek.config.client.producer_settings import PRODUCER_SETTINGS

@@ -9,7 +9,7 @@ from odradek.cli.common.assignments import parse_assignments
 from odradek.cli.common.cluster_command import Report, add_cluster_arguments, perform
 from odradek.cli.topic.arguments import add_topic_arguments, refused, results
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.core.topic_calls import DEFAULT, NewTopic
+from odradek.client.admin.core.topic_calls import DEFAULT, NewTopic
 from odradek.client.errors import Refused
 
 

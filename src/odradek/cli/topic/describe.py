@@ -17,16 +17,16 @@ from odradek.cli.output.table import JSON, flowing_lines, table_lines, terminal_
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.cli.topic.arguments import add_topic_arguments, described_topics
 from odradek.cli.topic.isr_explanation import why_data, why_lines
-from odradek.client.admin.agreeing_view import agreeing_view
-from odradek.client.core.cluster import NO_LEADER, TopicDescription
+from odradek.client.admin.consistent_view import agreeing_view
+from odradek.client.connection.core.cluster import NO_LEADER, TopicDescription
 
 if TYPE_CHECKING:
     from odradek.client.admin.admin_client import AdminClient
     from odradek.client.admin.cluster_view import ClusterView
-    from odradek.client.core.cluster import PartitionDescription
-    from odradek.client.core.cluster_calls import ClusterListing
-    from odradek.client.core.missing_replicas import MissingReplica
-    from odradek.client.core.topic_calls import TopicSetting
+    from odradek.client.admin.core.cluster_calls import ClusterListing
+    from odradek.client.admin.core.missing_replicas import MissingReplica
+    from odradek.client.admin.core.topic_calls import TopicSetting
+    from odradek.client.connection.core.cluster import PartitionDescription
 
     Search = Callable[[ClusterListing, Mapping[TopicPartition, PartitionDescription]], Awaitable[list[MissingReplica]]]
 

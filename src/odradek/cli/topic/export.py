@@ -14,7 +14,7 @@ from odradek.cli.common.chosen_registry import add_registry_arguments
 from odradek.cli.common.cluster_command import add_cluster_arguments
 from odradek.cli.common.durations import span_type, timestamp_ms
 from odradek.cli.problems import CommandFailed
-from odradek.client.core.offset_plan import ResetTarget, ToEarliest, ToLatest, ToOffset, ToTimestamp
+from odradek.client.admin.core.offset_plan import ResetTarget, ToEarliest, ToLatest, ToOffset, ToTimestamp
 
 LIBRARY: Final = "pyarrow"
 ISOLATION_LEVELS: Final = ("read_committed", "read_uncommitted")

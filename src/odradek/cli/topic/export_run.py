@@ -25,11 +25,11 @@ from odradek.cli.output.status_line import status_line
 from odradek.cli.output.table import JSON, lines_of
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.arrow_batches import as_table
-from odradek.client.core.fetch_calls import IsolationLevel
-from odradek.client.core.offset_plan import ResetTarget, ToTimestamp
-from odradek.client.core.reading_plan import OffsetRange, ReadingPlan
-from odradek.client.partition_reader import PartitionReader, ReadBatches
+from odradek.client.admin.core.offset_plan import ResetTarget, ToTimestamp
+from odradek.client.consumer.arrow_batches import as_table
+from odradek.client.consumer.core.fetch_calls import IsolationLevel
+from odradek.client.consumer.core.reading_plan import OffsetRange, ReadingPlan
+from odradek.client.consumer.partition_reader import PartitionReader, ReadBatches
 from odradek.iceberg.registered_values import RegisteredValues, with_originals
 from odradek.tables.destination import Destination, UnknownDestination, destination
 from odradek.tables.layout import Form, Layout, NoObjects, misfit_count

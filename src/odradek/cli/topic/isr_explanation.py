@@ -7,8 +7,8 @@ from typing import Final
 
 from odradek.cli.common.durations import iso_text, local_text
 from odradek.cli.output.recovery_line import bytes_text
-from odradek.client.core.cluster import NO_LEADER, TopicDescription
-from odradek.client.core.missing_replicas import Cause, MissingReplica
+from odradek.client.admin.core.missing_replicas import Cause, MissingReplica
+from odradek.client.connection.core.cluster import NO_LEADER, TopicDescription
 
 _SENTENCES: Final[Mapping[Cause, str]] = {
     Cause.BROKER_GONE: "its broker is gone",

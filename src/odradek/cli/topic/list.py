@@ -7,7 +7,7 @@ from typing import Final
 
 from odradek.cli.common.cluster_command import Report, add_cluster_arguments, add_watch_argument, glance, listing
 from odradek.client.admin.cluster_view import ClusterView
-from odradek.client.core.cluster import NO_LEADER, TopicDescription
+from odradek.client.connection.core.cluster import NO_LEADER, TopicDescription
 
 _COLUMNS: Final = ("topic", "partitions", "replicas", "out_of_sync", "leaderless")
 

@@ -9,7 +9,7 @@ from odradek.cli.common.offset_argument import END, Place, place
 from odradek.cli.common.partition_arguments import partition_selection, refuse_unusable, selected
 from odradek.cli.topic.arguments import refused, results
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.core.offset_plan import ResetTarget, ToEarliest, ToLatest, ToOffset, ToTimestamp
+from odradek.client.admin.core.offset_plan import ResetTarget, ToEarliest, ToLatest, ToOffset, ToTimestamp
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

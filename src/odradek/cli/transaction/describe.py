@@ -12,7 +12,7 @@ from odradek.cli.common.partition_arguments import as_data, compact
 from odradek.cli.output.table import JSON, lines_of
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.core.transaction_calls import OPEN_STATES, TransactionDescription
+from odradek.client.admin.core.transaction_calls import OPEN_STATES, TransactionDescription
 
 _COLUMNS: Final = (
     "transactional_id",

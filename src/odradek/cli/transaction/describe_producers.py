@@ -11,7 +11,7 @@ from odradek.cli.common.durations import iso_text, local_text
 from odradek.cli.common.partition_arguments import refuse_missing
 from odradek.cli.output.table import JSON
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.core.transaction_calls import ProducerDescription
+from odradek.client.admin.core.transaction_calls import ProducerDescription
 from odradek.client.errors import Refused
 
 _COLUMNS: Final = ("producer_id", "producer_epoch", "coordinator_epoch", "last_sequence", "last_time", "transaction_start_offset")

@@ -16,7 +16,7 @@ from odradek.cli.output.table import JSON
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.cli.transaction.describe_producers import producer_row
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.core.cluster import Cluster
+from odradek.client.connection.core.cluster import Cluster
 from odradek.client.errors import UnknownBroker
 
 # `transaction.max.timeout.ms`: the producer of a younger transaction may still end it.

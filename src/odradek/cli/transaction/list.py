@@ -9,7 +9,7 @@ from odradek.cli.common.cluster_command import Report, add_cluster_arguments, ad
 from odradek.cli.common.durations import duration_ms, span_type
 from odradek.cli.common.one_of import OneOf
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.core.transaction_calls import ANY_DURATION, TRANSACTION_STATES, TransactionFilter
+from odradek.client.admin.core.transaction_calls import ANY_DURATION, TRANSACTION_STATES, TransactionFilter
 
 _filter_ms: Final = span_type(unit="ms")
 _COLUMNS: Final = ("transactional_id", "coordinator_id", "producer_id", "state")

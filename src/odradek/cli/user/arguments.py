@@ -6,7 +6,7 @@ import argparse
 from collections.abc import Collection, Mapping
 from typing import Final
 
-from odradek.client.core.credential_calls import Credentials, ScramMechanism
+from odradek.client.admin.core.credential_calls import Credentials, ScramMechanism
 
 MECHANISM_BY_NAME: Final[Mapping[str, ScramMechanism]] = {
     "SCRAM-SHA-256": ScramMechanism.SHA_256,

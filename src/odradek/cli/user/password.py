@@ -10,7 +10,7 @@ from odradek.cli.output.table import lines_of
 from odradek.cli.problems import CommandFailed
 from odradek.cli.user.arguments import COLUMNS, add_mechanism_argument, chosen_mechanisms, credential_rows, user_name
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.core.credential_calls import ITERATIONS_DEFAULT
+from odradek.client.admin.core.credential_calls import ITERATIONS_DEFAULT
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

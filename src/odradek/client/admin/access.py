@@ -6,10 +6,9 @@ import secrets
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final, final
 
-from odradek.client.admin.questions import Questions
-from odradek.client.core.acl_calls import CreateAcls, DeleteAcls, DescribeAcls
-from odradek.client.core.cluster_calls import WHOLE_CLUSTER
-from odradek.client.core.credential_calls import (
+from odradek.client.admin.core.acl_calls import CreateAcls, DeleteAcls, DescribeAcls
+from odradek.client.admin.core.cluster_calls import WHOLE_CLUSTER
+from odradek.client.admin.core.credential_calls import (
     ITERATIONS_DEFAULT,
     AlterCredentials,
     Credentials,
@@ -17,9 +16,10 @@ from odradek.client.core.credential_calls import (
     ScramMechanism,
     ScramPassword,
 )
-from odradek.client.core.keyed_call import Outcomes
-from odradek.client.core.quota_calls import AlterQuotas, DescribeQuotas, QuotaEntity, Quotas
-from odradek.client.core.token_calls import DEFAULT_MS, CreateToken, DelegationToken, DescribeTokens, MoveExpiry
+from odradek.client.admin.core.quota_calls import AlterQuotas, DescribeQuotas, QuotaEntity, Quotas
+from odradek.client.admin.core.token_calls import DEFAULT_MS, CreateToken, DelegationToken, DescribeTokens, MoveExpiry
+from odradek.client.admin.requests import Questions
+from odradek.client.connection.core.keyed_call import Outcomes
 from odradek.security.acl import Acl, AclFilter
 
 SALT_BYTES: Final = 24
@@ -167,7 +167,7 @@ class ClientQuotas:
     ) -> Outcomes[QuotaEntity, None]:
         """Set quotas such as `producer_byte_rate`; None takes one away.
 
-        >>> from odradek.client.core.quota_calls import entity
+        >>> from odradek.client.admin.core.quota_calls import entity
         >>> outcomes = await admin.quotas.alter({entity(user="alice"): {"producer_byte_rate": 1_048_576}})
         """
         return await self._questions.each(AlterQuotas(changes, is_dry_run=is_dry_run), changes)

@@ -16,11 +16,11 @@ from types import TracebackType
 from typing import final
 
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.connection import VERSION, ClientIdentity
-from odradek.client.connector import Connector, TokenSource, connector_for
-from odradek.client.core.address import parse_addresses
-from odradek.client.node_pool import NodePool
-from odradek.client.requester import Requester
+from odradek.client.connection.broker_connection import VERSION, ClientIdentity
+from odradek.client.connection.connector import Connector, TokenSource, connector_for
+from odradek.client.connection.core.address import parse_addresses
+from odradek.client.connection.node_pool import NodePool
+from odradek.client.connection.requester import Requester
 from odradek.config.client.admin_settings import ADMIN_SETTINGS, DEFAULT_API_TIMEOUT_MS
 from odradek.config.client.common_settings import BOOTSTRAP_SERVERS, CLIENT_ID, REQUEST_TIMEOUT_MS, SOCKET_CONNECTION_SETUP_TIMEOUT_MS
 from odradek.config.client.load import Given, load_client_settings

@@ -18,12 +18,12 @@ from odradek.client.admin.cluster import ClusterOperations
 from odradek.client.admin.groups import GroupOperations
 from odradek.client.admin.replicas import ReplicaOperations
 from odradek.client.admin.transactions import TransactionOperations
-from odradek.client.connection import ClientIdentity
-from odradek.client.connector import Connector, connect_plaintext
-from odradek.client.core.address import Address
-from odradek.client.core.cluster import Broker
-from odradek.client.node_pool import NodePool
-from odradek.client.requester import Requester
+from odradek.client.connection.broker_connection import ClientIdentity
+from odradek.client.connection.connector import Connector, connect_plaintext
+from odradek.client.connection.core.address import Address
+from odradek.client.connection.core.cluster import Broker
+from odradek.client.connection.node_pool import NodePool
+from odradek.client.connection.requester import Requester
 
 if TYPE_CHECKING:
     from odradek.client.admin.access import Acls, ClientQuotas, DelegationTokens, ScramUsers
@@ -54,9 +54,9 @@ class AdminClient(GroupOperations, ClusterOperations, ReplicaOperations, Transac
 
     @property
     def requester(self) -> Requester:
-        """What carries requests out, for a reader of the same cluster (`odradek.client.partition_reader`).
+        """What carries requests out, for a reader of the same cluster (`odradek.client.consumer.partition_reader`).
 
-        >>> from odradek.client.partition_reader import PartitionReader
+        >>> from odradek.client.consumer.partition_reader import PartitionReader
         >>> await PartitionReader(admin.requester, timeout_s=30).ends([TopicPartition("orders", 0)])
         {TopicPartition(topic='orders', partition=0): 3}
         """

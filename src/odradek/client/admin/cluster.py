@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 
 from odradek.base.identifiers import Uuid
+from odradek.client.admin.core.broker_calls import AlterBrokerSettings, UnregisterBroker
+from odradek.client.admin.core.cluster_calls import WHOLE_CLUSTER, ClusterListing, DescribeCluster, DescribeQuorum, QuorumDescription
+from odradek.client.admin.core.voter_calls import AddVoter, NewVoter, RemoveVoter
 from odradek.client.admin.operations import Operations
-from odradek.client.core.broker_calls import AlterBrokerSettings, UnregisterBroker
-from odradek.client.core.cluster_calls import WHOLE_CLUSTER, ClusterListing, DescribeCluster, DescribeQuorum, QuorumDescription
-from odradek.client.core.keyed_call import Outcomes
-from odradek.client.core.voter_calls import AddVoter, NewVoter, RemoveVoter
+from odradek.client.connection.core.keyed_call import Outcomes
 
 
 class ClusterOperations(Operations):

@@ -9,16 +9,16 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final, Protocol, final
 
-from odradek.client.core.cluster import Broker, Cluster
-from odradek.client.core.keyed_call import Call, K, Outcomes, V, in_parts
+from odradek.client.connection.core.cluster import Broker, Cluster
+from odradek.client.connection.core.keyed_call import Call, K, Outcomes, V, in_parts
 
 if TYPE_CHECKING:
-    from odradek.client.core.cluster_calls import ClusterListing, QuorumDescription
-    from odradek.client.core.config_calls import Resource, SettingValue
-    from odradek.client.core.group_description import GroupDescription
-    from odradek.client.core.group_lag import PartitionLag
-    from odradek.client.core.group_listing import GroupListing
-    from odradek.client.core.topic_calls import TopicSetting
+    from odradek.client.admin.core.cluster_calls import ClusterListing, QuorumDescription
+    from odradek.client.admin.core.config_calls import Resource, SettingValue
+    from odradek.client.admin.core.group_description import GroupDescription
+    from odradek.client.admin.core.group_lag import PartitionLag
+    from odradek.client.admin.core.group_listing import GroupListing
+    from odradek.client.admin.core.topic_calls import TopicSetting
 
 # A cluster may have more topics than fit into one response.
 TOPICS_PER_REQUEST_MAX: Final = 500
@@ -54,13 +54,13 @@ async def described_topics(questions: Asking, topics: Iterable[str] | None) -> C
 
 async def listed_groups(questions: Asking, states: Sequence[str], types: Sequence[str]) -> list[GroupListing]:
     """All groups of the cluster, sorted by id; only those in `states` and of `types`, where some are given."""
-    from odradek.client.core.group_listing import ListGroups
+    from odradek.client.admin.core.group_listing import ListGroups
 
     brokers = (await questions.cluster([])).brokers
     listed = [group for groups in (await questions.each(ListGroups(states, types), brokers)).all().values() for group in groups]
     stateless = {group.group_id: group.coordinator_id for group in listed if not group.state}
     if stateless:
-        from odradek.client.core.group_calls import DescribeStates
+        from odradek.client.admin.core.group_calls import DescribeStates
 
         state_by_id = (await questions.each(DescribeStates(stateless), stateless)).all()
         listed = [replace(group, state=group.state or state_by_id[group.group_id]) for group in listed]
@@ -85,31 +85,31 @@ class ClusterView:
 
     async def describe_cluster(self) -> ClusterListing:
         """The brokers, fenced ones too."""
-        from odradek.client.core.cluster_calls import WHOLE_CLUSTER, DescribeCluster
+        from odradek.client.admin.core.cluster_calls import WHOLE_CLUSTER, DescribeCluster
 
         return await self._questions.one(DescribeCluster(), WHOLE_CLUSTER)
 
     async def describe_quorum(self) -> QuorumDescription:
         """The quorum of the controllers. Raises UnsupportedByBroker where there is none (before Kafka 3.3)."""
-        from odradek.client.core.cluster_calls import WHOLE_CLUSTER, DescribeQuorum
+        from odradek.client.admin.core.cluster_calls import WHOLE_CLUSTER, DescribeQuorum
 
         return await self._questions.one(DescribeQuorum(), WHOLE_CLUSTER)
 
     async def describe_settings(self, resources: Collection[Resource]) -> Outcomes[Resource, Mapping[str, SettingValue]]:
         """What holds for each resource, as `AdminClient.settings.describe`."""
-        from odradek.client.core.config_calls import DescribeSettings
+        from odradek.client.admin.core.config_calls import DescribeSettings
 
         return await self._questions.each(DescribeSettings(None), resources)
 
     async def topic_settings(self, topics: Collection[str]) -> Outcomes[str, dict[str, TopicSetting]]:
         """The settings that hold for topics."""
-        from odradek.client.core.topic_calls import DescribeTopicSettings
+        from odradek.client.admin.core.topic_calls import DescribeTopicSettings
 
         return await self._questions.each(DescribeTopicSettings(None), topics)
 
     async def describe_groups(self, group_ids: Collection[str]) -> Outcomes[str, GroupDescription]:
         """Consumer groups of either protocol."""
-        from odradek.client.core.group_calls import DescribeGroups
+        from odradek.client.admin.core.group_calls import DescribeGroups
 
         return await self._questions.each(DescribeGroups(), group_ids)
 

@@ -6,20 +6,20 @@ from collections.abc import Collection, Mapping, Sequence
 
 from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.cluster_view import listed_groups
-from odradek.client.admin.group_lags import group_lags
-from odradek.client.admin.offsets import OffsetOperations
-from odradek.client.admin.questions import Questions
-from odradek.client.core.group_calls import (
+from odradek.client.admin.core.group_calls import (
     DeleteGroups,
     DescribeGroups,
     DescribeSessionTimeouts,
     RemoveMembers,
 )
-from odradek.client.core.group_description import GroupDescription, MemberDescription
-from odradek.client.core.group_lag import PartitionLag
-from odradek.client.core.group_listing import GroupListing
-from odradek.client.core.keyed_call import Outcomes
-from odradek.client.core.offset_calls import CommitOffsets, CommittedByPartition, DeleteOffsets, ErrorByPartition, FetchOffsets
+from odradek.client.admin.core.group_description import GroupDescription, MemberDescription
+from odradek.client.admin.core.group_lag import PartitionLag
+from odradek.client.admin.core.group_listing import GroupListing
+from odradek.client.admin.core.offset_calls import CommitOffsets, CommittedByPartition, DeleteOffsets, ErrorByPartition, FetchOffsets
+from odradek.client.admin.group_lags import group_lags
+from odradek.client.admin.offsets import OffsetOperations
+from odradek.client.admin.requests import Questions
+from odradek.client.connection.core.keyed_call import Outcomes
 from odradek.client.errors import Refused
 
 

@@ -6,16 +6,16 @@ from collections.abc import Collection, Mapping
 from typing import TYPE_CHECKING
 
 from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, TopicPartition
+from odradek.client.admin.core.offset_calls import UNKNOWN_OFFSET, CommittedByPartition, ListOffsets
+from odradek.client.admin.core.replica_calls import ReadTimestamps
 from odradek.client.admin.group_lags import log_end_offsets
 from odradek.client.admin.topics import TopicOperations
-from odradek.client.core.keyed_call import Outcomes
-from odradek.client.core.offset_calls import UNKNOWN_OFFSET, CommittedByPartition, ListOffsets
-from odradek.client.core.replica_calls import ReadTimestamps
-from odradek.client.requester import Deadline
+from odradek.client.connection.core.keyed_call import Outcomes
+from odradek.client.connection.requester import Deadline
 
 if TYPE_CHECKING:
-    from odradek.client.core.offset_plan import OffsetPlan, ResetTarget
-    from odradek.client.core.superseded_records import SupersededRecords
+    from odradek.client.admin.core.offset_plan import OffsetPlan, ResetTarget
+    from odradek.client.admin.core.superseded_records import SupersededRecords
 
 
 class OffsetOperations(TopicOperations):
@@ -51,11 +51,11 @@ class OffsetOperations(TopicOperations):
     ) -> OffsetPlan:
         """The offsets that `target` means for these partitions, which exist. Changes nothing.
 
-        >>> from odradek.client.core.offset_plan import ToEarliest
+        >>> from odradek.client.admin.core.offset_plan import ToEarliest
         >>> (await admin.plan_offsets(ToEarliest(), [TopicPartition("orders", 0)], {})).offsets
         {TopicPartition(topic='orders', partition=0): 0}
         """
-        from odradek.client.core.offset_plan import PartitionEnds, ToTimestamp, plan_offsets
+        from odradek.client.admin.core.offset_plan import PartitionEnds, ToTimestamp, plan_offsets
 
         earliest, latest = await self._offsets(partitions, EARLIEST_TIMESTAMP), await self._offsets(partitions, LATEST_TIMESTAMP)
         at_time = await self._offsets(partitions, target.timestamp_ms) if isinstance(target, ToTimestamp) else {}
@@ -72,8 +72,8 @@ class OffsetOperations(TopicOperations):
 
         >>> counted = await admin.superseded_records(TopicPartition("orders", 0))
         """
-        from odradek.client.core.record_calls import ReadBatches
-        from odradek.client.core.superseded_records import SupersededRecords
+        from odradek.client.admin.core.record_calls import ReadBatches
+        from odradek.client.admin.core.superseded_records import SupersededRecords
 
         first = (await self._offsets([partition], EARLIEST_TIMESTAMP))[partition]
         end = (await self._offsets([partition], LATEST_TIMESTAMP))[partition]
@@ -90,7 +90,7 @@ class OffsetOperations(TopicOperations):
         >>> (await admin.delete_records({TopicPartition("parcels", 0): -1})).all()
         {TopicPartition(topic='parcels', partition=0): 0}
         """
-        from odradek.client.core.record_calls import DeleteRecords
+        from odradek.client.admin.core.record_calls import DeleteRecords
 
         return await self._questions.each(DeleteRecords(offsets), offsets)
 

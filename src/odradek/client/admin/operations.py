@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from odradek.client.admin.questions import Questions
-from odradek.client.requester import Deadline, Requester
+from odradek.client.admin.requests import Questions
+from odradek.client.connection.requester import Deadline, Requester
 
 
 class Operations:

@@ -6,9 +6,7 @@ from collections.abc import Collection, Mapping
 from typing import final
 
 from odradek.base.identifiers import TopicPartition
-from odradek.client.admin.questions import Questions
-from odradek.client.core.keyed_call import Outcomes
-from odradek.client.core.share_group_calls import (
+from odradek.client.admin.core.share_group_calls import (
     AlterShareStarts,
     DeleteShareStarts,
     DescribeShareGroups,
@@ -16,7 +14,9 @@ from odradek.client.core.share_group_calls import (
     ShareGroupDescription,
     ShareStart,
 )
-from odradek.client.core.streams_group_calls import DescribeStreamsGroups, StreamsGroupDescription
+from odradek.client.admin.core.streams_group_calls import DescribeStreamsGroups, StreamsGroupDescription
+from odradek.client.admin.requests import Questions
+from odradek.client.connection.core.keyed_call import Outcomes
 from odradek.client.errors import Refused
 
 

@@ -6,11 +6,11 @@ from collections.abc import Sequence
 from typing import Final
 
 from odradek.base.error_codes import ErrorCode
-from odradek.client.connection import ClientIdentity
-from odradek.client.connector import Connector, connect_plaintext
-from odradek.client.core.address import Address
+from odradek.client.connection.broker_connection import ClientIdentity
+from odradek.client.connection.connector import Connector, connect_plaintext
+from odradek.client.connection.core.address import Address
+from odradek.client.connection.node_pool import NodePool
 from odradek.client.errors import Refused
-from odradek.client.node_pool import NodePool
 from odradek.protocol.messages.describe_cluster import DescribeClusterRequest, DescribeClusterResponse
 
 CONTROLLERS: Final = 2

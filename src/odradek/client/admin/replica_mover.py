@@ -12,11 +12,11 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 
 from odradek.base.identifiers import TopicPartition
-from odradek.client.core.cluster import NO_LEADER, Cluster
-from odradek.client.core.copying_limit import RATE_NAMES, REPLICAS_NAMES, limited_replicas, limited_topics
-from odradek.client.core.move_progress import MoveProgress, MovesUnderWay
-from odradek.client.core.replica_calls import Replica
-from odradek.client.core.replica_moves import Move
+from odradek.client.admin.core.move_progress import MoveProgress, MovesUnderWay
+from odradek.client.admin.core.replica_calls import Replica
+from odradek.client.admin.core.replica_moves import Move
+from odradek.client.admin.core.replication_throttle import RATE_NAMES, REPLICAS_NAMES, limited_replicas, limited_topics
+from odradek.client.connection.core.cluster import NO_LEADER, Cluster
 from odradek.client.errors import ClientError
 
 if TYPE_CHECKING:

@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING, Final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import TopicPartition
-from odradek.client.core.cluster import NO_LEADER, PartitionDescription
-from odradek.client.core.cluster_calls import ClusterListing, QuorumDescription
-from odradek.client.core.missing_replicas import MissingReplica, ReplicaEvidence, conclude
-from odradek.client.core.offset_calls import UNKNOWN_OFFSET
-from odradek.client.core.replica_calls import Reassignment, Replica
+from odradek.client.admin.core.cluster_calls import ClusterListing, QuorumDescription
+from odradek.client.admin.core.missing_replicas import MissingReplica, ReplicaEvidence, conclude
+from odradek.client.admin.core.offset_calls import UNKNOWN_OFFSET
+from odradek.client.admin.core.replica_calls import Reassignment, Replica
+from odradek.client.connection.core.cluster import NO_LEADER, PartitionDescription
 from odradek.client.errors import ClientError, Refused, UnsupportedByBroker
 
 if TYPE_CHECKING:

@@ -5,10 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 
 from odradek.base.identifiers import TopicPartition
-from odradek.client.admin.operations import Operations
-from odradek.client.core.cluster_calls import WHOLE_CLUSTER
-from odradek.client.core.keyed_call import Outcomes
-from odradek.client.core.replica_calls import (
+from odradek.client.admin.core.cluster_calls import WHOLE_CLUSTER
+from odradek.client.admin.core.replica_calls import (
     DescribeReplicaSizes,
     ElectLeaders,
     ElectPreferredLeaders,
@@ -18,7 +16,9 @@ from odradek.client.core.replica_calls import (
     ReassignReplicas,
     Replica,
 )
-from odradek.client.requester import Deadline
+from odradek.client.admin.operations import Operations
+from odradek.client.connection.core.keyed_call import Outcomes
+from odradek.client.connection.requester import Deadline
 
 
 class ReplicaOperations(Operations):

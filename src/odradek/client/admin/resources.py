@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from typing import final
 
-from odradek.client.admin.questions import Questions
-from odradek.client.core.cluster_calls import WHOLE_CLUSTER
-from odradek.client.core.config_calls import AlterSettings, DescribeSettings, ListResources, Resource, SettingValue
-from odradek.client.core.feature_calls import DescribeFeatures, Features, LevelChange, UpdateFeatures
-from odradek.client.core.keyed_call import Outcomes
-from odradek.client.core.log_dir_calls import DescribeLogDirectories, LogDirectory, MoveReplicas
-from odradek.client.core.replica_calls import Replica
+from odradek.client.admin.core.cluster_calls import WHOLE_CLUSTER
+from odradek.client.admin.core.config_calls import AlterSettings, DescribeSettings, ListResources, Resource, SettingValue
+from odradek.client.admin.core.feature_calls import DescribeFeatures, Features, LevelChange, UpdateFeatures
+from odradek.client.admin.core.log_dir_calls import DescribeLogDirectories, LogDirectory, MoveReplicas
+from odradek.client.admin.core.replica_calls import Replica
+from odradek.client.admin.requests import Questions
+from odradek.client.connection.core.keyed_call import Outcomes
 from odradek.config.resource_type import ResourceType
 
 

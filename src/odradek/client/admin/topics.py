@@ -5,11 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from odradek.client.admin.cluster_view import described_topics
-from odradek.client.admin.operations import Operations
-from odradek.client.admin.questions import Questions
-from odradek.client.core.cluster import Cluster
-from odradek.client.core.keyed_call import Outcomes
-from odradek.client.core.topic_calls import (
+from odradek.client.admin.core.topic_calls import (
     AddPartitions,
     AlterTopicSettings,
     CreatedTopic,
@@ -19,6 +15,10 @@ from odradek.client.core.topic_calls import (
     NewTopic,
     TopicSetting,
 )
+from odradek.client.admin.operations import Operations
+from odradek.client.admin.requests import Questions
+from odradek.client.connection.core.cluster import Cluster
+from odradek.client.connection.core.keyed_call import Outcomes
 
 
 class TopicOperations(Operations):

@@ -7,10 +7,8 @@ from typing import Final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import TopicPartition
-from odradek.client.admin.operations import Operations
-from odradek.client.core.hanging_transactions import OpenTransaction, hanging, open_longer_than
-from odradek.client.core.keyed_call import Outcomes
-from odradek.client.core.transaction_calls import (
+from odradek.client.admin.core.hanging_transactions import OpenTransaction, hanging, open_longer_than
+from odradek.client.admin.core.transaction_calls import (
     OPEN_STATES,
     AbortTransaction,
     DescribeProducers,
@@ -24,6 +22,8 @@ from odradek.client.core.transaction_calls import (
     TransactionListing,
     named_as_wanted,
 )
+from odradek.client.admin.operations import Operations
+from odradek.client.connection.core.keyed_call import Outcomes
 from odradek.client.errors import Refused, UnknownBroker
 
 # The transaction timeout that Kafka's client asks for where it only wants to fence (its `request.timeout.ms`).

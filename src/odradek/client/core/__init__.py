@@ -1,0 +1,1 @@
+"""Released import paths. The code is in the `core` subpackages of `admin`, `connection`, `consumer` and `producer`."""

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from typing import Final, final
 
 from odradek.base.errors import Misuse, OdradekError
-from odradek.client.secure_connector import tls_context
+from odradek.client.connection.secure_connector import tls_context
 from odradek.config.client.load import load_client_settings
 from odradek.config.client.security_settings import SECURITY_SETTINGS
 

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final, final
 
 from odradek.base.identifiers import TopicPartition
-from odradek.client.core.fetched_part import ConsumerRecord
+from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.connect.core.error_rules import HEADER_PREFIX
 from odradek.records.record import Header
 

@@ -9,7 +9,7 @@ from starlette.requests import Request
 from starlette.routing import Route
 
 from odradek.base.json_value import JsonObject
-from odradek.client.connection import VERSION
+from odradek.client.connection.broker_connection import VERSION
 from odradek.connect.converters.choice import CONVERTERS, SIMPLE_HEADER
 from odradek.connect.core.config_infos import definitions_json
 from odradek.connect.core.configs import LevelRequest, level_record

@@ -14,10 +14,10 @@ from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.admin import Admin
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.consumer import Consumer
-from odradek.client.core.topic_calls import NewTopic
+from odradek.client.admin.core.topic_calls import NewTopic
+from odradek.client.consumer.consumer import Consumer
 from odradek.client.errors import ClientError, Refused
-from odradek.client.producer import Producer
+from odradek.client.producer.producer import Producer
 from odradek.connect.client_settings import ClientSettings
 from odradek.connect.core.configs import Written
 from odradek.connect.core.source_offsets import Fields, SourceOffsets

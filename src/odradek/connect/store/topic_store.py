@@ -15,10 +15,10 @@ from typing import Self, final
 from odradek.base.errors import StartRefused
 from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.admin import Admin
-from odradek.client.consumer import Consumer
+from odradek.client.consumer.consumer import Consumer
 from odradek.client.errors import ClientError
-from odradek.client.producer import Producer
-from odradek.client.state_topics import READING, WRITING, StateTopics, TopicPlan, prepared
+from odradek.client.producer.producer import Producer
+from odradek.client.services.state_topics import READING, WRITING, StateTopics, TopicPlan, prepared
 from odradek.connect.client_settings import ClientSettings
 from odradek.connect.core.configs import Written
 from odradek.connect.store.errors import StoreFailed

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final, final
 
-from odradek.client.core.fetched_part import ConsumerRecord
+from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.connect.converters.choice import converter_for, header_converter_for
 from odradek.connect.converters.converter import Converter, HeaderConverter
 from odradek.connect.core.error_rules import Stage

@@ -7,10 +7,10 @@ from typing import final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.client.admin.admin import Admin
-from odradek.client.core.fetched_part import ConsumerRecord
-from odradek.client.core.topic_calls import NewTopic
+from odradek.client.admin.core.topic_calls import NewTopic
+from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.client.errors import ClientError, Refused
-from odradek.client.producer import Producer
+from odradek.client.producer.producer import Producer
 from odradek.connect.client_settings import ClientSettings
 from odradek.connect.core.connector_settings import LETTERS_TOPIC, SinkSettings
 from odradek.connect.core.error_rules import Failure

@@ -15,7 +15,7 @@ from typing import Final, final
 from odradek.base.errors import Misuse
 from odradek.base.json_value import compact_json
 from odradek.client.errors import ClientError
-from odradek.client.producer import Producer
+from odradek.client.producer.producer import Producer
 from odradek.connect.core.configs import TaskId
 from odradek.connect.core.connector_settings import SourceSettings
 from odradek.connect.core.source_offsets import Fields, SourceOffsets

@@ -8,7 +8,7 @@ import random
 from collections.abc import Awaitable, Callable
 from typing import Protocol, TypeVar, final
 
-from odradek.client.core.fetched_part import ConsumerRecord
+from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.connect.core.error_rules import ErrorRules, Failure
 from odradek.connect.plugin.errors import RetriableError, ToleranceExceeded
 

@@ -13,8 +13,8 @@ from collections.abc import Awaitable, Collection, Mapping, Sequence
 from typing import Any, Final, Protocol, final
 
 from odradek.base.identifiers import TopicPartition
-from odradek.client.consumer import Consumer
-from odradek.client.core.fetched_part import ConsumerRecord
+from odradek.client.consumer.consumer import Consumer
+from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.client.errors import ClientError
 from odradek.connect.core.connector_settings import SinkSettings
 from odradek.connect.core.error_rules import Failure, Stage

@@ -16,9 +16,9 @@ from operator import length_hint
 from typing import Any, Final, Protocol, final
 
 from odradek.base.errors import Misuse
-from odradek.client.block_delivery import BlockDelivery
-from odradek.client.delivery import Delivery
-from odradek.client.producer import BufferFull, Producer
+from odradek.client.producer.block_delivery import BlockDelivery
+from odradek.client.producer.delivery import Delivery
+from odradek.client.producer.producer import BufferFull, Producer
 from odradek.connect.core.acknowledged import Acknowledged
 from odradek.connect.core.error_rules import Failure, Stage
 from odradek.connect.core.source_offsets import Fields

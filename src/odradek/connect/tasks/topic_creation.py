@@ -10,7 +10,7 @@ from typing import Final, final
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import SettingError
 from odradek.client.admin.admin import Admin
-from odradek.client.core.topic_calls import NewTopic
+from odradek.client.admin.core.topic_calls import NewTopic
 from odradek.client.errors import Refused
 from odradek.connect.client_settings import ClientSettings
 

@@ -8,7 +8,7 @@ from typing import Any, Final, final
 
 from odradek.base.errors import SettingError
 from odradek.base.identifiers import TopicPartition
-from odradek.client.core.fetched_part import ConsumerRecord
+from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.connect.core.configs import Config
 from odradek.connect.core.letters import Letter
 from odradek.connect.data.record import ConnectRecord

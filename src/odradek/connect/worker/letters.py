@@ -15,7 +15,7 @@ from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import LATEST_TIMESTAMP, TopicPartition
 from odradek.base.json_value import JsonObject, JsonValue
 from odradek.client.admin.admin import Admin
-from odradek.client.consumer import Consumer
+from odradek.client.consumer.consumer import Consumer
 from odradek.client.errors import ClientError
 from odradek.connect.client_settings import ClientSettings
 from odradek.connect.converters.choice import converter_for

@@ -16,8 +16,8 @@ from typing import Final, Protocol, final
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import StartRefused
 from odradek.client.errors import ClientError, Refused
-from odradek.client.group_access import GroupAccess
-from odradek.client.group_membership import FORGOTTEN, GroupMembership, GroupTerms
+from odradek.client.services.group_access import GroupAccess
+from odradek.client.services.group_membership import FORGOTTEN, GroupMembership, GroupTerms
 from odradek.connect.core.configs import Configs, TaskId
 from odradek.connect.core.group_messages import PROTOCOL, PROTOCOL_TYPE, Assignment, Claim
 from odradek.connect.core.reconciling import configured

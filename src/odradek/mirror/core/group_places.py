@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import final
 
 from odradek.base.identifiers import TopicPartition
-from odradek.client.core.offset_calls import Committed
+from odradek.client.admin.core.offset_calls import Committed
 from odradek.mirror.core.copied_offsets import CopiedOffsets
 from odradek.mirror.core.flow import Flow
 

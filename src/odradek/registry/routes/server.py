@@ -7,7 +7,7 @@ from typing import final
 from starlette.requests import Request
 from starlette.routing import Route
 
-from odradek.client.connection import VERSION
+from odradek.client.connection.broker_connection import VERSION
 from odradek.registry.core.deletion import decide_delete_context
 from odradek.registry.registry import Registry
 from odradek.registry.routes.rights import permitted

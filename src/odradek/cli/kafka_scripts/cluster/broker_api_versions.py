@@ -10,7 +10,7 @@ from typing import Final
 from odradek.cli.kafka_scripts.common.cluster_access import BOOTSTRAP, ClusterAccess, on_cluster
 from odradek.cli.kafka_scripts.common.script_options import Options, OptionTable
 from odradek.cli.kafka_scripts.script import Script
-from odradek.client.core.cluster_calls import WHOLE_CLUSTER, DescribeCluster
+from odradek.client.admin.core.cluster_calls import WHOLE_CLUSTER, DescribeCluster
 from odradek.protocol.apis import API_BY_KEY, ApiEntry
 from odradek.protocol.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 

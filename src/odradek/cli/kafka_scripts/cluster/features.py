@@ -11,8 +11,8 @@ from odradek.cli.kafka_scripts.common.feature_tables import TABLES, level_of_rel
 from odradek.cli.kafka_scripts.common.kafka_wording import sentence
 from odradek.cli.kafka_scripts.common.script_options import OptionMistake, Options, OptionTable
 from odradek.cli.kafka_scripts.script import FAILED, Script
-from odradek.client.core.cluster_calls import WHOLE_CLUSTER
-from odradek.client.core.feature_calls import DescribeFeatures, LevelChange, UpdateFeatures
+from odradek.client.admin.core.cluster_calls import WHOLE_CLUSTER
+from odradek.client.admin.core.feature_calls import DescribeFeatures, LevelChange, UpdateFeatures
 from odradek.metadata.feature_levels import METADATA_VERSION, METADATA_VERSION_NAMES, default_levels
 
 OPTIONS: Final = OptionTable("""

@@ -13,7 +13,7 @@ from odradek.cli.kafka_scripts.common.cluster_access import BOOTSTRAP, ClusterAc
 from odradek.cli.kafka_scripts.common.script_options import OptionMistake, Options, OptionTable
 from odradek.cli.kafka_scripts.common.tab_table import print_tab_table
 from odradek.cli.kafka_scripts.script import Script
-from odradek.client.core.cluster_calls import (
+from odradek.client.admin.core.cluster_calls import (
     WHOLE_CLUSTER,
     DescribeCluster,
     DescribeQuorum,

@@ -24,8 +24,8 @@ _NO_CONTROLLER: Final = "Is this a valid controller configuration file?"
 def add_controller(options: Options) -> int:
     """Have the controller vote whose settings `--command-config` has. Raises OptionMistake and ClientError."""
     from odradek.broker.quorum.machine_name import registered_endpoints
-    from odradek.client.core.address import Address
-    from odradek.client.core.voter_calls import AddVoter, NewVoter
+    from odradek.client.admin.core.voter_calls import AddVoter, NewVoter
+    from odradek.client.connection.core.address import Address
     from odradek.config.broker.listeners import controller_listeners
     from odradek.config.broker.precedence import metadata_log_directory
     from odradek.config.broker.settings_file import load_broker_settings
@@ -67,7 +67,7 @@ def _node_id_in(given: Mapping[str, str]) -> int:
 
 def remove_controller(options: Options) -> int:
     """Take the vote of a controller away. Raises OptionMistake and ClientError."""
-    from odradek.client.core.voter_calls import RemoveVoter
+    from odradek.client.admin.core.voter_calls import RemoveVoter
 
     for name, short in (("controller-id", "i"), ("controller-directory-id", "d")):
         if not options.has(name):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from odradek.client.core.statistics import Statistics
+from odradek.client.metrics.core.statistics import Statistics
 
 
 def print_counters(statistics: Statistics) -> None:

@@ -17,15 +17,15 @@ from typing import Final, Generic, TypeVar, final
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import Misuse, OdradekError
 from odradek.cli.kafka_scripts.common.script_options import OptionMistake, Options
-from odradek.client.connection import VERSION, ClientIdentity
-from odradek.client.connector import Connector, connect_plaintext
-from odradek.client.core.address import Address, parse_addresses
-from odradek.client.core.cluster import Cluster
-from odradek.client.core.keyed_call import ApiResult, Ask, Call, K, Lookup, Outcomes, RetryRule, V
-from odradek.client.core.lookups import ControllerLookup, KnownBroker
+from odradek.client.connection.broker_connection import VERSION, ClientIdentity
+from odradek.client.connection.connector import Connector, connect_plaintext
+from odradek.client.connection.core.address import Address, parse_addresses
+from odradek.client.connection.core.cluster import Cluster
+from odradek.client.connection.core.keyed_call import ApiResult, Ask, Call, K, Lookup, Outcomes, RetryRule, V
+from odradek.client.connection.core.lookups import ControllerLookup, KnownBroker
+from odradek.client.connection.node_pool import NodePool
+from odradek.client.connection.requester import Deadline, Requester
 from odradek.client.errors import ClientError, DeadlinePassed, NoBrokerReached
-from odradek.client.node_pool import NodePool
-from odradek.client.requester import Deadline, Requester
 from odradek.protocol.message import Message
 
 ResponseType = TypeVar("ResponseType", bound=Message)
@@ -150,7 +150,7 @@ def known_settings(given: Mapping[str, str], table: Mapping[str, object], *, has
 
 
 def _connector(given: Mapping[str, str], *, has_others: bool) -> tuple[Connector, float]:
-    from odradek.client.connector import connector_for
+    from odradek.client.connection.connector import connector_for
     from odradek.config.client.common_settings import COMMON_SETTINGS
     from odradek.config.settings import Settings
 

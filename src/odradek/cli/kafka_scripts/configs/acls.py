@@ -11,7 +11,7 @@ from odradek.cli.kafka_scripts.common.cluster_access import BOOTSTRAP, ClusterAc
 from odradek.cli.kafka_scripts.common.kafka_wording import exception
 from odradek.cli.kafka_scripts.common.script_options import OptionMistake, Options, OptionTable
 from odradek.cli.kafka_scripts.script import FAILED, Script
-from odradek.client.core.acl_calls import CreateAcls, DeleteAcls, DescribeAcls
+from odradek.client.admin.core.acl_calls import CreateAcls, DeleteAcls, DescribeAcls
 from odradek.client.errors import ClientError
 from odradek.security.acl import CLUSTER_NAME, OPERATIONS, WILDCARD, Acl, AclFilter, AclOperation, PatternType, Permission, ResourceKind
 

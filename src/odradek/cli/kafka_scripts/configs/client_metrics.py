@@ -13,7 +13,7 @@ from odradek.cli.kafka_scripts.common.kafka_wording import sentence
 from odradek.cli.kafka_scripts.common.script_options import OptionMistake, Options, OptionTable
 from odradek.cli.kafka_scripts.configs.resource_configs import names_of, settings_of
 from odradek.cli.kafka_scripts.script import FAILED, Script
-from odradek.client.core.config_calls import AlterSettings, Resource
+from odradek.client.admin.core.config_calls import AlterSettings, Resource
 from odradek.config.resource_type import ResourceType
 
 OPTIONS: Final = OptionTable("""

@@ -10,9 +10,15 @@ from typing import Final
 from odradek.cli.kafka_scripts.common.cluster_access import ClusterAccess
 from odradek.cli.kafka_scripts.common.script_options import OptionMistake
 from odradek.cli.kafka_scripts.configs.configured_entities import CLIENTS, DEFAULT, IPS, USERS, Entities
-from odradek.client.core.cluster_calls import WHOLE_CLUSTER
-from odradek.client.core.credential_calls import ITERATIONS_DEFAULT, AlterCredentials, DescribeCredentials, ScramMechanism, ScramPassword
-from odradek.client.core.quota_calls import CLIENT_ID, IP, USER, AlterQuotas, QuotaEntity, Quotas
+from odradek.client.admin.core.cluster_calls import WHOLE_CLUSTER
+from odradek.client.admin.core.credential_calls import (
+    ITERATIONS_DEFAULT,
+    AlterCredentials,
+    DescribeCredentials,
+    ScramMechanism,
+    ScramPassword,
+)
+from odradek.client.admin.core.quota_calls import CLIENT_ID, IP, USER, AlterQuotas, QuotaEntity, Quotas
 from odradek.protocol.messages.describe_client_quotas import ComponentData, DescribeClientQuotasRequest, DescribeClientQuotasResponse
 
 _QUOTAS: Final = ("producer_byte_rate", "consumer_byte_rate", "request_percentage", "controller_mutation_rate")

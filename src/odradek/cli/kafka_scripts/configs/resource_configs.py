@@ -8,8 +8,8 @@ from typing import Final
 from odradek.base.error_codes import ErrorCode
 from odradek.cli.kafka_scripts.common.cluster_access import ClusterAccess
 from odradek.cli.kafka_scripts.configs.configured_entities import BROKERS, CLIENT_METRICS, DEFAULT, GROUPS, LOGGERS, TOPICS, Entities
-from odradek.client.core.cluster_calls import WHOLE_CLUSTER
-from odradek.client.core.config_calls import AlterSettings, ListResources, Resource
+from odradek.client.admin.core.cluster_calls import WHOLE_CLUSTER
+from odradek.client.admin.core.config_calls import AlterSettings, ListResources, Resource
 from odradek.client.errors import Refused
 from odradek.config.resource_type import ConfigSource, ResourceType
 from odradek.protocol.messages.describe_configs import (

@@ -10,7 +10,7 @@ from typing import Final
 from odradek.base.identifiers import TopicPartition
 from odradek.cli.kafka_scripts.common.script_options import Options
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.core.group_description import DEAD, EMPTY, GroupDescription
+from odradek.client.admin.core.group_description import DEAD, EMPTY, GroupDescription
 
 MISSING: Final = "-"
 _REBALANCING: Final = ("PreparingRebalance", "CompletingRebalance", "Assigning", "Reconciling")

@@ -1,4 +1,4 @@
-"""`kafka-consumer-groups --reset-offsets` and `--delete-offsets`. `odradek.client.core.offset_plan` says which offsets are meant."""
+"""`kafka-consumer-groups --reset-offsets` and `--delete-offsets`. `odradek.client.admin.core.offset_plan` says which offsets are meant."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from odradek.cli.kafka_scripts.common.script_options import OptionMistake, Optio
 from odradek.cli.kafka_scripts.groups.group_descriptions import print_table
 from odradek.cli.problems import CommandFailed
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.core.offset_plan import ResetTarget, ShiftBy, ToCurrent, ToEarliest, ToGiven, ToLatest, ToOffset, ToTimestamp
+from odradek.client.admin.core.offset_plan import ResetTarget, ShiftBy, ToCurrent, ToEarliest, ToGiven, ToLatest, ToOffset, ToTimestamp
 from odradek.client.errors import ClientError, Refused
 
 _TARGETS: Final[Mapping[str, ResetTarget]] = {"to-earliest": ToEarliest(), "to-latest": ToLatest(), "to-current": ToCurrent()}

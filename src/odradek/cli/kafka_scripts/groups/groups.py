@@ -8,7 +8,7 @@ from odradek.cli.kafka_scripts.common.cluster_access import BOOTSTRAP, ClusterAc
 from odradek.cli.kafka_scripts.common.script_options import OptionMistake, Options, OptionTable
 from odradek.cli.kafka_scripts.script import Script
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.core.group_listing import CLASSIC, GroupListing
+from odradek.client.admin.core.group_listing import CLASSIC, GroupListing
 
 OPTIONS: Final = OptionTable("""
 --bootstrap-server HOST:PORT,...  where the cluster is

@@ -17,8 +17,8 @@ from odradek.cli.kafka_scripts.common.script_options import OptionMistake, Optio
 from odradek.cli.kafka_scripts.script import FAILED, Script
 
 if TYPE_CHECKING:
-    from odradek.client.consumer import Consumer
-    from odradek.client.core.fetched_part import ConsumerRecord
+    from odradek.client.consumer.consumer import Consumer
+    from odradek.client.consumer.core.fetched_part import ConsumerRecord
 
 OPTIONS: Final = OptionTable("""
 --bootstrap-server HOST:PORT,...  where the cluster is
@@ -134,7 +134,7 @@ def formatter_properties(options: Options) -> dict[str, str]:
 
 
 async def _consume(options: Options, settings: Mapping[str, str], offset: int | str, printing: _Printing) -> int:
-    from odradek.client.consumer import Consumer
+    from odradek.client.consumer.consumer import Consumer
     from odradek.config.client.consumer_settings import CONSUMER_SETTINGS
 
     running = asyncio.current_task()

@@ -99,8 +99,8 @@ def producer_settings(options: Options) -> dict[str, str]:
 
 
 async def _produce(options: Options, bootstrap: str, settings: Mapping[str, str], reader: LineReader) -> int:
-    from odradek.client.delivery import Delivery
-    from odradek.client.producer import BufferFull, Producer
+    from odradek.client.producer.delivery import Delivery
+    from odradek.client.producer.producer import BufferFull, Producer
     from odradek.config.client.producer_settings import PRODUCER_SETTINGS
 
     topic = options.value("topic") or ""

@@ -18,7 +18,7 @@ from odradek.cli.kafka_scripts.script import Script
 
 if TYPE_CHECKING:
     from odradek.base.identifiers import TopicPartition
-    from odradek.client.consumer import Consumer
+    from odradek.client.consumer.consumer import Consumer
 
 OPTIONS: Final = OptionTable("""
 --bootstrap-server HOST:PORT,...  where the cluster is
@@ -122,7 +122,7 @@ class _Test:
         self._waiting_since_s: float | None = now_s
 
     async def run(self) -> int:
-        from odradek.client.consumer import Consumer
+        from odradek.client.consumer.consumer import Consumer
         from odradek.config.client.consumer_settings import CONSUMER_SETTINGS
 
         if not self._options.has("hide-header"):

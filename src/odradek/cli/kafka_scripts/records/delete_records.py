@@ -9,7 +9,7 @@ from odradek.cli.kafka_scripts.common.kafka_wording import exception
 from odradek.cli.kafka_scripts.common.partition_file import partitions_in
 from odradek.cli.kafka_scripts.common.script_options import Options, OptionTable
 from odradek.cli.kafka_scripts.script import Script
-from odradek.client.core.record_calls import DeleteRecords
+from odradek.client.admin.core.record_calls import DeleteRecords
 
 OPTIONS: Final = OptionTable("""
 --bootstrap-server HOST:PORT,...  where the cluster is

@@ -15,7 +15,7 @@ from odradek.cli.kafka_scripts.common.script_options import OptionMistake, Optio
 from odradek.cli.kafka_scripts.common.topic_filter import topic_expression
 from odradek.cli.kafka_scripts.records.console_producer import checked_bootstrap
 from odradek.cli.kafka_scripts.script import FAILED, Script
-from odradek.client.core.offset_calls import UNKNOWN_OFFSET, ListOffsets
+from odradek.client.admin.core.offset_calls import UNKNOWN_OFFSET, ListOffsets
 
 OPTIONS: Final = OptionTable("""
 --bootstrap-server HOST:PORT,...  where the cluster is

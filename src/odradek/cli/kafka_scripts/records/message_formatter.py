@@ -9,7 +9,7 @@ from uuid import UUID
 
 from odradek.cli.kafka_scripts.common.client_properties import is_true
 from odradek.cli.kafka_scripts.common.script_options import OptionMistake
-from odradek.client.core.fetched_part import ConsumerRecord
+from odradek.client.consumer.core.fetched_part import ConsumerRecord
 
 Deserializer = Callable[[bytes], bytes]
 

@@ -22,8 +22,8 @@ from odradek.cli.kafka_scripts.common.script_options import OptionMistake, Optio
 from odradek.cli.kafka_scripts.script import FAILED, Script
 
 if TYPE_CHECKING:
-    from odradek.client.delivery import Delivery
-    from odradek.client.producer import Producer
+    from odradek.client.producer.delivery import Delivery
+    from odradek.client.producer.producer import Producer
 
 OPTIONS: Final = OptionTable("""
 --bootstrap-server HOST:PORT,...  where the cluster is
@@ -207,7 +207,7 @@ class _Test:
         self._errors: list[Exception] = []
 
     async def run(self) -> int:
-        from odradek.client.producer import Producer
+        from odradek.client.producer.producer import Producer
         from odradek.config.client.producer_settings import PRODUCER_SETTINGS
 
         if self._warmup_count:
@@ -251,7 +251,7 @@ class _Test:
         return figures
 
     async def _send(self, producer: Producer, figures: Sequence[_Figures]) -> None:
-        from odradek.client.producer import BufferFull
+        from odradek.client.producer.producer import BufferFull
 
         value = next(self._payloads)
         sent_s = time.perf_counter()

@@ -15,7 +15,7 @@ from odradek.cli.kafka_scripts.common.script_options import OptionMistake, Optio
 from odradek.cli.kafka_scripts.common.tab_table import print_tab_table
 from odradek.cli.kafka_scripts.script import FAILED, Script
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.core.transaction_calls import TransactionFilter
+from odradek.client.admin.core.transaction_calls import TransactionFilter
 
 OPTIONS: Final = OptionTable("""
 --bootstrap-server HOST:PORT,...  where the cluster is

@@ -13,7 +13,7 @@ from odradek.cli.kafka_scripts.common.kafka_wording import exception
 from odradek.cli.kafka_scripts.common.partition_file import partitions_in
 from odradek.cli.kafka_scripts.common.script_options import OptionMistake, Options, OptionTable
 from odradek.cli.kafka_scripts.script import FAILED, Script
-from odradek.client.core.replica_calls import ElectLeaders
+from odradek.client.admin.core.replica_calls import ElectLeaders
 from odradek.client.errors import Refused
 
 OPTIONS: Final = OptionTable("""

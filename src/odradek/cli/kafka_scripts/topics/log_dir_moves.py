@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import OdradekError
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.core.replica_calls import Replica
+from odradek.client.admin.core.replica_calls import Replica
 from odradek.client.errors import Refused
 from odradek.config.broker.dynamic import REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND
 

@@ -9,7 +9,7 @@ from odradek.cli.kafka_scripts.common.cluster_access import BOOTSTRAP, ClusterAc
 from odradek.cli.kafka_scripts.common.kafka_wording import exception
 from odradek.cli.kafka_scripts.common.script_options import OptionMistake, Options, OptionTable
 from odradek.cli.kafka_scripts.script import Script
-from odradek.client.core.log_dir_calls import DescribeLogDirectories, LogDirectory
+from odradek.client.admin.core.log_dir_calls import DescribeLogDirectories, LogDirectory
 
 OPTIONS: Final = OptionTable("""
 --bootstrap-server HOST:PORT,...  where the cluster is

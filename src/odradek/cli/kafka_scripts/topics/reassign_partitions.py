@@ -17,10 +17,10 @@ from odradek.cli.kafka_scripts.script import FAILED, Script
 from odradek.cli.kafka_scripts.topics.log_dir_moves import RATE_NAME, begin_moves, cancel_moves, limit_moves, places_of, tell_moves
 from odradek.cli.kafka_scripts.topics.reassignment_plan import Plan, Reassignment, listed, plan_text, proposed, reassignment_in, topics_in
 from odradek.client.admin.admin_client import AdminClient
+from odradek.client.admin.core.replica_calls import Replica
+from odradek.client.admin.core.replica_moves import Move
+from odradek.client.admin.core.replication_throttle import RATE_NAMES, REPLICAS_NAMES
 from odradek.client.admin.replica_mover import limit_copying
-from odradek.client.core.copying_limit import RATE_NAMES, REPLICAS_NAMES
-from odradek.client.core.replica_calls import Replica
-from odradek.client.core.replica_moves import Move
 
 OPTIONS: Final = OptionTable("""
 --bootstrap-server HOST:PORT,...  where the cluster is

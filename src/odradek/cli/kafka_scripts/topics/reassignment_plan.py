@@ -10,8 +10,8 @@ from typing import Any, Final, NamedTuple
 from odradek.base.identifiers import TopicPartition
 from odradek.cli.kafka_scripts.common.partition_file import json_in
 from odradek.cli.kafka_scripts.common.script_options import OptionMistake
-from odradek.client.core.cluster import PartitionDescription
-from odradek.client.core.replica_calls import Replica
+from odradek.client.admin.core.replica_calls import Replica
+from odradek.client.connection.core.cluster import PartitionDescription
 
 # The brokers of each partition; the first is the preferred leader.
 Plan = Mapping[TopicPartition, Sequence[int]]

@@ -12,8 +12,8 @@ from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import Uuid, uuid_from_text, uuid_to_text
 from odradek.cli.kafka_scripts.common.cluster_access import ClusterAccess
 from odradek.cli.kafka_scripts.common.script_options import Options
-from odradek.client.core.cluster import NO_LEADER
-from odradek.client.core.topic_calls import DescribeTopicSettings, TopicSetting
+from odradek.client.admin.core.topic_calls import DescribeTopicSettings, TopicSetting
+from odradek.client.connection.core.cluster import NO_LEADER
 from odradek.client.errors import Refused, UnsupportedByBroker
 from odradek.protocol.messages.describe_topic_partitions import (
     DescribeTopicPartitionsRequest,

@@ -13,7 +13,7 @@ from odradek.cli.kafka_scripts.common.kafka_wording import sentence
 from odradek.cli.kafka_scripts.common.script_options import OptionMistake, Options, OptionTable
 from odradek.cli.kafka_scripts.common.topic_filter import chosen
 from odradek.cli.kafka_scripts.script import FAILED, Script
-from odradek.client.core.topic_calls import DEFAULT, AddPartitions, CreateTopics, DeleteTopics, NewTopic
+from odradek.client.admin.core.topic_calls import DEFAULT, AddPartitions, CreateTopics, DeleteTopics, NewTopic
 from odradek.client.errors import ClientError, Refused
 
 OPTIONS: Final = OptionTable("""

@@ -1,0 +1,20 @@
+"""Public names of a package that are imported on first use (PEP 562), so that importing the package stays cheap."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable, Mapping
+from importlib import import_module
+
+
+def lazy_exports(package: str, module_by_name: Mapping[str, str]) -> Callable[[str], object]:
+    """Return a module-level `__getattr__` for `package` that imports each name from its module."""
+
+    def export(name: str) -> object:
+        if name not in module_by_name:
+            raise AttributeError(f"module {package!r} has no attribute {name!r}")
+        value = getattr(import_module(module_by_name[name]), name)
+        setattr(sys.modules[package], name, value)
+        return value
+
+    return export

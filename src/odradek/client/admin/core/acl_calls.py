@@ -1,0 +1,125 @@
+"""Requests about access control lists (`Admin.createAcls`, `describeAcls`, `deleteAcls`)."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Sequence
+from typing import Protocol, final
+
+from odradek.base.error_codes import ErrorCode
+from odradek.client.admin.core.cluster_calls import AT_CONTROLLER
+from odradek.client.connection.core.keyed_call import ApiResult, Ask, in_parts
+from odradek.client.connection.core.lookups import ControllerLookup
+from odradek.client.errors import Refused
+from odradek.protocol.message import Message
+from odradek.protocol.messages.create_acls import AclCreation, CreateAclsRequest, CreateAclsResponse
+from odradek.protocol.messages.delete_acls import DeleteAclsFilter, DeleteAclsRequest, DeleteAclsResponse
+from odradek.protocol.messages.describe_acls import DescribeAclsRequest, DescribeAclsResponse
+from odradek.security.acl import Acl, AclFilter, AclOperation, PatternType, Permission, ResourceKind
+
+
+@final
+class CreateAcls:
+    """Writes entries down; one that is there already is no error."""
+
+    def __init__(self) -> None:
+        self.lookup: ControllerLookup[Acl] = ControllerLookup()
+
+    def asks(self, keys: Collection[Acl]) -> Iterator[Ask[Acl]]:
+        for part in in_parts(keys):
+            creations = [
+                AclCreation(one.resource, one.name, one.pattern, one.principal, one.host, one.operation, one.permission) for one in part
+            ]
+            yield Ask(CreateAclsRequest(creations=creations), CreateAclsResponse, part)
+
+    def read(self, node_id: int, ask: Ask[Acl], response: Message) -> ApiResult[Acl, None]:
+        assert isinstance(response, CreateAclsResponse)
+        api_result: ApiResult[Acl, None] = ApiResult()
+        # The response has no names: its results stand in the order of the entries.
+        for acl, result in zip(ask.keys, response.results, strict=True):
+            api_result.add_outcome(acl, result.error_code, result.error_message, AT_CONTROLLER)
+        return api_result
+
+
+@final
+class DescribeAcls:
+    """The entries that a filter lets pass; the filter is the key."""
+
+    def __init__(self) -> None:
+        self.lookup: ControllerLookup[AclFilter] = ControllerLookup()
+
+    def asks(self, keys: Collection[AclFilter]) -> Iterator[Ask[AclFilter]]:
+        for one in keys:
+            request = DescribeAclsRequest(
+                resource_type_filter=one.resource,
+                resource_name_filter=one.name,
+                pattern_type_filter=one.pattern,
+                principal_filter=one.principal,
+                host_filter=one.host,
+                operation=one.operation,
+                permission_type=one.permission,
+            )
+            yield Ask(request, DescribeAclsResponse, [one])
+
+    def read(self, node_id: int, ask: Ask[AclFilter], response: Message) -> ApiResult[AclFilter, Sequence[Acl]]:
+        assert isinstance(response, DescribeAclsResponse)
+        (key,) = ask.keys
+        api_result: ApiResult[AclFilter, Sequence[Acl]] = ApiResult()
+        if response.error_code == ErrorCode.NONE:
+            api_result.done[key] = [
+                _acl(found.resource_type, found.resource_name, found.pattern_type, entry)
+                for found in response.resources
+                for entry in found.acls
+            ]
+        else:
+            api_result.add_error(key, response.error_code, response.error_message, AT_CONTROLLER)
+        return api_result
+
+
+@final
+class DeleteAcls:
+    """Deletes the entries that filters let pass, and says which they were; one that could not be deleted refuses its filter."""
+
+    def __init__(self) -> None:
+        self.lookup: ControllerLookup[AclFilter] = ControllerLookup()
+
+    def asks(self, keys: Collection[AclFilter]) -> Iterator[Ask[AclFilter]]:
+        for part in in_parts(keys):
+            filters = [
+                DeleteAclsFilter(one.resource, one.name, one.pattern, one.principal, one.host, one.operation, one.permission)
+                for one in part
+            ]
+            yield Ask(DeleteAclsRequest(filters=filters), DeleteAclsResponse, part)
+
+    def read(self, node_id: int, ask: Ask[AclFilter], response: Message) -> ApiResult[AclFilter, Sequence[Acl]]:
+        assert isinstance(response, DeleteAclsResponse)
+        api_result: ApiResult[AclFilter, Sequence[Acl]] = ApiResult()
+        for key, result in zip(ask.keys, response.filter_results, strict=True):
+            failed = next((one for one in result.matching_acls if one.error_code != ErrorCode.NONE), None)
+            if result.error_code != ErrorCode.NONE:
+                api_result.add_error(key, result.error_code, result.error_message, AT_CONTROLLER)
+            elif failed is not None:
+                api_result.refused[key] = Refused(failed.error_code, failed.error_message)
+            else:
+                api_result.done[key] = [_acl(one.resource_type, one.resource_name, one.pattern_type, one) for one in result.matching_acls]
+        return api_result
+
+
+class _Entry(Protocol):
+    """What an entry looks like in both responses."""
+
+    principal: str
+    host: str
+    operation: int
+    permission_type: int
+
+
+def _acl(resource_type: int, resource_name: str, pattern_type: int, entry: _Entry) -> Acl:
+    return Acl(
+        resource=ResourceKind(resource_type),
+        name=resource_name,
+        pattern=PatternType(pattern_type),
+        principal=entry.principal,
+        host=entry.host,
+        operation=AclOperation(entry.operation),
+        permission=Permission(entry.permission_type),
+    )

@@ -1,0 +1,60 @@
+"""How far a group is behind, partition by partition (`ConsumerGroupCommand.collectGroupsOffsets`).
+
+Lag is the log end offset, which to a consumer is the high watermark, less the committed offset. Records of open transactions count, and
+so do markers: it is a distance in offsets. It is unknown where nothing is committed, or the end is not known, because the topic is gone
+or has no leader.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import final
+
+from odradek.base.identifiers import TopicPartition
+from odradek.base.quick_dataclass import dataclass
+from odradek.client.admin.core.group_description import GroupDescription, MemberDescription
+from odradek.client.admin.core.offset_calls import Committed
+
+
+@final
+@dataclass(frozen=True, slots=True)
+class PartitionLag:
+    """One partition of a group, and the member that reads it. None where there is none, or it is unknown."""
+
+    partition: TopicPartition
+    committed: Committed | None
+    log_end_offset: int | None
+    member: MemberDescription | None
+
+    @property
+    def lag(self) -> int | None:
+        """Negative where the partition has lost records that the group has read."""
+        if self.committed is None or self.log_end_offset is None:
+            return None
+        return self.log_end_offset - self.committed.offset
+
+
+def partitions_of(group: GroupDescription | None, committed: Iterable[TopicPartition]) -> set[TopicPartition]:
+    """Every partition that a member has, or that something is committed for."""
+    assigned = {partition for member in group.members for partition in member.assignment} if group is not None else set()
+    return assigned | set(committed)
+
+
+def partition_lags(
+    group: GroupDescription, committed: Mapping[TopicPartition, Committed], log_end_offsets: Mapping[TopicPartition, int]
+) -> list[PartitionLag]:
+    """One row for each partition that is assigned or has a committed offset, sorted by topic and partition."""
+    rows = [
+        PartitionLag(partition, committed.get(partition), log_end_offsets.get(partition), member)
+        for member in group.members
+        for partition in member.assignment
+    ]
+    assigned = {row.partition for row in rows}
+    rows += [PartitionLag(one, committed[one], log_end_offsets.get(one), None) for one in committed if one not in assigned]
+    return sorted(rows, key=lambda row: (row.partition, row.member.member_id if row.member is not None else ""))
+
+
+def total_lag(lags: Iterable[int | None]) -> int | None:
+    """The sum of the known lags; None where none is known."""
+    known = [lag for lag in lags if lag is not None]
+    return sum(known) if known else None

@@ -1,0 +1,108 @@
+"""Why a replica is not in sync, since when, how far it is behind, and what would bring it back: concluded from what brokers say.
+
+Kafka keeps no history of the in-sync set that a client could ask for. A broker that is gone has left when the controllers last heard of it;
+one that serves is behind by what the end of its log lacks.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from enum import StrEnum
+from typing import Final, final
+
+from odradek.base.identifiers import TopicPartition
+from odradek.base.quick_dataclass import dataclass
+from odradek.client.admin.core.cluster_calls import BrokerListing
+from odradek.client.connection.core.address import Address
+from odradek.client.connection.core.cluster import NO_LEADER, PartitionDescription
+
+
+class Cause(StrEnum):
+    """Why a replica is not in sync."""
+
+    BROKER_GONE = "broker-gone"
+    DIRECTORY_FAILED = "directory-failed"
+    NO_LEADER = "no-leader"
+    FIRST_COPY = "first-copy"
+    BEHIND = "behind"
+    CAUGHT_UP = "caught-up"
+    SILENT = "silent"
+
+
+WAITS_FOR: Final[Mapping[Cause, str]] = {
+    Cause.BROKER_GONE: "the broker to start again; it then copies what it lacks",
+    Cause.DIRECTORY_FAILED: "the disk to be repaired and the broker to be restarted",
+    Cause.NO_LEADER: "a leader to copy from",
+    Cause.FIRST_COPY: "the first copy to be complete",
+    Cause.BEHIND: "the replica to reach the end of the leader's log",
+    Cause.CAUGHT_UP: "the leader to take it back into the set, which happens by itself",
+    Cause.SILENT: "the broker to respond; if it is dead, the controller notices within broker.session.timeout.ms",
+}
+
+
+@final
+@dataclass(frozen=True, slots=True)
+class ReplicaEvidence:
+    """What is known of one replica; None where nobody said it.
+
+    `since_ms` is when its broker was last heard of, or where it serves, the time of the first record that the replica lacks.
+    """
+
+    broker: BrokerListing | None
+    is_new: bool = False
+    since_ms: int | None = None
+    # Where its broker does not respond, this is what the leader had when the broker was last heard of.
+    log_end_offset: int | None = None
+    is_responding: bool = True
+    # Its broker says itself that it cannot read the log.
+    is_unreadable: bool = False
+    size_bytes: int | None = None
+
+
+@final
+@dataclass(frozen=True, slots=True)
+class MissingReplica:
+    """A replica that is not in sync, and why. `address` is None where the cluster has forgotten the broker."""
+
+    partition: TopicPartition
+    replica_id: int
+    address: Address | None
+    cause: Cause
+    since_ms: int | None
+    records_behind: int | None
+    bytes_behind: int | None
+
+    @property
+    def waits_for(self) -> str:
+        return WAITS_FOR[self.cause]
+
+
+def conclude(
+    partition: TopicPartition, found: PartitionDescription, leader: ReplicaEvidence, replicas: Mapping[int, ReplicaEvidence]
+) -> list[MissingReplica]:
+    """The missing replicas of a partition, in the order of its replicas."""
+    return [_missing(partition, found, replica_id, leader, replicas[replica_id]) for replica_id in found.out_of_sync_ids]
+
+
+def _missing(
+    partition: TopicPartition, found: PartitionDescription, replica_id: int, leader: ReplicaEvidence, replica: ReplicaEvidence
+) -> MissingReplica:
+    end = replica.log_end_offset
+    records = None if end is None or leader.log_end_offset is None else max(leader.log_end_offset - end, 0)
+    size = None if replica.size_bytes is None or leader.size_bytes is None else max(leader.size_bytes - replica.size_bytes, 0)
+    address = None if replica.broker is None else replica.broker.address
+    return MissingReplica(partition, replica_id, address, _cause(found, replica, records), replica.since_ms, records, size)
+
+
+def _cause(found: PartitionDescription, replica: ReplicaEvidence, records_behind: int | None) -> Cause:
+    if replica.broker is None or replica.broker.is_fenced:
+        return Cause.BROKER_GONE
+    if replica.is_unreadable:
+        return Cause.DIRECTORY_FAILED
+    if found.leader_id == NO_LEADER:
+        return Cause.NO_LEADER
+    if not replica.is_responding:
+        return Cause.SILENT
+    if replica.is_new:
+        return Cause.FIRST_COPY
+    return Cause.CAUGHT_UP if records_behind == 0 else Cause.BEHIND

@@ -1,0 +1,120 @@
+"""How far the moves of replicas have come, and which are over: figures and decisions, without a connection."""
+
+from __future__ import annotations
+
+from collections import Counter, deque
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass
+from typing import Final, final
+
+from odradek.base.identifiers import TopicPartition
+from odradek.client.admin.core.replica_calls import Replica
+from odradek.client.admin.core.replica_moves import Move
+from odradek.client.connection.core.cluster import Cluster
+from odradek.client.errors import ClientError
+
+# More would only compete for the same disks, and an interruption would leave more for later to finish.
+AT_ONCE_MAX: Final = 50
+# A broker may show the replicas of before for a moment after a move has begun. What it shows for longer is so.
+LOOKS_UNTIL_TAKEN_BACK: Final = 10
+# Sooner than this a rate is chance.
+RATE_KNOWN_AFTER_MS: Final = 1_000
+
+
+@final
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MoveProgress:
+    """A moment of the moves. `bytes_before` were copied when somebody began to look, as after an interruption."""
+
+    partitions_done: int
+    partitions_total: int
+    bytes_done: int
+    bytes_total: int
+    bytes_before: int
+    elapsed_ms: int
+
+    @property
+    def bytes_per_s(self) -> int:
+        """The rate since somebody looks, 0 while it is not known."""
+        if self.elapsed_ms < RATE_KNOWN_AFTER_MS:
+            return 0
+        return max(self.bytes_done - self.bytes_before, 0) * 1_000 // self.elapsed_ms
+
+    @property
+    def left_ms(self) -> int | None:
+        """How long the copying will still take at that rate; None while nobody can know."""
+        rate = self.bytes_per_s
+        return max(self.bytes_total - self.bytes_done, 0) * 1_000 // rate if rate else None
+
+
+@final
+class MovesUnderWay:
+    """The state of each of `moves`: it waits, it is under way, or it is over. `size_by_partition` is what has to be copied of each."""
+
+    def __init__(self, moves: Iterable[Move], size_by_partition: Mapping[TopicPartition, int]) -> None:
+        self.moving: dict[TopicPartition, Move] = {}
+        self.refused: dict[TopicPartition, ClientError] = {}
+        self._waiting = deque(moves)
+        self._sizes = size_by_partition
+        self._total = len(self._waiting)
+        self._bytes_total = sum(self._bytes_of(move) for move in self._waiting)
+        self._bytes_over = 0
+        self._bytes_before: int | None = None
+        self._looks_unchanged: Counter[TopicPartition] = Counter()
+
+    @property
+    def is_over(self) -> bool:
+        return not self._waiting and not self.moving
+
+    def begin(self) -> dict[TopicPartition, Move]:
+        """The moves that are to be asked for now."""
+        begun = {move.partition: move for move in (self._waiting.popleft() for _ in range(min(len(self._waiting), self._room())))}
+        self.moving |= begun
+        return begun
+
+    def refuse(self, refused: Mapping[TopicPartition, ClientError]) -> None:
+        """These were not taken."""
+        for partition, error in refused.items():
+            self._end(partition)
+            self.refused[partition] = error
+
+    def take_view(self, cluster: Cluster, reassigned: Collection[TopicPartition]) -> None:
+        """Find out which moves are over. `reassigned` are the partitions that are on their way."""
+        for partition, move in list(self.moving.items()):
+            found = cluster.partition(partition)
+            if partition in reassigned:
+                self._looks_unchanged[partition] = 0
+            elif found is None or found.replica_ids == move.after:
+                # A topic that was deleted meanwhile has nothing left to be moved.
+                self._end(partition)
+            else:
+                self._looks_unchanged[partition] += 1
+                if self._looks_unchanged[partition] >= LOOKS_UNTIL_TAKEN_BACK:
+                    self.refuse({partition: ClientError("somebody else has moved it, or has taken the move back")})
+
+    def progress(self, copied: Mapping[Replica, int], elapsed_ms: int) -> MoveProgress:
+        """`copied` is what the new replicas have by now."""
+        bytes_done = self._bytes_over + sum(
+            min(copied.get(Replica(partition, broker_id), 0), self._sizes.get(partition, 0))
+            for partition, move in self.moving.items()
+            for broker_id in move.added_ids
+        )
+        if self._bytes_before is None:
+            self._bytes_before = bytes_done
+        return MoveProgress(
+            partitions_done=self._total - len(self._waiting) - len(self.moving),
+            partitions_total=self._total,
+            bytes_done=bytes_done,
+            bytes_total=self._bytes_total,
+            bytes_before=self._bytes_before,
+            elapsed_ms=elapsed_ms,
+        )
+
+    def _room(self) -> int:
+        return AT_ONCE_MAX - len(self.moving)
+
+    def _end(self, partition: TopicPartition) -> None:
+        self._bytes_over += self._bytes_of(self.moving.pop(partition))
+
+    def _bytes_of(self, move: Move) -> int:
+        return self._sizes.get(move.partition, 0) * len(move.added_ids)

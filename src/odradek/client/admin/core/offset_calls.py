@@ -1,0 +1,280 @@
+"""Requests about offsets: the committed ones of groups, and the first and last ones of partitions
+(`ListConsumerGroupOffsetsHandler`, `AlterConsumerGroupOffsetsHandler`, `DeleteConsumerGroupOffsetsHandler`, `ListOffsetsHandler`).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from functools import partial
+from itertools import groupby
+from typing import Final, final
+
+from odradek.base.error_codes import ERROR_TABLE, ErrorCode
+from odradek.base.identifiers import CONSUMER_REPLICA_ID, TopicPartition
+from odradek.base.quick_dataclass import dataclass
+from odradek.client.connection.core.cluster import NO_LEADER_EPOCH
+from odradek.client.connection.core.keyed_call import AT_COORDINATOR, ApiResult, Ask, RetryDecision, RetryRule, in_parts
+from odradek.client.connection.core.lookups import CoordinatorKind, CoordinatorLookup, LeaderLookup
+from odradek.client.consumer.core.group_membership import GroupMembership
+from odradek.client.errors import Refused
+from odradek.protocol.field_versions import (
+    OFFSET_COMMIT_NAME_UNTIL,
+    OFFSET_FETCH_GROUPS_SINCE,
+    OFFSET_FETCH_REQUEST_TOPICS_NAME_UNTIL,
+    OFFSET_FETCH_REQUEST_TOPICS_NULLABLE_SINCE,
+)
+from odradek.protocol.message import Message
+from odradek.protocol.messages.list_offsets import ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic
+from odradek.protocol.messages.offset_commit import (
+    OffsetCommitRequest,
+    OffsetCommitRequestPartition,
+    OffsetCommitRequestTopic,
+    OffsetCommitResponse,
+)
+from odradek.protocol.messages.offset_delete import (
+    OffsetDeleteRequest,
+    OffsetDeleteRequestPartition,
+    OffsetDeleteRequestTopic,
+    OffsetDeleteResponse,
+)
+from odradek.protocol.messages.offset_fetch import (
+    OffsetFetchRequest,
+    OffsetFetchRequestGroup,
+    OffsetFetchResponse,
+    OffsetFetchResponseTopic,
+    OffsetFetchResponseTopics,
+)
+
+UNKNOWN_OFFSET: Final = -1
+# How long a leader may look for an offset in remote storage (KIP-1075); as long as a client waits for a response.
+LOOKING_MS_MAX: Final = 30_000
+
+_RETRIABLE: Final = frozenset(code for code, entry in ERROR_TABLE.items() if entry.retriable)
+# Looking the leader up again also finds out that a partition was deleted.
+AT_LEADER: Final = RetryRule(
+    again=_RETRIABLE,
+    elsewhere=frozenset({ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.LEADER_NOT_AVAILABLE, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION}),
+)
+
+
+@final
+@dataclass(frozen=True, slots=True)
+class Committed:
+    """A committed offset; `leader_epoch` is None where none was committed with it."""
+
+    offset: int
+    leader_epoch: int | None
+    metadata: str
+
+
+CommittedByPartition = dict[TopicPartition, Committed]
+# The error of each partition, None where there was none.
+ErrorByPartition = dict[TopicPartition, Refused | None]
+
+
+@final
+class FetchOffsets:
+    """All committed offsets of groups; none for a group that does not exist."""
+
+    def __init__(self, *, is_stable: bool = False) -> None:
+        """With `is_stable`, offsets that an open transaction commits are waited for (KIP-447)."""
+        self.lookup = CoordinatorLookup(CoordinatorKind.GROUP)
+        self._is_stable = is_stable
+        self._rule = AT_COORDINATOR.also_again(ErrorCode.UNSTABLE_OFFSET_COMMIT)
+
+    def asks(self, keys: Collection[str]) -> Iterator[Ask[str]]:
+        for part in in_parts(keys):
+            groups = [OffsetFetchRequestGroup(group_id=group_id, topics=None) for group_id in part]
+            yield Ask(
+                OffsetFetchRequest(groups=groups, require_stable=self._is_stable),
+                OffsetFetchResponse,
+                part,
+                version_min=OFFSET_FETCH_GROUPS_SINCE,
+                version_max=OFFSET_FETCH_REQUEST_TOPICS_NAME_UNTIL,
+                instead=partial(self._one_at_a_time, part),
+            )
+
+    def _one_at_a_time(self, group_ids: Collection[str]) -> Iterator[Ask[str]]:
+        for group_id in group_ids:
+            yield Ask(
+                OffsetFetchRequest(group_id=group_id, topics=None),
+                OffsetFetchResponse,
+                [group_id],
+                version_min=OFFSET_FETCH_REQUEST_TOPICS_NULLABLE_SINCE,
+                version_max=OFFSET_FETCH_GROUPS_SINCE - 1,
+            )
+
+    def read(self, node_id: int, ask: Ask[str], response: Message) -> ApiResult[str, CommittedByPartition]:
+        assert isinstance(ask.request, OffsetFetchRequest)
+        assert isinstance(response, OffsetFetchResponse)
+        api_result: ApiResult[str, CommittedByPartition] = ApiResult()
+        if ask.request.groups:
+            for group in response.groups:
+                self._take(api_result, group.group_id, group.error_code, group.topics)
+        else:
+            (group_id,) = ask.keys
+            self._take(api_result, group_id, response.error_code, response.topics)
+        return api_result
+
+    def _take(
+        self,
+        api_result: ApiResult[str, CommittedByPartition],
+        group_id: str,
+        error_code: int,
+        topics: Sequence[OffsetFetchResponseTopics] | Sequence[OffsetFetchResponseTopic],
+    ) -> None:
+        # Brokers say of each partition alone that a transaction has not decided yet.
+        if any(found.error_code == ErrorCode.UNSTABLE_OFFSET_COMMIT for topic in topics for found in topic.partitions):
+            error_code = ErrorCode.UNSTABLE_OFFSET_COMMIT
+        if error_code != ErrorCode.NONE:
+            api_result.add_error(group_id, error_code, None, self._rule)
+            return
+        api_result.done[group_id] = {
+            TopicPartition(topic.name, found.partition_index): Committed(
+                found.committed_offset,
+                found.committed_leader_epoch if found.committed_leader_epoch >= 0 else None,
+                found.metadata or "",
+            )
+            for topic in topics
+            for found in topic.partitions
+            if found.error_code == ErrorCode.NONE and found.committed_offset != UNKNOWN_OFFSET
+        }
+
+
+@final
+class CommitOffsets:
+    """Sets the committed offsets of a group: as one of its members, or without one if it has none."""
+
+    def __init__(
+        self,
+        offsets: Mapping[TopicPartition, int],
+        member: GroupMembership | None = None,
+        leader_epochs: Mapping[TopicPartition, int] | None = None,
+    ) -> None:
+        """`leader_epochs` are those of the last records before the offsets: who goes on there sees whether a new leader lacks them."""
+        self.lookup = CoordinatorLookup(CoordinatorKind.GROUP)
+        self._offsets = dict(sorted(offsets.items()))
+        self._leader_epochs = leader_epochs or {}
+        self._member = member
+        # A member has to take part in the rebalance before it can commit again.
+        self._rule = AT_COORDINATOR.also_again(ErrorCode.REBALANCE_IN_PROGRESS) if member is None else AT_COORDINATOR
+
+    def asks(self, keys: Collection[str]) -> Iterator[Ask[str]]:
+        for group_id in keys:
+            topics = [
+                OffsetCommitRequestTopic(
+                    name=name,
+                    partitions=[
+                        OffsetCommitRequestPartition(
+                            partition_index=partition.partition,
+                            committed_offset=offset,
+                            committed_leader_epoch=self._leader_epochs.get(partition, NO_LEADER_EPOCH),
+                        )
+                        for partition, offset in offsets
+                    ],
+                )
+                for name, offsets in groupby(self._offsets.items(), key=lambda item: item[0].topic)
+            ]
+            request = OffsetCommitRequest(group_id=group_id, topics=topics)
+            if self._member is not None:
+                request.generation_id_or_member_epoch = self._member.generation
+                request.member_id = self._member.member_id
+                request.group_instance_id = self._member.instance_id
+            yield Ask(request, OffsetCommitResponse, [group_id], version_max=OFFSET_COMMIT_NAME_UNTIL)
+
+    def read(self, node_id: int, ask: Ask[str], response: Message) -> ApiResult[str, ErrorByPartition]:
+        assert isinstance(response, OffsetCommitResponse)
+        (group_id,) = ask.keys
+        api_result: ApiResult[str, ErrorByPartition] = ApiResult()
+        errors: ErrorByPartition = {}
+        for topic in response.topics:
+            for partition in topic.partitions:
+                code = partition.error_code
+                if code != ErrorCode.NONE and self._rule.of(code) is not RetryDecision.REFUSED:
+                    # The coordinator could not decide anything; what it says of one partition holds for all.
+                    api_result.add_error(group_id, code, None, self._rule)
+                    return api_result
+                errors[TopicPartition(topic.name, partition.partition_index)] = None if code == ErrorCode.NONE else Refused(code)
+        api_result.done[group_id] = errors
+        return api_result
+
+
+@final
+class DeleteOffsets:
+    """Offsets that a group shall forget."""
+
+    def __init__(self, partitions: Collection[TopicPartition]) -> None:
+        self.lookup = CoordinatorLookup(CoordinatorKind.GROUP)
+        self._partitions = sorted(partitions)
+
+    def asks(self, keys: Collection[str]) -> Iterator[Ask[str]]:
+        topics = [
+            OffsetDeleteRequestTopic(
+                name=name, partitions=[OffsetDeleteRequestPartition(partition_index=partition.partition) for partition in partitions]
+            )
+            for name, partitions in groupby(self._partitions, key=lambda partition: partition.topic)
+        ]
+        for group_id in keys:
+            yield Ask(OffsetDeleteRequest(group_id=group_id, topics=topics), OffsetDeleteResponse, [group_id])
+
+    def read(self, node_id: int, ask: Ask[str], response: Message) -> ApiResult[str, ErrorByPartition]:
+        assert isinstance(response, OffsetDeleteResponse)
+        (group_id,) = ask.keys
+        api_result: ApiResult[str, ErrorByPartition] = ApiResult()
+        if response.error_code != ErrorCode.NONE:
+            api_result.add_error(group_id, response.error_code, None, AT_COORDINATOR)
+            return api_result
+        api_result.done[group_id] = {
+            TopicPartition(topic.name, partition.partition_index): Refused(partition.error_code) if partition.error_code else None
+            for topic in response.topics
+            for partition in topic.partitions
+        }
+        return api_result
+
+
+@final
+class ListOffsets:
+    """An offset of each partition: its first, its next (the high watermark), or the first of a record of this time or later.
+
+    -1 where no record is as late as that. What is not committed by its transaction counts, except with an `isolation_level` of 1
+    (READ_COMMITTED): then the last stable offset is the next one.
+    """
+
+    def __init__(self, timestamp_ms: int, *, isolation_level: int = 0) -> None:
+        """`LATEST_TIMESTAMP`, `EARLIEST_TIMESTAMP`, or milliseconds since 1970."""
+        self.lookup = LeaderLookup()
+        self._timestamp_ms = timestamp_ms
+        self._isolation_level = isolation_level
+
+    def asks(self, keys: Collection[TopicPartition]) -> Iterator[Ask[TopicPartition]]:
+        for part in in_parts(sorted(keys)):
+            topics = [
+                ListOffsetsTopic(
+                    name=name,
+                    partitions=[
+                        ListOffsetsPartition(
+                            partition_index=partition.partition,
+                            current_leader_epoch=self.lookup.leader_epochs.get(partition, NO_LEADER_EPOCH),
+                            timestamp=self._timestamp_ms,
+                        )
+                        for partition in partitions
+                    ],
+                )
+                for name, partitions in groupby(part, key=lambda partition: partition.topic)
+            ]
+            request = ListOffsetsRequest(
+                replica_id=CONSUMER_REPLICA_ID, isolation_level=self._isolation_level, topics=topics, timeout_ms=LOOKING_MS_MAX
+            )
+            yield Ask(request, ListOffsetsResponse, part)
+
+    def read(self, node_id: int, ask: Ask[TopicPartition], response: Message) -> ApiResult[TopicPartition, int]:
+        assert isinstance(response, ListOffsetsResponse)
+        api_result: ApiResult[TopicPartition, int] = ApiResult()
+        for topic in response.topics:
+            for found in topic.partitions:
+                partition = TopicPartition(topic.name, found.partition_index)
+                if found.error_code == ErrorCode.NONE:
+                    api_result.done[partition] = found.offset
+                else:
+                    api_result.add_error(partition, found.error_code, None, AT_LEADER)
+        return api_result

@@ -1,0 +1,41 @@
+"""Asks the cluster, with the whole time of a client for each operation, or for several that belong together."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import final
+
+from odradek.client.connection.core.cluster import Broker, Cluster
+from odradek.client.connection.core.keyed_call import Call, K, Outcomes, V
+from odradek.client.connection.requester import Deadline, Requester
+
+
+@final
+class Questions:
+    """What the parts of an administrator have in common."""
+
+    __slots__ = ("_requester", "_shared_deadline", "_timeout_s")
+
+    def __init__(self, requester: Requester, timeout_s: float, shared_deadline: Deadline | None = None) -> None:
+        self._requester = requester
+        self._timeout_s = timeout_s
+        self._shared_deadline = shared_deadline
+
+    def broker(self, node_id: int) -> Broker | None:
+        """A broker that a response has named."""
+        return self._requester.pool.broker(node_id)
+
+    async def cluster(self, topics: Iterable[str] | None) -> Cluster:
+        """The brokers and these topics; all topics where None is given."""
+        return await self._requester.cluster(topics, self._deadline())
+
+    async def each(self, call: Call[K, V], keys: Iterable[K]) -> Outcomes[K, V]:
+        """The outcome for each key."""
+        return await self._requester.ask(call, keys, self._deadline())
+
+    async def one(self, call: Call[K, V], key: K) -> V:
+        """The value of one key; raises what it was refused for."""
+        return (await self.each(call, [key])).single()
+
+    def _deadline(self) -> Deadline:
+        return self._shared_deadline or Deadline.after(self._timeout_s)

@@ -1,0 +1,1 @@
+"""Connections to brokers: TLS, SASL, version negotiation, metadata and retries."""

@@ -1,0 +1,266 @@
+"""One connection to one broker: requests go out, responses come back in their order, each in the latest version that both sides know.
+
+`run` reads the responses, in a task of the connection's owner. Everything that breaks the stream (its end, a frame that is too large, a
+response to no request, a response that takes too long) ends the connection and fails all waiting requests with `ConnectionLost`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import socket
+import ssl
+from collections import deque
+from contextlib import suppress
+from itertools import count
+from typing import Final, TypeVar, cast, final
+
+from odradek.base.error_codes import ErrorCode
+from odradek.base.errors import Misuse, ProtocolViolation
+from odradek.base.quick_dataclass import dataclass
+from odradek.client.connection.core.address import Address
+from odradek.client.connection.core.negotiation import VERSION as VERSION
+from odradek.client.connection.core.negotiation import BrokerVersions, first_release_with, version_to_ask_again
+from odradek.client.connection.frame_receiver import SIZE_BYTES, Frame, FrameReceiver
+from odradek.client.errors import ConnectionLost, Refused, RequestTimedOut, UnsupportedByBroker
+from odradek.net.tls_refusal import refusal_of
+from odradek.protocol import apis
+from odradek.protocol.api_keys import FETCH
+from odradek.protocol.headers import RequestHeader, decode_response_header, encode_request_header
+from odradek.protocol.message import Message
+from odradek.protocol.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
+
+ResponseType = TypeVar("ResponseType", bound=Message)
+
+# `max.in.flight.requests.per.connection` of a producer; further requests wait for a response.
+IN_FLIGHT_MAX: Final = 5
+
+
+@final
+@dataclass(frozen=True, slots=True)
+class ClientIdentity:
+    """How a client names itself: for logs and quotas, and (KIP-511) the software that it is."""
+
+    client_id: str
+    software_version: str
+    software_name: str = "odradek"
+
+
+# A frame, and where the response begins behind its header: a response to a fetch is too large to be copied for that.
+_Frame = tuple[bytes, int]
+# Of a large frame, what its header can take; no broker puts tagged fields into it.
+_HEADER_BYTES_MAX: Final = 1 << 10
+
+
+@dataclass(slots=True)
+class _Waiting:
+    correlation_id: int
+    header_version: int
+    # Only these responses may be views of a buffer, whose parts are copied when they are taken out.
+    is_fetch: bool
+    response: asyncio.Future[_Frame]
+
+
+@final
+class Connection:
+    """Start `run` in a task, `negotiate`, then `request` any number of times, then `close`."""
+
+    def __init__(self, address: Address, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, identity: ClientIdentity) -> None:
+        self.address = address
+        self._writer = writer
+        self._identity = identity
+        self._waiting: deque[_Waiting] = deque()
+        self._room = asyncio.Semaphore(IN_FLIGHT_MAX)
+        self._correlation_ids = count()
+        self._versions: BrokerVersions | None = None
+        self._lost_because: str | None = None
+        self._ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        FrameReceiver(writer, self._take, self._end)
+
+    @property
+    def is_usable(self) -> bool:
+        return self._lost_because is None
+
+    async def run(self) -> None:
+        """Read responses until the connection ends, for whatever reason."""
+        try:
+            await asyncio.shield(self._ended)
+        except asyncio.CancelledError:
+            self._lose("the client closed the connection")
+            raise
+
+    async def negotiate(self, timeout_s: float) -> None:
+        """Learn what the broker speaks; the first thing on a connection.
+
+        Raises:
+            ConnectionLost: the connection ended first.
+            Refused: the response has an error.
+        """
+        asked = ApiVersionsRequest(
+            client_software_name=self._identity.software_name, client_software_version=self._identity.software_version
+        )
+        response = await self._negotiate_in(asked, ApiVersionsRequest.VERSION_MAX, timeout_s)
+        if response.error_code == ErrorCode.UNSUPPORTED_VERSION:
+            version = version_to_ask_again(response)
+            again = asked if version >= ApiVersionsRequest.FLEXIBLE_VERSION_MIN else ApiVersionsRequest()
+            response = await self._negotiate_in(again, version, timeout_s)
+        if response.error_code != ErrorCode.NONE:
+            raise Refused(response.error_code)
+        self._versions = BrokerVersions(response.api_keys, response.finalized_features)
+
+    async def request(
+        self,
+        request: Message,
+        response_type: type[ResponseType],
+        timeout_s: float,
+        *,
+        version_min: int = 0,
+        version_max: int | None = None,
+    ) -> ResponseType:
+        """The response to `request`, in the latest version within the bounds that both sides know.
+
+        Raises:
+            ConnectionLost: the connection ended first, or the response took longer than `timeout_s`.
+            UnsupportedByBroker: there is no such version, or it cannot carry what the request says.
+        """
+        version = self._version_of(request, version_min, version_max)
+        try:
+            frame = await self._exchange(request, version, timeout_s)
+        except Misuse as error:
+            name = request.NAME.removesuffix("Request")
+            raise UnsupportedByBroker(f"the broker at {self.address} offers {name} only up to version {version}: {error}") from error
+        return self._decoded(response_type, frame, version)
+
+    async def tell(self, request: Message, timeout_s: float, *, version_max: int | None = None) -> None:
+        """Send a request that gets no response; done when it has left.
+
+        Raises:
+            ConnectionLost: the connection has ended, or takes nothing for `timeout_s`.
+            UnsupportedByBroker: there is no common version.
+        """
+        version = self._version_of(request, 0, version_max)
+        try:
+            self._writer.write(self._framed(request, version, next(self._correlation_ids) & 0x7FFFFFFF))
+            async with asyncio.timeout(timeout_s):
+                await self._writer.drain()
+        except (OSError, TimeoutError) as error:
+            is_late = isinstance(error, TimeoutError) and error.errno is None
+            self._lose(f"nothing was taken for {timeout_s:.3g} s" if is_late else reason_of(error))
+            raise ConnectionLost(f"{self.address}: {self._lost_because}") from error
+
+    def level_of(self, feature: str) -> int:
+        """The version of a feature that the cluster has agreed on; 0 for one that it does not know."""
+        return 0 if self._versions is None else self._versions.level_by_feature.get(feature, 0)
+
+    async def close(self) -> None:
+        """End the connection; waiting requests fail."""
+        self._lose("the client closed the connection")
+        with suppress(OSError):
+            await self._writer.wait_closed()
+
+    # Requests
+
+    def _version_of(self, request: Message, version_min: int, version_max: int | None) -> int:
+        """Raises UnsupportedByBroker where there is none."""
+        assert self._versions is not None, "negotiate comes first"
+        version = self._versions.greatest_common(type(request), version_min=version_min, version_max=version_max)
+        if version is None:
+            name, release = request.NAME.removesuffix("Request"), first_release_with(type(request))
+            what = f"{name}, which came with Kafka {release}" if release is not None else f"{name} in a version that this client can use"
+            raise UnsupportedByBroker(f"the broker at {self.address} does not offer {what}")
+        return version
+
+    async def _negotiate_in(self, request: ApiVersionsRequest, version: int, timeout_s: float) -> ApiVersionsResponse:
+        frame = await self._exchange(request, version, timeout_s)
+        # A broker that does not know the version says so in version 0.
+        is_unknown_version = frame[0][frame[1] : frame[1] + 2] == ErrorCode.UNSUPPORTED_VERSION.to_bytes(2, "big")
+        return self._decoded(ApiVersionsResponse, frame, 0 if is_unknown_version else version)
+
+    async def _exchange(self, request: Message, version: int, timeout_s: float) -> _Frame:
+        try:
+            async with asyncio.timeout(timeout_s):
+                async with self._room:
+                    response = self._send(request, version)
+                    await self._writer.drain()
+                    return await response
+        except TimeoutError:
+            self._lose(f"no response within {timeout_s:.3g} s")
+            raise RequestTimedOut(f"{self.address}: no response within {timeout_s:.3g} s") from None
+        except OSError as error:
+            self._lose(reason_of(error))
+            raise ConnectionLost(f"{self.address}: {self._lost_because}") from error
+
+    def _send(self, request: Message, version: int) -> asyncio.Future[_Frame]:
+        if self._lost_because is not None:
+            raise ConnectionLost(f"{self.address}: {self._lost_because}")
+        correlation_id = next(self._correlation_ids) & 0x7FFFFFFF
+        out = self._framed(request, version, correlation_id)
+        response: asyncio.Future[_Frame] = asyncio.get_running_loop().create_future()
+        # Who waits may have failed before: then nobody asks for the reason, and asyncio would complain.
+        response.add_done_callback(lambda done: done.cancelled() or done.exception())
+        self._waiting.append(
+            _Waiting(correlation_id, apis.response_header_version(request.API_KEY, version), request.API_KEY == FETCH, response)
+        )
+        # Of a view, the transport copies what the socket does not take only once.
+        self._writer.write(memoryview(out))
+        return response
+
+    def _framed(self, request: Message, version: int, correlation_id: int) -> bytearray:
+        out = bytearray(SIZE_BYTES)
+        encode_request_header(out, RequestHeader(request.API_KEY, version, correlation_id, self._identity.client_id))
+        request.encode(out, version)
+        out[:SIZE_BYTES] = (len(out) - SIZE_BYTES).to_bytes(SIZE_BYTES, "big")
+        return out
+
+    def _decoded(self, response_type: type[ResponseType], frame: _Frame, version: int) -> ResponseType:
+        try:
+            response, _ = response_type.decode(*frame, version)
+        except ProtocolViolation as error:
+            self._lose(str(error))
+            raise ConnectionLost(f"{self.address}: {error}") from error
+        return response
+
+    # Responses
+
+    def _take(self, frame: Frame) -> None:
+        if not self._waiting:
+            raise ProtocolViolation("the broker sent a response without a request")
+        first = self._waiting[0]
+        head = frame if isinstance(frame, bytes) else bytes(frame[:_HEADER_BYTES_MAX])
+        correlation_id, position = decode_response_header(head, 0, first.header_version)
+        if correlation_id != first.correlation_id:
+            raise ProtocolViolation(f"the broker sent response {correlation_id} where {first.correlation_id} is due")
+        self._waiting.popleft()
+        if not first.response.done():
+            first.response.set_result((cast("bytes", frame) if first.is_fetch else bytes(frame), position))
+
+    def _end(self, error: BaseException | None) -> None:
+        match error:
+            case None:
+                self._lose("the broker closed the connection")
+            case ssl.SSLError():
+                self._lose(str(refusal_of(error)))
+            case OSError():
+                self._lose(reason_of(error))
+            case _:
+                self._lose(str(error))
+        if not self._ended.done():
+            self._ended.set_result(None)
+
+    def _lose(self, reason: str) -> None:
+        if self._lost_because is not None:
+            return
+        self._lost_because = reason
+        waiting, self._waiting = self._waiting, deque()
+        for one in waiting:
+            if not one.response.done():
+                one.response.set_exception(ConnectionLost(f"{self.address}: {reason}"))
+        # Whatever has not left yet is of no use, and a peer that takes nothing must not hold up the end.
+        self._writer.transport.abort()
+
+
+def reason_of(error: OSError) -> str:
+    """Why there is no connection any more, in the system's words, which asyncio replaces by its own or puts a number before."""
+    if isinstance(error, socket.gaierror) or error.errno is None:
+        return (error.strerror or str(error)).lower()
+    return os.strerror(error.errno).lower()

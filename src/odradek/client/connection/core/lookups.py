@@ -1,0 +1,167 @@
+"""Which broker has to be asked: the coordinator of a group or a transactional id, the leader of a partition, the controller, or one that is
+known already (`CoordinatorStrategy`, `PartitionLeaderStrategy`, `AllBrokersStrategy`).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator
+from enum import IntEnum
+from functools import partial
+from typing import Final, Generic, final
+
+from odradek.base.error_codes import ErrorCode
+from odradek.base.identifiers import TopicPartition
+from odradek.client.connection.core.address import Address
+from odradek.client.connection.core.cluster import NO_LEADER, Broker, cluster_of
+from odradek.client.connection.core.keyed_call import AT_COORDINATOR, Ask, Findings, K, RetryDecision, RetryRule, in_parts
+from odradek.client.errors import Refused
+from odradek.protocol.field_versions import FIND_COORDINATOR_COORDINATOR_KEYS_SINCE, METADATA_CONTROLLER_ID_SINCE
+from odradek.protocol.message import Message
+from odradek.protocol.messages.find_coordinator import Coordinator, FindCoordinatorRequest, FindCoordinatorResponse
+from odradek.protocol.messages.metadata import MetadataRequest, MetadataRequestTopic, MetadataResponse
+
+_TOPIC_RULE: Final = RetryRule(again=frozenset({ErrorCode.LEADER_NOT_AVAILABLE, ErrorCode.BROKER_NOT_AVAILABLE}))
+_PARTITION_RULE: Final = RetryRule(
+    again=frozenset(
+        {
+            ErrorCode.NOT_LEADER_OR_FOLLOWER,
+            ErrorCode.REPLICA_NOT_AVAILABLE,
+            ErrorCode.LEADER_NOT_AVAILABLE,
+            ErrorCode.BROKER_NOT_AVAILABLE,
+            ErrorCode.KAFKA_STORAGE_ERROR,
+        }
+    )
+)
+
+
+class CoordinatorKind(IntEnum):
+    """`key_type` of FindCoordinator."""
+
+    GROUP = 0
+    TRANSACTION = 1
+
+
+@final
+class CoordinatorLookup:
+    """The coordinator of a group or of a transactional id."""
+
+    def __init__(self, kind: CoordinatorKind) -> None:
+        self._kind = kind
+
+    def fixed(self, key: str) -> int | None:
+        return None
+
+    def asks(self, keys: Collection[str]) -> Iterator[Ask[str]]:
+        for part in in_parts(keys):
+            request = FindCoordinatorRequest(key_type=self._kind, coordinator_keys=list(part))
+            yield Ask(
+                request,
+                FindCoordinatorResponse,
+                part,
+                version_min=FIND_COORDINATOR_COORDINATOR_KEYS_SINCE,
+                instead=partial(self._one_at_a_time, part),
+            )
+
+    def _one_at_a_time(self, keys: Collection[str]) -> Iterator[Ask[str]]:
+        for key in keys:
+            request = FindCoordinatorRequest(key_type=self._kind, key=key)
+            yield Ask(request, FindCoordinatorResponse, [key], version_max=FIND_COORDINATOR_COORDINATOR_KEYS_SINCE - 1)
+
+    def read(self, ask: Ask[str], response: Message) -> Findings[str]:
+        assert isinstance(response, FindCoordinatorResponse)
+        findings: Findings[str] = Findings()
+        assert isinstance(ask.request, FindCoordinatorRequest)
+        coordinators = response.coordinators
+        if not ask.request.coordinator_keys:
+            (key,) = ask.keys
+            coordinators = [Coordinator(key, response.node_id, response.host, response.port, response.error_code, response.error_message)]
+        for found in coordinators:
+            if found.error_code == ErrorCode.NONE:
+                findings.node_by_key[found.key] = found.node_id
+                findings.brokers.append(Broker(found.node_id, Address(found.host, found.port)))
+            elif AT_COORDINATOR.of(found.error_code) is RetryDecision.REFUSED:
+                findings.refused[found.key] = Refused(found.error_code, found.error_message)
+            else:
+                findings.pending[found.key] = found.error_code
+        return findings
+
+
+@final
+class LeaderLookup:
+    """The leader of a partition. A partition that does not exist is refused at once, as no caller has just created it."""
+
+    def __init__(self) -> None:
+        # Of those that were found, for requests that say in which leader they believe (KIP-320).
+        self.leader_epochs: dict[TopicPartition, int] = {}
+
+    def fixed(self, key: TopicPartition) -> int | None:
+        return None
+
+    def asks(self, keys: Collection[TopicPartition]) -> Iterator[Ask[TopicPartition]]:
+        for part in in_parts(keys):
+            topics = [MetadataRequestTopic(name=name) for name in dict.fromkeys(key.topic for key in part)]
+            yield Ask(MetadataRequest(topics=topics, allow_auto_topic_creation=False), MetadataResponse, part, version_min=4)
+
+    def read(self, ask: Ask[TopicPartition], response: Message) -> Findings[TopicPartition]:
+        assert isinstance(response, MetadataResponse)
+        cluster = cluster_of(response)
+        findings: Findings[TopicPartition] = Findings(brokers=list(cluster.brokers.values()))
+        for key in ask.keys:
+            topic, partition = cluster.topics.get(key.topic), cluster.partition(key)
+            if topic is not None and topic.error_code != ErrorCode.NONE:
+                code, rule = topic.error_code, _TOPIC_RULE
+            elif partition is None:
+                code, rule = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, _TOPIC_RULE
+            else:
+                code, rule = partition.error_code, _PARTITION_RULE
+            if partition is not None and code == ErrorCode.NONE and partition.leader_id != NO_LEADER:
+                findings.node_by_key[key] = partition.leader_id
+                self.leader_epochs[key] = partition.leader_epoch
+            elif code != ErrorCode.NONE and rule.of(code) is RetryDecision.REFUSED:
+                findings.refused[key] = Refused(code)
+            else:
+                findings.pending[key] = code or ErrorCode.LEADER_NOT_AVAILABLE
+        return findings
+
+
+@final
+class ControllerLookup(Generic[K]):
+    """The broker that Metadata names as the controller. In a cluster with KRaft that is any one, which passes on what it cannot decide."""
+
+    def fixed(self, key: K) -> int | None:
+        return None
+
+    def asks(self, keys: Collection[K]) -> Iterator[Ask[K]]:
+        yield Ask(MetadataRequest(topics=[]), MetadataResponse, list(keys), version_min=METADATA_CONTROLLER_ID_SINCE)
+
+    def read(self, ask: Ask[K], response: Message) -> Findings[K]:
+        assert isinstance(response, MetadataResponse)
+        brokers = cluster_of(response).brokers
+        findings: Findings[K] = Findings(brokers=list(brokers.values()))
+        if response.controller_id in brokers:
+            findings.node_by_key = dict.fromkeys(ask.keys, response.controller_id)
+        else:
+            findings.pending = dict.fromkeys(ask.keys, ErrorCode.NOT_CONTROLLER)
+        return findings
+
+
+@final
+class KnownBroker(Generic[K]):
+    """Needs no request: the broker follows from the key."""
+
+    def __init__(self, node_id_of: Callable[[K], int]) -> None:
+        self._node_id_of = node_id_of
+
+    def fixed(self, key: K) -> int | None:
+        return self._node_id_of(key)
+
+    def asks(self, keys: Collection[K]) -> Iterator[Ask[K]]:
+        raise AssertionError("the broker is known")
+
+    def read(self, ask: Ask[K], response: Message) -> Findings[K]:
+        raise AssertionError("the broker is known")
+
+
+def each_broker() -> KnownBroker[int]:
+    """The keys are the brokers themselves, by node id, for what only each of them knows."""
+    return KnownBroker(lambda node_id: node_id)

@@ -1,0 +1,235 @@
+"""The connections of a client: at most one for each address, made when it is first needed, and made anew when it was lost.
+
+Any broker will do until the cluster has said who its brokers are; from then on a broker is known by its id, at the address it advertises.
+The addresses given at the start remain the last resort, for a cluster whose brokers have all moved (KIP-899).
+
+A broker may be gone without a word, or be cut off from the others and know nothing new. So no single address is waited for while there are
+others, and `ask_another` leads away from the broker that was asked last, also where nobody has needed another connection yet.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections import deque
+from collections.abc import Coroutine, Iterable, Sequence
+from contextlib import suppress
+from types import TracebackType
+from typing import Final, Self, final
+
+from odradek.client.connection.broker_connection import ClientIdentity, Connection, reason_of
+from odradek.client.connection.connector import Connector, connect_plaintext
+from odradek.client.connection.core.address import Address
+from odradek.client.connection.core.cluster import Broker
+from odradek.client.errors import ClientError, ConnectionLost, NoBrokerReached
+from odradek.client.runtime.loop_time import TIMER_S
+
+# `socket.connection.setup.timeout.ms`; the deadline of an operation may be earlier.
+CONNECT_TIMEOUT_S: Final = 10.0
+# An address that has not responded by then is not given up, but the next one is tried beside it.
+HEAD_START_S: Final = 0.5
+# For so long another broker is looked for while there is a connection to one that is in doubt.
+ANOTHER_S_MAX: Final = 1.0
+
+
+@final
+class NodePool:
+    """`async with NodePool(...)`; every connection ends with it."""
+
+    def __init__(
+        self,
+        bootstrap: Sequence[Address],
+        identity: ClientIdentity,
+        *,
+        connector: Connector = connect_plaintext,
+        rng: random.Random | None = None,
+        connect_timeout_s: float = CONNECT_TIMEOUT_S,
+    ) -> None:
+        assert bootstrap, "a client needs an address to begin at"
+        self._bootstrap = list(bootstrap)
+        self._identity = identity
+        self._connector = connector
+        self.rng = rng or random.Random()
+        self._connect_timeout_s = connect_timeout_s
+        self._brokers: dict[int, Broker] = {}
+        self._connections: dict[Address, Connection] = {}
+        self._opening: dict[Address, asyncio.Future[Connection]] = {}
+        # Those that have taken the connection, and not said yet what they speak.
+        self._silent: set[Address] = set()
+        self._is_another_wanted = False
+        self._tasks = asyncio.TaskGroup()
+        # What opens connections, and what reads from them, in the order in which it began.
+        self._running: dict[asyncio.Task[None], None] = {}
+
+    async def __aenter__(self) -> Self:
+        await self._tasks.__aenter__()
+        return self
+
+    async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
+        for connection in list(self._connections.values()):
+            await connection.close()
+        for task in list(self._running):
+            task.cancel()
+        # These tasks never fail, so there is nothing to gather with what ends the block: it goes on its way as it is.
+        await self._tasks.__aexit__(None, None, None)
+
+    @property
+    def has_reached_cluster(self) -> bool:
+        """Whether a broker has ever described the cluster."""
+        return bool(self._brokers)
+
+    @property
+    def bootstrap(self) -> Sequence[Address]:
+        return self._bootstrap
+
+    def broker(self, node_id: int) -> Broker | None:
+        """A broker of the cluster, as last described."""
+        return self._brokers.get(node_id)
+
+    def learn(self, brokers: Iterable[Broker]) -> None:
+        """Take in where brokers are."""
+        self._brokers.update({broker.node_id: broker for broker in brokers if broker.node_id >= 0})
+
+    async def to_node(self, node_id: int, timeout_s: float) -> Connection:
+        """The connection to a broker.
+
+        Raises:
+            ConnectionLost: it cannot be reached, or its address is unknown.
+        """
+        broker = self._brokers.get(node_id)
+        if broker is None:
+            raise ConnectionLost(f"the address of broker {node_id} is unknown")
+        try:
+            return await self._to_address(broker.address, timeout_s)
+        except ConnectionLost as error:
+            raise ConnectionLost(f"broker {node_id} cannot be reached at the address that it advertises, {error}") from error
+
+    def ask_another(self) -> None:
+        """Whoever is asked next as any broker is not the one that was asked last: that may be cut off, and know nothing new for long."""
+        usable = self._usable()
+        if len(usable) > 1:
+            self._put_last(usable[0])
+        else:
+            self._is_another_wanted = True
+
+    async def to_any(self, timeout_s: float) -> Connection:
+        """A connection to any broker, an open one if there is one.
+
+        Raises:
+            NoBrokerReached: no address can be reached.
+        """
+        usable = self._usable()
+        is_another_wanted, self._is_another_wanted = self._is_another_wanted, False
+        if not usable:
+            return await self._to_first(self._addresses(), timeout_s)
+        if is_another_wanted and len(usable) == 1:
+            # An address to which a connection is being made has had its time.
+            others = [address for address in self._addresses() if address != usable[0].address and address not in self._opening]
+            with suppress(ClientError):
+                another = await self._to_first(others, min(timeout_s, ANOTHER_S_MAX))
+                self._put_last(usable[0])
+                return another
+        return usable[0]
+
+    def _usable(self) -> list[Connection]:
+        return [connection for connection in self._connections.values() if connection.is_usable]
+
+    def _put_last(self, connection: Connection) -> None:
+        if self._connections.get(connection.address) is connection:
+            self._connections[connection.address] = self._connections.pop(connection.address)
+
+    def _addresses(self) -> list[Address]:
+        """Where there may be a broker, in the order in which it is tried."""
+        known = [broker.address for broker in self._brokers.values()]
+        self.rng.shuffle(known)
+        return list(dict.fromkeys([*known, *self._bootstrap]))
+
+    async def _to_first(self, addresses: Sequence[Address], timeout_s: float) -> Connection:
+        """A connection to the first of these that responds. Each has a head start before those behind it.
+
+        Raises:
+            NoBrokerReached: none does in time.
+        """
+        clock = asyncio.get_running_loop().time
+        end_s = clock() + timeout_s
+        waiting = deque(addresses)
+        reasons: dict[Address, str] = {}
+        opening: dict[Address, asyncio.Future[Connection]] = {}
+        while waiting or opening:
+            if waiting:
+                address = waiting.popleft()
+                opening[address] = self._begin_opening(address)
+            left_s = end_s - clock()
+            if left_s < TIMER_S:
+                break
+            wait_s = min(left_s, HEAD_START_S) if waiting else left_s
+            await asyncio.wait(opening.values(), timeout=wait_s, return_when=asyncio.FIRST_COMPLETED)
+            for address in [address for address, one in opening.items() if one.done()]:
+                try:
+                    return opening.pop(address).result()
+                except ClientError as error:
+                    reasons[address] = str(error).removeprefix(f"{address}: ")
+        raise NoBrokerReached({address: reasons.get(address) or self._lateness(address, timeout_s) for address in addresses})
+
+    async def _to_address(self, address: Address, timeout_s: float) -> Connection:
+        existing = self._connections.get(address)
+        if existing is not None and existing.is_usable:
+            return existing
+        opening = self._begin_opening(address)
+        await asyncio.wait([opening], timeout=timeout_s)
+        if not opening.done():
+            raise ConnectionLost(f"{address}: {self._lateness(address, timeout_s)}")
+        return opening.result()
+
+    def _lateness(self, address: Address, timeout_s: float) -> str:
+        return f"no {'response' if address in self._silent else 'connection'} within {timeout_s:.3g} s"
+
+    def _begin_opening(self, address: Address) -> asyncio.Future[Connection]:
+        """The connection that is being made to an address. Whoever waits for it may go away: others may wait too, or come later."""
+        opening = self._opening.get(address)
+        if opening is None:
+            opening = self._opening[address] = asyncio.get_running_loop().create_future()
+            # asyncio complains about an exception that is never retrieved, and there may be nobody waiting any more.
+            opening.add_done_callback(lambda done: done.cancelled() or done.exception())
+            self._begin(self._open_for(address, opening), f"connection to {address}")
+        return opening
+
+    def _begin(self, work: Coroutine[object, object, None], name: str) -> None:
+        task = self._tasks.create_task(work, name=name)
+        self._running[task] = None
+        task.add_done_callback(lambda done: self._running.pop(done, None))
+
+    async def _open_for(self, address: Address, opening: asyncio.Future[Connection]) -> None:
+        try:
+            connection = await self._open(address)
+        except asyncio.CancelledError:
+            opening.set_exception(ConnectionLost(f"{address}: the client was closed"))
+            raise
+        except Exception as error:  # also what a user's own source of tokens raises
+            opening.set_exception(error)
+        else:
+            self._connections[address] = connection
+            opening.set_result(connection)
+        finally:
+            del self._opening[address]
+
+    async def _open(self, address: Address) -> Connection:
+        timeout_s = self._connect_timeout_s
+        try:
+            async with asyncio.timeout(timeout_s):
+                reader, writer = await self._connector(address)
+        except TimeoutError as error:
+            raise ConnectionLost(f"{address}: no connection within {timeout_s:.3g} s") from error
+        except OSError as error:
+            raise ConnectionLost(f"{address}: {reason_of(error)}") from error
+        connection = Connection(address, reader, writer, self._identity)
+        self._begin(connection.run(), f"responses of {address}")
+        self._silent.add(address)
+        try:
+            await connection.negotiate(timeout_s)
+        except BaseException:
+            await connection.close()
+            raise
+        finally:
+            self._silent.discard(address)
+        return connection

@@ -1,0 +1,221 @@
+"""Connections with TLS and SASL, from the settings of a client."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import re
+import ssl
+from functools import partial
+from typing import Final, final
+
+from odradek.base.error_codes import ErrorCode
+from odradek.base.errors import Misuse, ProtocolViolation
+from odradek.client.connection.connector import Connector, TokenSource, without_delay
+from odradek.client.connection.core.address import Address
+from odradek.client.connection.sasl import AuthenticationFailed, bearer, kerberos
+from odradek.config.client import security_settings as setting
+from odradek.config.settings import Settings
+from odradek.net.tls_refusal import clock_hint
+from odradek.protocol.headers import RequestHeader, encode_request_header
+from odradek.protocol.message import Message
+from odradek.protocol.messages.sasl_authenticate import SaslAuthenticateRequest, SaslAuthenticateResponse
+from odradek.protocol.messages.sasl_handshake import SaslHandshakeRequest, SaslHandshakeResponse
+from odradek.security.sasl.proofs import Dialogue, plain, scram
+from odradek.security.sasl.scram_credential import DIGEST_BY_MECHANISM
+
+# Versions that every broker since 2.1 has; nothing is negotiated before it is clear who asks.
+HANDSHAKE_VERSION: Final = 1
+AUTHENTICATE_VERSION: Final = 1
+FRAME_BYTES_MAX: Final = 1 << 20
+CLIENT_ID: Final = "odradek"
+_MECHANISMS: Final = ("PLAIN", *DIGEST_BY_MECHANISM, "OAUTHBEARER", "GSSAPI")
+_PEM: Final = b"-----BEGIN "
+
+
+def secure_connector_for(settings: Settings, token: TokenSource | None) -> Connector:
+    """How a client connects whose `security.protocol` is not PLAINTEXT.
+
+    Raises:
+        Misuse: the settings lack something, or name a file that cannot be used.
+    """
+    protocol = settings[setting.SECURITY_PROTOCOL].upper()
+    context = tls_context(settings) if protocol.endswith("SSL") else None
+    is_naming_host = bool(settings[setting.SSL_ENDPOINT_IDENTIFICATION_ALGORITHM])
+    if not protocol.startswith("SASL"):
+        return partial(_connect, context, is_naming_host, None)
+    mechanism = settings[setting.SASL_MECHANISM].upper()
+    if mechanism not in _MECHANISMS:
+        raise Misuse(f"sasl.mechanism={mechanism} is not supported; there are {', '.join(_MECHANISMS)}")
+    return partial(_connect, context, is_naming_host, _Sasl(mechanism, settings, token))
+
+
+def tls_context(settings: Settings) -> ssl.SSLContext:
+    """Whom this client trusts, and its own certificate if it has one.
+
+    Raises:
+        Misuse: a file cannot be read, or is no PEM file.
+    """
+    context = ssl.create_default_context()
+    context.check_hostname = bool(settings[setting.SSL_ENDPOINT_IDENTIFICATION_ALGORITHM])
+    trusted = settings[setting.SSL_TRUSTSTORE_LOCATION]
+    try:
+        if trusted is not None:
+            _check_pem(trusted, setting.SSL_TRUSTSTORE_LOCATION.name)
+            context.load_verify_locations(cafile=trusted)
+        elif (text := settings[setting.SSL_TRUSTSTORE_CERTIFICATES]) is not None:
+            context.load_verify_locations(cadata=text)
+        own = settings[setting.SSL_KEYSTORE_LOCATION]
+        key, chain = settings[setting.SSL_KEYSTORE_KEY], settings[setting.SSL_KEYSTORE_CERTIFICATE_CHAIN]
+        if own is not None:
+            _check_pem(own, setting.SSL_KEYSTORE_LOCATION.name)
+            context.load_cert_chain(own, password=settings[setting.SSL_KEY_PASSWORD])
+        elif key is not None and chain is not None:
+            _load_own(context, f"{key}\n{chain}\n", settings[setting.SSL_KEY_PASSWORD])
+    except ssl.SSLError as error:
+        raise Misuse(f"the certificates cannot be used: {error.reason or error}") from error
+    return context
+
+
+def _check_pem(path: str, name: str) -> None:
+    try:
+        with open(path, "rb") as file:
+            is_pem = _PEM in file.read()
+    except OSError as error:
+        raise Misuse(f"{name}={path} cannot be read: {(error.strerror or str(error)).lower()}") from error
+    if not is_pem:
+        raise Misuse(
+            f"{name}={path} is no PEM file; `keytool -importkeystore -srckeystore {path} -destkeystore store.p12 -deststoretype PKCS12` "
+            "and then `openssl pkcs12 -in store.p12 -nodes -out store.pem` make one of a Java keystore"
+        )
+
+
+def _load_own(context: ssl.SSLContext, text: str, password: str | None) -> None:
+    """OpenSSL takes a key from a file only: it exists for a moment, for this user alone."""
+    import tempfile
+
+    descriptor, path = tempfile.mkstemp(suffix=".pem")
+    try:
+        with os.fdopen(descriptor, "w") as file:
+            file.write(text)
+        context.load_cert_chain(path, password=password)
+    finally:
+        os.unlink(path)
+
+
+async def _connect(
+    context: ssl.SSLContext | None, is_naming_host: bool, sasl: _Sasl | None, address: Address
+) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    try:
+        reader, writer = await asyncio.open_connection(address.host, address.port, ssl=context)
+    except ssl.SSLCertVerificationError as error:
+        help_line = (
+            "; ssl.endpoint.identification.algorithm= switches the check off" if "Hostname" in error.verify_message else clock_hint(error)
+        )
+        raise AuthenticationFailed(f"{address}: the broker's certificate is not accepted: {error.verify_message}{help_line}") from error
+    without_delay(writer)
+    if sasl is not None:
+        try:
+            await sasl.authenticate(reader, writer, address.host)
+        except asyncio.IncompleteReadError:
+            writer.close()
+            raise AuthenticationFailed(f"{address}: the broker ended the connection during SASL; does this port speak it?") from None
+        except BaseException:
+            writer.close()
+            raise
+    return reader, writer
+
+
+@final
+class _Sasl:
+    """Authenticates each new connection with the same credentials."""
+
+    def __init__(self, mechanism: str, settings: Settings, token: TokenSource | None) -> None:
+        self._mechanism = mechanism
+        self._settings = settings
+        self._token = token
+        if mechanism == "OAUTHBEARER":
+            if token is None and settings[setting.SASL_OAUTHBEARER_TOKEN_ENDPOINT_URL] is None:
+                raise Misuse("OAUTHBEARER needs `token`, a function that returns one, or sasl.oauthbearer.token.endpoint.url")
+        elif mechanism != "GSSAPI":
+            self._username, self._password = credentials(settings)
+
+    async def authenticate(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, host: str) -> None:
+        """Raises AuthenticationFailed when the broker says no."""
+        body = await _exchange(reader, writer, SaslHandshakeRequest(mechanism=self._mechanism), HANDSHAKE_VERSION)
+        handshake, _ = SaslHandshakeResponse.decode(body, 0, HANDSHAKE_VERSION)
+        if handshake.error_code != ErrorCode.NONE:
+            raise AuthenticationFailed(f"the broker does not offer {self._mechanism}, but {', '.join(handshake.mechanisms) or 'nothing'}")
+        dialogue = await self._dialogue(host)
+        # Kerberos may ask its own server for a ticket.
+        message = await asyncio.to_thread(next, dialogue)
+        while True:
+            body = await _exchange(reader, writer, SaslAuthenticateRequest(auth_bytes=message), AUTHENTICATE_VERSION)
+            response, _ = SaslAuthenticateResponse.decode(body, 0, AUTHENTICATE_VERSION)
+            if response.error_code != ErrorCode.NONE:
+                raise AuthenticationFailed(response.error_message or f"the broker refuses this client ({self._mechanism})")
+            try:
+                message = dialogue.send(response.auth_bytes)
+            except StopIteration:
+                return
+            except ProtocolViolation as error:
+                raise AuthenticationFailed(str(error)) from error
+
+    async def _dialogue(self, host: str) -> Dialogue:
+        if self._mechanism == "GSSAPI":
+            return kerberos(host, self._settings[setting.SASL_KERBEROS_SERVICE_NAME], self._settings[setting.SASL_JAAS_CONFIG] or "")
+        if self._mechanism == "PLAIN":
+            return plain(self._username, self._password)
+        if self._mechanism in DIGEST_BY_MECHANISM:
+            return scram(self._mechanism, self._username, self._password, is_token=_is_token(self._settings))
+        if self._token is None:
+            return bearer(await asyncio.to_thread(self._fetch_token))
+        token = self._token()
+        return bearer(token if isinstance(token, str) else await token)
+
+    def _fetch_token(self) -> str:
+        # It brings all of HTTP with it, which few connections need.
+        from odradek.client.connection.token_endpoint import fetch_token
+
+        url = self._settings[setting.SASL_OAUTHBEARER_TOKEN_ENDPOINT_URL]
+        assert url is not None
+        return fetch_token(
+            url,
+            self._settings[setting.SASL_OAUTHBEARER_CLIENT_ID] or "",
+            self._settings[setting.SASL_OAUTHBEARER_CLIENT_SECRET] or "",
+            self._settings[setting.SASL_OAUTHBEARER_SCOPE],
+        )
+
+
+def credentials(settings: Settings) -> tuple[str, str]:
+    """User and password, from their own settings or from Java's notation.
+
+    Raises:
+        Misuse: they are missing.
+    """
+    username, password = settings[setting.SASL_USERNAME], settings[setting.SASL_PASSWORD]
+    jaas = settings[setting.SASL_JAAS_CONFIG] or ""
+    found = {name: value.replace('\\"', '"') for name, value in re.findall(r'(\w+)\s*=\s*"((?:[^"\\]|\\.)*)"', jaas)}
+    username, password = username or found.get("username"), password if password is not None else found.get("password")
+    if username is None or password is None:
+        raise Misuse("SASL needs sasl.username and sasl.password, or both in sasl.jaas.config")
+    return username, password
+
+
+def _is_token(settings: Settings) -> bool:
+    """Whether user and password are those of a delegation token, which Java's notation says."""
+    return re.search(r'\btokenauth\s*=\s*"?true\b', settings[setting.SASL_JAAS_CONFIG] or "", re.IGNORECASE) is not None
+
+
+async def _exchange(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, request: Message, version: int) -> bytes:
+    """One request before the connection belongs to its user. Both APIs have the oldest headers."""
+    out = bytearray(4)
+    encode_request_header(out, RequestHeader(request.API_KEY, version, 0, CLIENT_ID))
+    request.encode(out, version)
+    out[:4] = (len(out) - 4).to_bytes(4, "big")
+    writer.write(out)
+    await writer.drain()
+    size = int.from_bytes(await reader.readexactly(4), "big")
+    if not 4 <= size <= FRAME_BYTES_MAX:
+        raise ProtocolViolation(f"a frame of {size} bytes is no response of Kafka")
+    return (await reader.readexactly(size))[4:]

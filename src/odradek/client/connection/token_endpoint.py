@@ -1,0 +1,30 @@
+"""A token for OAUTHBEARER by OAuth 2.0's client credentials (RFC 6749, section 4.4), shown where Java's client and librdkafka show them."""
+
+from __future__ import annotations
+
+import base64
+import json
+import urllib.parse
+import urllib.request
+from typing import Final
+
+from odradek.client.connection.sasl import AuthenticationFailed
+
+TOKEN_TIMEOUT_S: Final = 30.0
+
+
+def fetch_token(url: str, client_id: str, client_secret: str, scope: str | None) -> str:
+    """Blocks until the endpoint has answered.
+
+    Raises:
+        AuthenticationFailed: it gives no token.
+    """
+    fields = {"grant_type": "client_credentials"} | ({"scope": scope} if scope else {})
+    shown = base64.b64encode(f"{client_id}:{client_secret}".encode()).decode()
+    headers = {"Authorization": f"Basic {shown}", "Accept": "application/json"}
+    try:
+        request = urllib.request.Request(url, urllib.parse.urlencode(fields).encode(), headers)
+        with urllib.request.urlopen(request, timeout=TOKEN_TIMEOUT_S) as response:
+            return str(json.load(response)["access_token"])
+    except (OSError, ValueError, KeyError, TypeError) as error:
+        raise AuthenticationFailed(f"no token from {url}: {error}") from error

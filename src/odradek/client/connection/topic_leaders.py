@@ -1,0 +1,160 @@
+"""What a client that reads or writes knows of its topics: partitions and leaders, asked for when needed, doubted, or old."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterable
+from dataclasses import replace
+from typing import final
+
+from odradek.base.error_codes import ErrorCode
+from odradek.base.identifiers import ZERO_UUID, TopicPartition, Uuid
+from odradek.client.connection.core.backoff import retry_backoff_ms
+from odradek.client.connection.core.cluster import NO_LEADER, NO_LEADER_EPOCH, TopicDescription
+from odradek.client.connection.requester import Deadline, Requester
+from odradek.client.errors import ClientError
+from odradek.client.producer.core.absent_partitions import is_any_absent
+
+
+@final
+class TopicLeaders:
+    """`run` is a task of the client; `on_change` is called whenever something new is known."""
+
+    def __init__(self, requester: Requester, *, age_ms_max: int, may_create: bool, on_change: Callable[[], None]) -> None:
+        # Whether all topics of the cluster are followed, as an expression needs it.
+        self.follows_all = False
+        self._requester = requester
+        self._age_s_max = age_ms_max / 1_000
+        self._may_create = may_create
+        self._on_change = on_change
+        self._topics: dict[str, TopicDescription | None] = {}
+        self._is_doubted = asyncio.Event()
+        self._errors: dict[str, int] = {}
+        self._wanted: set[TopicPartition] = set()
+        self.last_error: ClientError | None = None
+
+    def topic(self, name: str) -> TopicDescription | None:
+        """The topic, if it is known and usable; otherwise it is asked for."""
+        found = self._topics.get(name)
+        if found is None:
+            self._topics.setdefault(name, None)
+            self._is_doubted.set()
+        return found
+
+    def follow_all(self) -> None:
+        """From now on every topic of the cluster is wanted, also those that come later."""
+        self.follows_all = True
+        self._is_doubted.set()
+
+    def error_of(self, name: str) -> int:
+        """What the cluster last said of a topic that is not usable."""
+        return self._errors.get(name, ErrorCode.NONE)
+
+    def use_only(self, names: Iterable[str]) -> None:
+        """Nobody needs other topics any more."""
+        self._topics = {name: self._topics.get(name) for name in names}
+        if not all(self._topics.values()):
+            self._is_doubted.set()
+
+    def partition_counts(self) -> dict[str, int]:
+        """The topics that are known to exist."""
+        return {name: len(topic.partitions) for name, topic in self._topics.items() if topic is not None}
+
+    def internal_topics(self) -> frozenset[str]:
+        """Those of the cluster itself."""
+        return frozenset(name for name, topic in self._topics.items() if topic is not None and topic.is_internal)
+
+    def name_of(self, topic_id: Uuid) -> str | None:
+        """The topic with this id; if it is not known, all are asked about."""
+        for name, topic in self._topics.items():
+            if topic is not None and topic.topic_id == topic_id:
+                return name
+        self.follow_all()
+        return None
+
+    def leader_epoch(self, partition: TopicPartition) -> int:
+        """Of the newest leader that is known; -1 for a partition that is not."""
+        topic = self._topics.get(partition.topic)
+        described = topic.partitions.get(partition.partition) if topic is not None else None
+        return NO_LEADER_EPOCH if described is None else described.leader_epoch
+
+    def doubt(self, topics: Iterable[str]) -> None:
+        """A broker has said, or its silence suggests, that something has changed."""
+        if any(name in self._topics for name in topics):
+            self._is_doubted.set()
+
+    def want(self, partition: TopicPartition) -> None:
+        """Ask for a partition that its topic does not have, until it has it or `want_no_more` is called."""
+        self._wanted.add(partition)
+        self._is_doubted.set()
+
+    def want_no_more(self, partition: TopicPartition) -> None:
+        """It is there, or nobody waits for it any more."""
+        self._wanted.discard(partition)
+
+    def by_leader(self, partitions: Iterable[TopicPartition]) -> dict[int, list[TopicPartition]]:
+        """The partitions of each broker; those without a leader are left out, and looked for."""
+        found: dict[int, list[TopicPartition]] = {}
+        for partition in partitions:
+            topic = self.topic(partition.topic)
+            described = topic.partitions.get(partition.partition) if topic is not None else None
+            if described is None or described.leader_id == NO_LEADER:
+                self._is_doubted.set()
+            else:
+                found.setdefault(described.leader_id, []).append(partition)
+        return found
+
+    async def run(self) -> None:
+        """Ask until cancelled."""
+        attempt = 0
+        while True:
+            try:
+                async with asyncio.timeout(self._age_s_max):
+                    await self._is_doubted.wait()
+            except TimeoutError:
+                pass
+            self._is_doubted.clear()
+            names = None if self.follows_all else list(self._topics)
+            if names == []:
+                continue
+            # Those that are given up meanwhile count as well: whoever wants them again shall not be asked for without a pause.
+            wanted = frozenset(self._wanted)
+            self._requester.pool.ask_another()
+            try:
+                cluster = await self._requester.cluster(names, Deadline.after(self._age_s_max), may_create=self._may_create)
+            except ClientError as error:
+                self.last_error = error
+                self._is_doubted.set()
+            else:
+                self.last_error = None
+                for name in names if names is not None else {**self._topics, **cluster.topics}:
+                    topic = cluster.topics.get(name)
+                    code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION if topic is None else topic.error_code
+                    self._errors[name] = code
+                    if names is None or name in self._topics:
+                        self._topics[name] = _newest(self._topics.get(name), topic) if code == ErrorCode.NONE else None
+                self._on_change()
+            if self._is_whole() and not is_any_absent(wanted, self._topics):
+                attempt = 0
+                continue
+            await asyncio.sleep(retry_backoff_ms(attempt, self._requester.pool.rng) / 1_000)
+            self._is_doubted.set()
+            attempt += 1
+
+    def _is_whole(self) -> bool:
+        return all(
+            topic is not None and all(one.leader_id != NO_LEADER for one in topic.partitions.values()) for topic in self._topics.values()
+        )
+
+
+def _newest(known: TopicDescription | None, found: TopicDescription | None) -> TopicDescription | None:
+    """What was found, with those leaders that are known to have come later: a broker that is cut off tells of their predecessors."""
+    # Without ids one cannot tell a topic from another that has taken its name, and begins with the first epoch.
+    if known is None or found is None or known.topic_id != found.topic_id or found.topic_id == ZERO_UUID:
+        return found
+    partitions = dict(found.partitions)
+    for index, before in known.partitions.items():
+        now = partitions.get(index)
+        if now is None or before.leader_epoch > now.leader_epoch > NO_LEADER_EPOCH:
+            partitions[index] = before
+    return replace(found, partitions=partitions)

@@ -1,0 +1,42 @@
+"""Fetched batches as Arrow tables. Only who wants those imports this module: it needs pyarrow."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+import pyarrow as pa
+
+from odradek.client.consumer.core.fetched_part import FetchedPart
+from odradek.client.consumer.partition_reader import ReadBatches
+from odradek.records.batch import iterate_batches
+from odradek.tables.gathering import gather
+from odradek.tables.record_columns import RAW_SCHEMA, raw_table, repeated_text
+
+TOPIC_FIELD: Final = pa.field("topic", pa.string(), nullable=False)
+
+
+def part_as_table(part: FetchedPart) -> pa.Table:
+    """What a consumer has not handed out of a fetch, as `as_table`, with the column `topic` before the others."""
+    data, batches = part.left()
+    found = gather(data, batches, first_offset=part.next_offset, until_offset=part.end_offset, aborted=part.aborted)
+    tables = [raw_table(part.partition.partition, gathered) for gathered in found]
+    table = pa.concat_tables(tables) if tables else RAW_SCHEMA.empty_table()
+    return table.add_column(0, TOPIC_FIELD, repeated_text(part.partition.topic, len(table)))
+
+
+def joined(tables: Sequence[pa.Table]) -> pa.Table:
+    """One table of several from `part_as_table`, or an empty one."""
+    return pa.concat_tables(tables) if tables else pa.schema([TOPIC_FIELD, *RAW_SCHEMA]).empty_table()
+
+
+def as_table(read: ReadBatches) -> pa.Table:
+    """The wanted records of a fetch, with the raw columns `partition`, `offset`, `timestamp`, `key`, `value` and `headers`.
+
+    Raises:
+        CorruptRecords: a batch fails its checksum or is malformed.
+    """
+    data, wanted = read.fetched.batches, read.wanted
+    found = gather(data, iterate_batches(data), first_offset=wanted.first, until_offset=wanted.until, aborted=read.fetched.aborted)
+    tables = [raw_table(read.partition.partition, gathered) for gathered in found]
+    return pa.concat_tables(tables) if tables else RAW_SCHEMA.empty_table()

@@ -1,0 +1,265 @@
+"""Keeps records at hand: while the user works on some, the next ones come. One request at a time is under way to each broker.
+
+A new leader is first asked whether it has what was fetched from its predecessors, as `core.truncation` decides.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Collection, Mapping, Sequence
+from typing import Final, final
+
+from odradek.base.error_codes import ErrorCode, error_entry
+from odradek.base.errors import CorruptRecords
+from odradek.base.identifiers import TopicPartition
+from odradek.client.connection.broker_connection import Connection
+from odradek.client.connection.core.backoff import retry_backoff_ms
+from odradek.client.connection.requester import Requester
+from odradek.client.connection.topic_leaders import TopicLeaders
+from odradek.client.consumer.core.fetch_session import FetchSession, FetchSettings
+from odradek.client.consumer.core.fetched_part import FetchedPart
+from odradek.client.consumer.core.positions import NO_REPLICA, PartitionState, Positions
+from odradek.client.consumer.core.truncation import ASKED_BY_CONSUMERS_SINCE, Doubt, Truncation, each_end, question, settle
+from odradek.client.errors import ClientError, Refused, UnsupportedByBroker
+from odradek.client.metrics.core.statistics import Counters
+from odradek.client.runtime.signals import Signal
+from odradek.protocol.field_versions import FETCH_TOPIC_TOPIC_UNTIL
+from odradek.protocol.messages.fetch import FetchResponse, PartitionData
+from odradek.protocol.messages.offset_for_leader_epoch import OffsetForLeaderEpochResponse
+from odradek.records.visibility import AbortedProducer
+
+# Beside `fetch.max.wait.ms`, for which the broker may wait.
+REQUEST_TIMEOUT_S: Final = 30.0
+# The records of one partition keep a buffer of at most so many times their size.
+BUFFER_SHARES_MAX: Final = 8
+
+
+@final
+class Fetcher:
+    """`run` is a task of the consumer; `arrived` is set whenever there is something for the user: records, or an error."""
+
+    def __init__(
+        self,
+        positions: Positions,
+        requester: Requester,
+        leaders: TopicLeaders,
+        settings: FetchSettings,
+        *,
+        replica_age_ms_max: int,
+        is_checked: bool,
+        on_out_of_range: Callable[[TopicPartition], None],
+        on_truncated: Callable[[TopicPartition, Truncation], None],
+        now_ms: Callable[[], int],
+    ) -> None:
+        self.arrived = Signal()
+        self.counters = Counters()
+        self._positions = positions
+        self._requester = requester
+        self._leaders = leaders
+        self._settings = settings
+        self._replica_age_ms_max = replica_age_ms_max
+        self._is_checked = is_checked
+        self._on_out_of_range = on_out_of_range
+        self._on_truncated = on_truncated
+        self._now_ms = now_ms
+        self._sessions: dict[int, FetchSession] = {}
+        self._busy: dict[int, asyncio.Task[None]] = {}
+        self._failures: dict[int, int] = {}
+        self._failure: BaseException | None = None
+        self._work = asyncio.Event()
+
+    def wake(self) -> None:
+        """Positions or leaders have changed, or records were taken."""
+        self._work.set()
+
+    async def run(self) -> None:
+        """Fetch until cancelled."""
+        try:
+            while True:
+                self._work.clear()
+                if self._failure is not None:
+                    raise self._failure
+                for node_id in self._wanted():
+                    if node_id not in self._busy:
+                        task = asyncio.create_task(self._ask(node_id), name=f"fetch from broker {node_id}")
+                        task.add_done_callback(self._on_done)
+                        self._busy[node_id] = task
+                await self._work.wait()
+        finally:
+            for task in list(self._busy.values()):
+                task.cancel()
+
+    def _on_done(self, task: asyncio.Task[None]) -> None:
+        if not task.cancelled() and task.exception() is not None:
+            self._failure = task.exception()
+            self.wake()
+
+    def _wanted(self) -> dict[int, list[TopicPartition]]:
+        """The partitions to read next, by the broker that is asked."""
+        by_node = self._leaders.by_leader(self._positions.wanting_records())
+        now_ms = self._now_ms()
+        found: dict[int, list[TopicPartition]] = {}
+        for leader, partitions in by_node.items():
+            for partition in partitions:
+                state = self._positions[partition]
+                if state.replica_id != NO_REPLICA and Doubt.about(state, self._leaders.leader_epoch(partition)) is not None:
+                    # Only a leader settles it, and a new one may recommend another replica.
+                    state.replica_id = NO_REPLICA
+                is_elsewhere = state.replica_id != NO_REPLICA and now_ms < state.replica_until_ms
+                found.setdefault(state.replica_id if is_elsewhere else leader, []).append(partition)
+        return found
+
+    async def _ask(self, node_id: int) -> None:
+        """Fetch from a broker as long as something of it is wanted."""
+        try:
+            while True:
+                wanted = self._wanted()
+                partitions = wanted.pop(node_id, None)
+                if not wanted.keys() <= self._busy.keys():
+                    self.wake()
+                if partitions is None:
+                    return
+                await self._request(node_id, partitions)
+        finally:
+            del self._busy[node_id]
+
+    async def _request(self, node_id: int, partitions: Sequence[TopicPartition]) -> None:
+        """Fetch from a broker; where there are doubts, ask about these first."""
+        offsets = {partition: self._positions[partition].fetch_offset for partition in partitions}
+        epochs = {partition: self._leaders.leader_epoch(partition) for partition in partitions}
+        doubts = {
+            partition: doubt for partition, epoch in epochs.items() if (doubt := Doubt.about(self._positions[partition], epoch)) is not None
+        }
+        try:
+            connection = await self._requester.pool.to_node(node_id, REQUEST_TIMEOUT_S)
+            if await (self._check(connection, doubts) if doubts else self._fetch(connection, node_id, offsets, epochs)):
+                self._failures.pop(node_id, None)
+            else:
+                await self._pause(node_id)
+        except ClientError:
+            self.counters.errors += 1
+            self._sessions.pop(node_id, None)
+            self._look_elsewhere(offsets)
+            await self._pause(node_id)
+
+    async def _fetch(
+        self, connection: Connection, node_id: int, offsets: Mapping[TopicPartition, int], epochs: Mapping[TopicPartition, int]
+    ) -> bool:
+        """Whether the broker could help with every partition."""
+        session = self._sessions.setdefault(node_id, FetchSession(self._settings))
+        clock = asyncio.get_running_loop().time
+        began_s = clock()
+        self.counters.requests += 1
+        response = await connection.request(
+            session.request(offsets, epochs),
+            FetchResponse,
+            REQUEST_TIMEOUT_S + self._settings.wait_ms / 1_000,
+            version_max=FETCH_TOPIC_TOPIC_UNTIL,
+        )
+        self.counters.responded(clock() - began_s)
+        return session.take(response) and self._take(response, offsets, epochs)
+
+    async def _check(self, connection: Connection, doubts: Mapping[TopicPartition, Doubt]) -> bool:
+        """Ask a leader whether it has what was fetched of its predecessors; whether it could say so."""
+        try:
+            response = await connection.request(
+                question(doubts), OffsetForLeaderEpochResponse, REQUEST_TIMEOUT_S, version_min=ASKED_BY_CONSUMERS_SINCE
+            )
+        except UnsupportedByBroker:
+            # Apache Kafka before 2.3 lets only brokers ask.
+            for partition, doubt in doubts.items():
+                self._trust(partition, doubt)
+            return True
+        could_help = True
+        for partition, end in each_end(response):
+            state, asked = self._positions.get(partition), doubts.get(partition)
+            if state is None or state.position is None or asked is None:
+                continue
+            if end.error_code == ErrorCode.NONE:
+                truncation = settle(state, asked, end)
+                if truncation is not None:
+                    self._on_truncated(partition, truncation)
+                    self.arrived.set()
+            elif error_entry(end.error_code).retriable:
+                self._look_elsewhere([partition])
+                could_help = False
+            else:
+                # Whoever may not ask may not read either, and the fetch says so.
+                self._trust(partition, asked)
+        return could_help
+
+    def _trust(self, partition: TopicPartition, doubt: Doubt) -> None:
+        state = self._positions.get(partition)
+        if state is not None:
+            state.checked_epoch = max(state.checked_epoch, doubt.leader_epoch)
+
+    async def _pause(self, node_id: int) -> None:
+        """Before a broker is asked again that could not help."""
+        self.counters.retries += 1
+        attempt = self._failures[node_id] = self._failures.get(node_id, -1) + 1
+        await asyncio.sleep(retry_backoff_ms(attempt, self._requester.pool.rng) / 1_000)
+
+    def _look_elsewhere(self, partitions: Collection[TopicPartition]) -> None:
+        self._leaders.doubt({partition.topic for partition in partitions})
+        for partition in partitions:
+            state = self._positions.get(partition)
+            if state is not None:
+                state.replica_id = NO_REPLICA
+
+    def _take(self, response: FetchResponse, offsets: Mapping[TopicPartition, int], epochs: Mapping[TopicPartition, int]) -> bool:
+        could_help = True
+        for topic in response.responses:
+            for data in topic.partitions:
+                partition = TopicPartition(topic.topic, data.partition_index)
+                state = self._positions.get(partition)
+                # Somebody may have looked for another place meanwhile, or the partition may be another's.
+                if state is not None and state.position is not None and state.fetch_offset == offsets.get(partition):
+                    could_help = self._take_partition(partition, state, data, epochs[partition]) and could_help
+        return could_help
+
+    def _take_partition(self, partition: TopicPartition, state: PartitionState, data: PartitionData, leader_epoch: int) -> bool:
+        match data.error_code:
+            case ErrorCode.NONE:
+                self._take_records(partition, state, data, leader_epoch)
+            case ErrorCode.OFFSET_OUT_OF_RANGE:
+                if state.replica_id != NO_REPLICA:
+                    # A follower may not be as far as its leader has said.
+                    state.replica_id = NO_REPLICA
+                else:
+                    self._on_out_of_range(partition)
+                    self.arrived.set()
+            case code if error_entry(code).retriable:
+                self._look_elsewhere([partition])
+                return False
+            case code:
+                state.error = Refused(code)
+                self.arrived.set()
+        return True
+
+    def _take_records(self, partition: TopicPartition, state: PartitionState, data: PartitionData, leader_epoch: int) -> None:
+        state.high_watermark = data.high_watermark
+        state.last_stable_offset = data.last_stable_offset
+        if data.preferred_read_replica >= 0:
+            state.replica_id = data.preferred_read_replica
+            state.replica_until_ms = self._now_ms() + self._replica_age_ms_max
+        if not data.records:
+            return
+        aborted = [AbortedProducer(one.first_offset, one.producer_id) for one in data.aborted_transactions or ()]
+        try:
+            part = FetchedPart(partition, _kept(data.records), state.fetch_offset, aborted, is_checked=self._is_checked)
+        except CorruptRecords as error:
+            state.error = error
+            self.arrived.set()
+            return
+        if part.end_offset > state.fetch_offset:
+            self.counters.bytes += len(part.data)
+            self.counters.batches += part.batch_count
+            state.add(part, leader_epoch)
+            self.arrived.set()
+
+
+def _kept(records: bytes | memoryview) -> bytes | memoryview:
+    """What may wait for a user. A view keeps the whole buffer that it has come in, which has to be worth it."""
+    if isinstance(records, memoryview) and len(records) * BUFFER_SHARES_MAX < memoryview(records.obj).nbytes:
+        return bytes(records)
+    return records

@@ -1,0 +1,78 @@
+"""A member's own way to the coordinator of its group: a request that waits for others there does not hold up what reads records."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from typing import Final, TypeVar, final
+
+from odradek.base.error_codes import ErrorCode
+from odradek.client.connection.core.lookups import CoordinatorKind, CoordinatorLookup
+from odradek.client.connection.requester import Deadline, Requester
+from odradek.client.errors import ConnectionLost, UnsupportedByBroker
+from odradek.protocol.field_versions import LEAVE_GROUP_MEMBERS_SINCE
+from odradek.protocol.message import Message
+from odradek.protocol.messages.join_group import JoinGroupRequest
+from odradek.protocol.messages.leave_group import LeaveGroupRequest, LeaveGroupResponse, MemberIdentity
+from odradek.protocol.messages.sync_group import SyncGroupRequest
+
+Response = TypeVar("Response", bound=Message)
+
+# What says that the coordinator is another broker now, or not there yet.
+ELSEWHERE: Final = frozenset({ErrorCode.NOT_COORDINATOR, ErrorCode.COORDINATOR_NOT_AVAILABLE})
+
+
+@final
+class GroupCoordinator:
+    """The coordinator of one group, found when it is needed and looked for again after `lost`."""
+
+    def __init__(self, requester: Requester, group_id: str, timeout_s: float) -> None:
+        self.group_id = group_id
+        self.requester = requester
+        self._timeout_s = timeout_s
+        self._node_id: int | None = None
+
+    async def ask(
+        self, request: Message, response_type: type[Response], timeout_s: float | None = None, *, version_min: int = 0
+    ) -> Response:
+        """One request; what its response says is the caller's affair.
+
+        Raises:
+            ConnectionLost: nobody can say whether it was carried out.
+            ClientError: there is no coordinator in time.
+        """
+        timeout_s = timeout_s or self._timeout_s
+        if self._node_id is None:
+            lookup = CoordinatorLookup(CoordinatorKind.GROUP)
+            self._node_id = await self.requester.find(lookup, self.group_id, Deadline.after(self._timeout_s))
+        try:
+            connection = await self.requester.pool.to_node(self._node_id, timeout_s)
+            try:
+                return await connection.request(request, response_type, timeout_s, version_min=version_min)
+            except asyncio.CancelledError:
+                if isinstance(request, JoinGroupRequest | SyncGroupRequest):
+                    # The coordinator reads nothing behind a request that waits for others: not even that the member leaves.
+                    await connection.close()
+                raise
+        except ConnectionLost:
+            self.lost()
+            raise
+
+    async def leave(self, members: Sequence[MemberIdentity]) -> None:
+        """Have members leave the group, at their own wish or in their name.
+
+        Raises:
+            ClientError: their sessions have to end by themselves.
+        """
+        try:
+            await self.ask(
+                LeaveGroupRequest(group_id=self.group_id, members=list(members)), LeaveGroupResponse, version_min=LEAVE_GROUP_MEMBERS_SINCE
+            )
+        except UnsupportedByBroker:
+            for member in members:
+                await self.ask(LeaveGroupRequest(group_id=self.group_id, member_id=member.member_id), LeaveGroupResponse)
+
+    def lost(self) -> None:
+        """Another broker coordinates the group now."""
+        self.requester.pool.ask_another()
+        self._node_id = None

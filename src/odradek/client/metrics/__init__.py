@@ -1,0 +1,1 @@
+"""Client statistics, KIP-714 telemetry and OpenTelemetry tracing."""

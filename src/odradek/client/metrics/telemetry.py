@@ -1,0 +1,114 @@
+"""Pushes what a producer or consumer knows of itself to a broker that has asked for it (KIP-714, `enable.metrics.push`).
+
+It uses connections that the client has made for its own work. When, and what becomes of refusals, is decided in `core.telemetry`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Mapping
+from typing import Final, final
+
+from odradek.base.error_codes import ErrorCode
+from odradek.client.connection.broker_connection import Connection
+from odradek.client.connection.node_pool import NodePool
+from odradek.client.errors import ClientError
+from odradek.client.metrics.core.client_metrics import ClientMetric, encoded, since
+from odradek.client.metrics.core.telemetry import Subscription, TelemetrySchedule
+from odradek.protocol.messages.get_telemetry_subscriptions import GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse
+from odradek.protocol.messages.push_telemetry import PushTelemetryRequest, PushTelemetryResponse
+from odradek.records.compression import compress
+
+log = logging.getLogger("odradek.client")
+
+# A client that ends does not wait longer for a broker to take its last metrics.
+LAST_PUSH_TIMEOUT_S: Final = 1.0
+
+
+@final
+class Telemetry:
+    """`run` is a task of the client, `end` comes after it; `measure` gives the metrics as they stand, `describe` whose they are."""
+
+    def __init__(
+        self,
+        pool: NodePool,
+        measure: Callable[[], list[ClientMetric]],
+        describe: Callable[[], Mapping[str, str | None]],
+        *,
+        request_timeout_s: float,
+        now_ms: Callable[[], int],
+        time_ns: Callable[[], int],
+    ) -> None:
+        self._pool = pool
+        self._measure = measure
+        self._describe = describe
+        self._request_timeout_s = request_timeout_s
+        self._now_ms = now_ms
+        self._time_ns = time_ns
+        self._schedule = TelemetrySchedule(pool.rng)
+        self._has_connected = asyncio.Event()
+        # Always the same while it lasts: a broker knows a client by its connection.
+        self._connection: Connection | None = None
+        self._pushed: list[ClientMetric] = []
+
+    def on_connected(self) -> None:
+        """The client has reached its cluster."""
+        self._has_connected.set()
+
+    async def run(self) -> None:
+        """Ask and push until cancelled, or until a broker wants no more."""
+        await self._has_connected.wait()
+        try:
+            while (due_ms := self._schedule.due_ms) is not None:
+                await asyncio.sleep(max(due_ms - self._now_ms(), 0) / 1_000)
+                await self._step()
+        except Exception:  # whatever it is, records have nothing to do with it
+            self._schedule.subscription = None
+            log.exception("metrics are not pushed any more")
+
+    async def _step(self) -> None:
+        schedule = self._schedule
+        try:
+            if self._connection is None or not self._connection.is_usable:
+                self._connection = await self._pool.to_any(self._request_timeout_s)
+            if schedule.subscription is not None:
+                code = await self._push(self._connection, schedule.subscription, self._request_timeout_s, is_last=False)
+                schedule.on_push(code, self._now_ms())
+                return
+            question = GetTelemetrySubscriptionsRequest(schedule.client_instance_id)
+            response = await self._connection.request(question, GetTelemetrySubscriptionsResponse, self._request_timeout_s)
+            schedule.on_subscription(response, self._now_ms())
+        except ClientError:
+            schedule.on_failure(self._now_ms())
+
+    async def end(self) -> None:
+        """Push for the last time, if somebody wants it."""
+        subscription, connection = self._schedule.subscription, self._connection
+        if subscription is not None and connection is not None and connection.is_usable:
+            try:
+                await self._push(connection, subscription, LAST_PUSH_TIMEOUT_S, is_last=True)
+            except ClientError:
+                # Nobody is left to try again.
+                return
+            except Exception:  # as above
+                log.exception("metrics are not pushed any more")
+
+    async def _push(self, connection: Connection, subscription: Subscription, timeout_s: float, *, is_last: bool) -> int:
+        now = self._measure()
+        chosen = [one for one in (since(self._pushed, now) if subscription.is_delta else now) if subscription.wants(one.name)]
+        data = self._written(chosen, subscription)
+        if len(data) > subscription.size_max:
+            # The numbers of single partitions are the many.
+            data = self._written([one for one in chosen if not one.labels], subscription)
+        request = PushTelemetryRequest(self._schedule.client_instance_id, subscription.subscription_id, is_last, subscription.codec, data)
+        # Without a response nobody knows whether the broker has them, and counting twice is worse than not at all.
+        before, self._pushed = self._pushed, now
+        response = await connection.request(request, PushTelemetryResponse, timeout_s)
+        if response.error_code != ErrorCode.NONE:
+            self._pushed = before
+        return response.error_code
+
+    def _written(self, metrics: list[ClientMetric], subscription: Subscription) -> bytes:
+        client = tuple((name, value) for name, value in self._describe().items() if value)
+        return compress(subscription.codec, encoded(metrics, self._time_ns(), is_delta=subscription.is_delta, client=client))

@@ -1,0 +1,340 @@
+"""Which batches a producer sends next, and what becomes of them (`RecordAccumulator.java`, `Sender.java`, `TransactionManager.java`).
+
+A batch leaves when it is full, when `linger.ms` have passed, when somebody hurries it, or when one behind it is there. Batches of a
+partition leave in their order. With an identity (idempotence) each has a sequence number by which its leader knows a repetition and a
+gap; while one is being repeated, none behind it that was sent before overtakes it. Once a gap cannot be closed any more, because a batch
+that may have arrived was given up, nothing new is sent until the producer has a new epoch, in which all sequences begin anew. What may have
+arrived as well is settled first: in the new epoch its leader would not know it again.
+
+Nothing here sends or waits: `client.producer.sender` does.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from typing import Final, final
+
+from odradek.base.error_codes import ErrorCode, error_entry
+from odradek.base.identifiers import NO_PRODUCER_ID, TopicPartition
+from odradek.base.quick_dataclass import dataclass
+from odradek.client.errors import ClientError, DeadlinePassed, Refused
+from odradek.client.metrics.core.statistics import Counters
+from odradek.client.producer.core.batch_intake import SEQUENCES, BatchIntake, PartitionQueue
+from odradek.client.producer.core.pending_batch import UNKNOWN_OFFSET, PendingBatch
+from odradek.client.producer.core.split_batch import halves
+from odradek.records.builder import NO_PRODUCER_EPOCH, NO_SEQUENCE
+
+# Leaders remember the last five batches of a producer, and no more can be told from new ones.
+IN_FLIGHT_MAX: Final = 5
+# How often batches that something else holds back are looked after: they may have to be given up.
+HELD_BACK_MS: Final = 100
+# What says that a batch is more than the leader takes at once.
+_TOO_LARGE: Final = frozenset({ErrorCode.MESSAGE_TOO_LARGE, ErrorCode.RECORD_LIST_TOO_LARGE})
+# What says that the sequence numbers of a producer and of a leader have gone apart.
+_LOST_TRACK: Final = frozenset({ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, ErrorCode.UNKNOWN_PRODUCER_ID})
+
+
+@final
+@dataclass(frozen=True, slots=True)
+class Limits:
+    """What the settings of a producer say of its batches."""
+
+    batch_size: int
+    linger_ms: int
+    delivery_timeout_ms: int
+    request_size: int
+    attempts: int
+    in_flight: int
+    is_idempotent: bool
+
+
+@final
+@dataclass(frozen=True, slots=True)
+class Identity:
+    """What leaders know an idempotent producer by."""
+
+    producer_id: int = NO_PRODUCER_ID
+    epoch: int = NO_PRODUCER_EPOCH
+
+
+@final
+class Accumulator:
+    """Gives out the batches that `intake` fills."""
+
+    def __init__(self, limits: Limits) -> None:
+        self._limits = limits
+        self.intake = BatchIntake(limits.batch_size)
+        self._queues = self.intake.queues
+        self.counters = Counters()
+        # Called whenever a batch is done, in whichever way.
+        self.on_end: Callable[[], object] = lambda: None
+        self.identity = Identity()
+        # A gap in the sequence numbers that only a new epoch closes.
+        self.needs_new_epoch = False
+        self.is_hurried = False
+        # Of transactions: whether the open one has sent any, and why it cannot be committed any more.
+        self.has_sent = False
+        self.transaction_error: ClientError | None = None
+        # What the refusal of a batch means for the user, which depends on the transaction.
+        self.explained: Callable[[Refused], ClientError] = lambda refusal: refusal
+
+    @property
+    def bytes_held(self) -> int:
+        """What counts for `buffer.memory`."""
+        return self.intake.bytes_held
+
+    @property
+    def is_empty(self) -> bool:
+        return not any(queue.waiting or queue.in_flight for queue in self._queues.values())
+
+    @property
+    def is_anything_in_flight(self) -> bool:
+        return any(queue.in_flight for queue in self._queues.values())
+
+    @property
+    def wants_identity(self) -> bool:
+        """Whether batches wait for a producer id or a new epoch."""
+        return self.identity.producer_id < 0 or self.needs_new_epoch
+
+    @property
+    def is_anything_unsettled(self) -> bool:
+        """Whether a batch has a number and may have arrived with it: a new identity would have it written twice."""
+        return any(queue.in_flight or queue.first_sequence() != NO_SEQUENCE for queue in self._queues.values())
+
+    def queue_size(self, partition: TopicPartition) -> int:
+        """How many batches of a partition are not done."""
+        queue = self._queues.get(partition)
+        return 0 if queue is None else len(queue.waiting) + len(queue.in_flight)
+
+    def partitions_waiting(self) -> Iterator[TopicPartition]:
+        """The partitions for which something waits."""
+        return (partition for partition, queue in self._queues.items() if queue.waiting)
+
+    # What leaves
+
+    def next_wake_ms(self, now_ms: int) -> int | None:
+        """When a batch that may not leave yet may, or has to be given up; None where nothing waits."""
+        times = [self._ready_at_ms(queue) for queue in self._queues.values() if queue.waiting]
+        # What could have left by its time, and has not, waits for a response or an identity, and whoever brings that wakes the sender.
+        return min(time if time > now_ms else now_ms + HELD_BACK_MS for time in times) if times else None
+
+    def next_expiry_ms(self) -> int | None:
+        """When the next batch that waits has waited for too long; None where nothing waits."""
+        created_ms = [queue.waiting[0].created_ms for queue in self._queues.values() if queue.waiting]
+        return min(created_ms) + self._limits.delivery_timeout_ms if created_ms else None
+
+    def _ready_at_ms(self, queue: PartitionQueue) -> int:
+        first = queue.waiting[0]
+        if first.attempts:
+            return first.retry_at_ms
+        is_due = self.is_hurried or len(queue.waiting) > 1 or first.size >= queue.batch_size
+        return 0 if is_due else first.created_ms + self._limits.linger_ms
+
+    def drain(self, partitions: Iterable[TopicPartition], now_ms: int) -> list[PendingBatch]:
+        """What goes into the next request to the leader of `partitions`: at most one batch for each. They are on their way now."""
+        if self._limits.is_idempotent and self.identity.producer_id == NO_PRODUCER_ID:
+            return []
+        taken: list[PendingBatch] = []
+        size = 0
+        for partition in partitions:
+            queue = self._queues.get(partition)
+            batch = None if queue is None else self._next_of(queue)
+            if queue is None or batch is None or not self._may_leave(queue, batch, now_ms):
+                continue
+            if taken and size + batch.size > self._limits.request_size:
+                break
+            size += batch.size
+            taken.append(batch)
+            queue.waiting.remove(batch)
+            queue.in_flight.append(batch)
+            self._number(queue, batch)
+            batch.attempts += 1
+            self.has_sent = True
+        # Whoever comes now has to hurry them again.
+        self.is_hurried = self.is_hurried and any(queue.waiting for queue in self._queues.values())
+        return taken
+
+    def _next_of(self, queue: PartitionQueue) -> PendingBatch | None:
+        """The batch that leaves next. Until there is a new epoch only those do that have a number, and may have arrived with it."""
+        if not self.needs_new_epoch:
+            return queue.waiting[0] if queue.waiting else None
+        return next((batch for batch in queue.waiting if batch.base_sequence != NO_SEQUENCE), None)
+
+    def _may_leave(self, queue: PartitionQueue, first: PendingBatch, now_ms: int) -> bool:
+        if (first.retry_at_ms if first.attempts else self._ready_at_ms(queue)) > now_ms:
+            return False
+        if not self._limits.is_idempotent:
+            return self._limits.in_flight > 1 or not queue.in_flight
+        if first.base_sequence != NO_SEQUENCE:
+            return first.base_sequence == queue.first_sequence()
+        if queue.in_flight and queue.known_producer_id != self.identity.producer_id:
+            # A leader takes any number from a producer that it does not know. So the second batch could overtake the first, where that one
+            # went to another broker, or to the same before it knew that it leads.
+            return False
+        return len(queue.in_flight) < IN_FLIGHT_MAX
+
+    def _number(self, queue: PartitionQueue, batch: PendingBatch) -> None:
+        if self._limits.is_idempotent and batch.base_sequence == NO_SEQUENCE:
+            batch.producer_id, batch.producer_epoch = self.identity.producer_id, self.identity.epoch
+            batch.base_sequence = queue.next_sequence
+            queue.next_sequence = (queue.next_sequence + batch.record_count) % SEQUENCES
+
+    # What comes back
+
+    def written(self, batch: PendingBatch, base_offset: int, log_append_time_ms: int) -> None:
+        """The leader has the batch, and so have the replicas that `acks` asks for."""
+        self._leave_flight(batch)
+        self._queues[batch.partition].known_producer_id = batch.producer_id
+        self._done(batch)
+        counters = self.counters
+        counters.records += batch.record_count
+        counters.bytes += batch.size
+        counters.batches += 1
+        batch.succeed(base_offset, log_append_time_ms)
+
+    def refused(self, batch: PendingBatch, code: int, message: str | None, now_ms: int, backoff_ms: int) -> None:
+        """The leader said no: the batch is tried again, or given up."""
+        if code == ErrorCode.DUPLICATE_SEQUENCE_NUMBER:
+            self.written(batch, UNKNOWN_OFFSET, -1)
+            return
+        if code in _LOST_TRACK and self._limits.is_idempotent and not batch.is_transactional:
+            queue = self._queues[batch.partition]
+            # Where one before it failed, the gap is no more than that. Otherwise leader and producer disagree for good.
+            is_first = batch.base_sequence == queue.first_sequence()
+            self.needs_new_epoch = self.needs_new_epoch or is_first
+            self.again(batch, now_ms, backoff_ms, Refused(code, message))
+            if is_first:
+                # The leader does not have it, so it can be numbered anew.
+                batch.base_sequence = NO_SEQUENCE
+        elif code in _TOO_LARGE and batch.record_count > 1:
+            self._split(batch)
+        elif error_entry(code).retriable:
+            self.again(batch, now_ms, backoff_ms, Refused(code, message))
+        else:
+            self.give_up(batch, self.explained(Refused(code, message)), is_settled=True)
+
+    def again(self, batch: PendingBatch, now_ms: int, backoff_ms: int, error: ClientError) -> None:
+        """It may not have arrived: back to its place in the queue, unless it has been tried for long enough."""
+        if batch.attempts > self._limits.attempts:
+            self.give_up(batch, error, is_settled=isinstance(error, Refused))
+            return
+        if now_ms - batch.created_ms >= self._limits.delivery_timeout_ms:
+            self.give_up(batch, self._too_late(error), is_settled=isinstance(error, Refused))
+            return
+        self._leave_flight(batch)
+        self.counters.retries += 1
+        batch.retry_at_ms = now_ms + backoff_ms
+        batch.last_error = error
+        self._put_back(self._queues[batch.partition], batch)
+
+    def _split(self, batch: PendingBatch) -> None:
+        """The leader has none of its records, and may take them in two batches."""
+        queue = self._queues[batch.partition]
+        self._leave_flight(batch)
+        self.counters.retries += 1
+        first, second = halves(batch)
+        self.intake.bytes_held += first.size + second.size - batch.size
+        # The next ones would be refused as well.
+        queue.batch_size = min(queue.batch_size, batch.size // 2)
+        self._put_back(queue, second)
+        self._put_back(queue, first)
+
+    def _put_back(self, queue: PartitionQueue, batch: PendingBatch) -> None:
+        """Those that were sent before it are before it again, in whichever order they come back."""
+        position = 0
+        while position < len(queue.waiting) and self._is_before(queue, queue.waiting[position], batch):
+            position += 1
+        queue.waiting.insert(position, batch)
+
+    def _is_before(self, queue: PartitionQueue, one: PendingBatch, other: PendingBatch) -> bool:
+        if not one.attempts or other.base_sequence == NO_SEQUENCE:
+            return False
+        greatest = queue.next_sequence
+        return (greatest - one.base_sequence) % SEQUENCES > (greatest - other.base_sequence) % SEQUENCES
+
+    def expire(self, now_ms: int) -> None:
+        """Give up what has waited for `delivery.timeout.ms`."""
+        for queue in self._queues.values():
+            while queue.waiting and now_ms - queue.waiting[0].created_ms >= self._limits.delivery_timeout_ms:
+                batch = queue.waiting.popleft()
+                self._done(batch)
+                # It may have arrived, and those behind it have numbers that follow its own.
+                self.needs_new_epoch = self.needs_new_epoch or batch.base_sequence != NO_SEQUENCE
+                self._miss(batch, self._too_late(batch.last_error))
+
+    def drop_waiting(self, error: ClientError) -> None:
+        """The transaction is aborted, and takes with it what has not been sent."""
+        for queue in self._queues.values():
+            while queue.waiting:
+                batch = queue.waiting.popleft()
+                self.needs_new_epoch = self.needs_new_epoch or batch.base_sequence != NO_SEQUENCE
+                self._done(batch)
+                self._fail(batch, error)
+
+    def give_up_all(self, error: ClientError) -> None:
+        """Nothing more can be sent, or an aborted transaction takes it with it."""
+        for queue in self._queues.values():
+            for batch in (*queue.waiting, *queue.in_flight):
+                if batch.base_sequence != NO_SEQUENCE:
+                    self.needs_new_epoch = True
+                self._done(batch)
+                self._fail(batch, error)
+            queue.waiting.clear()
+            queue.in_flight.clear()
+
+    def take_identity(self, identity: Identity) -> None:
+        """A new producer id or epoch: whatever has a number is numbered anew when it leaves. Nothing may be on its way."""
+        self.identity = identity
+        self.needs_new_epoch = False
+        for queue in self._queues.values():
+            queue.next_sequence = 0
+            for batch in queue.waiting:
+                batch.base_sequence = NO_SEQUENCE
+
+    def _too_late(self, error: ClientError | None) -> ClientError:
+        seconds = self._limits.delivery_timeout_ms / 1_000
+        return DeadlinePassed(
+            f"not delivered within {seconds:g} s (delivery.timeout.ms)" + (f"; the last error was {error}" if error else "")
+        )
+
+    def give_up(self, batch: PendingBatch, error: ClientError, *, is_settled: bool = True) -> None:
+        """Nothing will be tried any more. `is_settled`: the leader has said that it does not have it, so its number is free again."""
+        queue = self._queues[batch.partition]
+        self._leave_flight(batch)
+        if batch.base_sequence != NO_SEQUENCE:
+            is_last = (batch.base_sequence + batch.record_count) % SEQUENCES == queue.next_sequence
+            if is_settled and is_last:
+                queue.next_sequence = batch.base_sequence
+            else:
+                self.needs_new_epoch = True
+        self._done(batch)
+        self._miss(batch, error)
+
+    def _leave_flight(self, batch: PendingBatch) -> None:
+        queue = self._queues[batch.partition]
+        if batch in queue.in_flight:
+            queue.in_flight.remove(batch)
+
+    def _miss(self, batch: PendingBatch, error: ClientError) -> None:
+        """A transaction without these records must not count."""
+        if batch.is_transactional:
+            self.transaction_error = self.transaction_error or error
+        self._fail(batch, error)
+
+    def _fail(self, batch: PendingBatch, error: ClientError) -> None:
+        self.counters.errors += batch.record_count
+        batch.fail(error)
+
+    def _done(self, batch: PendingBatch) -> None:
+        self.intake.bytes_held -= batch.size
+        self.on_end()
+
+
+def by_leader(partitions: Iterable[TopicPartition], leader_of: Mapping[TopicPartition, int]) -> dict[int, list[TopicPartition]]:
+    """The partitions of each broker; those whose leader is not known are left out."""
+    found: dict[int, list[TopicPartition]] = {}
+    for partition in partitions:
+        leader = leader_of.get(partition)
+        if leader is not None:
+            found.setdefault(leader, []).append(partition)
+    return found

@@ -1,0 +1,212 @@
+"""A batch of records for one partition on its way: filled, closed, sent, perhaps sent again, and in the end written or given up.
+
+Records are encoded as they come, so that a closed batch only lacks its header. Large values are not copied before that. Those who wait for
+a record wait for its batch: `listeners` are called once, when `is_done`. mypyc compiles this module; it also runs as it stands.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Final, final
+
+from librt.strings import BytesWriter
+from mypy_extensions import i64, u8
+
+from odradek.base.errors import Misuse
+from odradek.base.identifiers import NO_PRODUCER_ID, NO_TIMESTAMP, TopicPartition
+from odradek.client.errors import ClientError
+from odradek.client.producer.core.line_block import LineBlock
+from odradek.client.producer.core.record_parts import encode_headers, part_size, write_part, write_zigzag, zigzag_size
+from odradek.records.builder import NO_PRODUCER_EPOCH, NO_SEQUENCE, batch_of_pieces
+from odradek.records.compression import Codec, compress
+from odradek.records.header import HEADER_SIZE, TRANSACTIONAL_FLAG
+from odradek.records.plain_batch import NULL_SIZE, varint_size, write_varint
+from odradek.records.record import Header
+
+UNKNOWN_OFFSET: Final = -1
+# Length, attributes, deltas, sizes of key and value, count of headers: what a record takes beside its bytes, at most.
+RECORD_OVERHEAD_MAX: Final = 36
+# A value from this size on stays where it is until the batch is sent: to remember it costs less than to copy it.
+PIECE_BYTES_MIN: Final[i64] = 512
+_INT64_MAX: Final = (1 << 63) - 1
+_NO_HEADERS: Final = b"\0"
+
+
+@final
+class PendingBatch:
+    """Filled by `append` until `encode`; from then on only its fate changes. One that was split has the fate of its `parts`."""
+
+    __slots__ = (
+        "_body",
+        "_pieces",
+        "attempts",
+        "base_offset",
+        "base_sequence",
+        "base_timestamp",
+        "created_ms",
+        "error",
+        "is_done",
+        "is_transactional",
+        "last_error",
+        "listeners",
+        "log_append_time_ms",
+        "max_timestamp",
+        "partition",
+        "parts",
+        "producer_epoch",
+        "producer_id",
+        "record_count",
+        "retry_at_ms",
+        "size",
+    )
+
+    def __init__(self, partition: TopicPartition, now_ms: int) -> None:
+        self.partition = partition
+        self.created_ms = now_ms
+        # The records: what is closed, and behind it what is still written to.
+        self._pieces: list[bytes] = []
+        self._body = BytesWriter()
+        self.record_count = 0
+        self.base_timestamp = 0
+        self.max_timestamp = NO_TIMESTAMP
+        # Of the records as they came: what counts for `buffer.memory`.
+        self.size = HEADER_SIZE
+        self.attempts = 0
+        self.retry_at_ms = 0
+        self.producer_id = NO_PRODUCER_ID
+        self.producer_epoch = NO_PRODUCER_EPOCH
+        self.base_sequence = NO_SEQUENCE
+        self.is_transactional = False
+        self.is_done = False
+        self.base_offset = UNKNOWN_OFFSET
+        self.log_append_time_ms = NO_TIMESTAMP
+        # Why it was given up, and why it had to be tried again.
+        self.error: ClientError | None = None
+        self.last_error: ClientError | None = None
+        self.parts: tuple[PendingBatch, ...] = ()
+        self.listeners: list[Callable[[], object]] = []
+
+    def append(self, key: bytes | None, value: bytes | None, timestamp_ms: int, headers: Sequence[Header]) -> int:
+        """Add a record; its number in the batch.
+
+        Raises:
+            Misuse: a header or a timestamp cannot be written.
+        """
+        index = self.record_count
+        if index == 0:
+            self.base_timestamp = timestamp_ms
+        since_first = timestamp_ms - self.base_timestamp
+        if not -_INT64_MAX <= since_first <= _INT64_MAX:
+            raise Misuse(f"{timestamp_ms} is no timestamp")
+        delta: i64 = since_first
+        encoded_headers = encode_headers(headers) if headers else _NO_HEADERS
+        # A byte of attributes comes first.
+        size: i64 = 1 + zigzag_size(delta) + varint_size(index) + part_size(key) + part_size(value) + len(encoded_headers)
+        body = self._body
+        write_varint(body, size)
+        body.append(u8(0))
+        write_zigzag(body, delta)
+        write_varint(body, index)
+        write_part(body, key)
+        if value is None or len(value) < PIECE_BYTES_MIN:
+            write_part(body, value)
+        else:
+            write_varint(body, len(value))
+            self._close_piece()
+            self._pieces.append(value)
+        body.write(encoded_headers)
+        self.size += varint_size(size) + size
+        self.record_count = index + 1
+        if timestamp_ms > self.max_timestamp:
+            self.max_timestamp = timestamp_ms
+        return index
+
+    def append_lines(self, lines: LineBlock, timestamp_ms: int, size_max: i64, record_size_max: i64) -> int:
+        """Add the next lines, each the value of a record of this time; how many.
+
+        The first that would make the batch larger than `size_max`, or is larger than `record_size_max` itself, stays in `lines`. There has
+        to be a record already.
+        """
+        body = self._body
+        first_index: i64 = self.record_count
+        assert first_index > 0, "the time of the first record is that of the batch"
+        delta: i64 = timestamp_ms - self.base_timestamp
+        # Attributes, no key, no headers.
+        constant_size: i64 = 3 + zigzag_size(delta)
+        index = first_index
+        left: i64 = size_max - self.size
+        while True:
+            line = lines.take()
+            if line is None:
+                break
+            length: i64 = len(line)
+            if length + RECORD_OVERHEAD_MAX > min(left, record_size_max):
+                lines.put_back(line)
+                break
+            size = constant_size + varint_size(index) + varint_size(length) + length
+            left -= size + varint_size(size)
+            write_varint(body, size)
+            body.append(u8(0))
+            write_zigzag(body, delta)
+            write_varint(body, index)
+            body.append(NULL_SIZE)
+            write_varint(body, length)
+            # Copied at once: the memory of the line is that of the next one, and still near the processor.
+            body.write(line)
+            body.append(u8(0))
+            index += 1
+        self.size = size_max - left
+        self.record_count = index
+        if index > first_index and timestamp_ms > self.max_timestamp:
+            self.max_timestamp = timestamp_ms
+        return index - first_index
+
+    def _close_piece(self) -> None:
+        self._pieces.append(self._body.getvalue())
+        self._body.truncate(0)
+
+    def encode(self, codec: Codec, level: int | None) -> bytearray:
+        """The batch as it is sent, with the producer's identity as it is now."""
+        self._close_piece()
+        return batch_of_pieces(
+            self._pieces if codec is Codec.NONE else (compress(codec, b"".join(self._pieces), level),),
+            attributes=int(codec) | (TRANSACTIONAL_FLAG if self.is_transactional else 0),
+            base_timestamp=self.base_timestamp,
+            max_timestamp=self.max_timestamp,
+            producer_id=self.producer_id,
+            producer_epoch=self.producer_epoch,
+            base_sequence=self.base_sequence,
+            record_count=self.record_count,
+        )
+
+    def succeed(self, base_offset: int, log_append_time_ms: int) -> None:
+        """The records are written."""
+        self.base_offset = base_offset
+        self.log_append_time_ms = log_append_time_ms
+        self._finish()
+
+    def fail(self, error: ClientError) -> None:
+        """The records are given up. After an error of the connection they may be written all the same."""
+        self.error = error
+        self._finish()
+
+    def replace(self, first: PendingBatch, second: PendingBatch) -> None:
+        """These two have the records from now on."""
+        self.parts = (first, second)
+        self._pieces = []
+        self._body = BytesWriter()
+        first.listeners.append(self._on_part)
+        second.listeners.append(self._on_part)
+
+    def _on_part(self) -> None:
+        first, second = self.parts
+        if first.is_done and second.is_done:
+            self.error = first.error or second.error
+            self._finish()
+
+    def _finish(self) -> None:
+        if not self.is_done:
+            self.is_done = True
+            listeners, self.listeners = self.listeners, []
+            for listener in listeners:
+                listener()

@@ -1,0 +1,29 @@
+"""A batch that its leader finds too large goes on as two (`ProducerBatch.split`, KIP-126)."""
+
+from __future__ import annotations
+
+from odradek.client.producer.core.batch_intake import SEQUENCES
+from odradek.client.producer.core.pending_batch import PendingBatch
+from odradek.records.batch import decode_records
+from odradek.records.builder import NO_SEQUENCE
+from odradek.records.compression import Codec
+
+
+def halves(batch: PendingBatch) -> tuple[PendingBatch, PendingBatch]:
+    """Two batches with the records of `batch`, and its sequence numbers if it has any. It is done when both are."""
+    assert batch.record_count > 1, "a record cannot be split"
+    records = decode_records(bytes(batch.encode(Codec.NONE, None)))
+    middle = len(records) // 2
+    first, second = PendingBatch(batch.partition, batch.created_ms), PendingBatch(batch.partition, batch.created_ms)
+    for part, own in ((first, records[:middle]), (second, records[middle:])):
+        for record in own:
+            part.append(record.key, record.value, record.timestamp, record.headers)
+        # A batch that was tried takes no more records.
+        part.attempts = batch.attempts
+        part.is_transactional = batch.is_transactional
+        part.producer_id, part.producer_epoch = batch.producer_id, batch.producer_epoch
+        if batch.base_sequence != NO_SEQUENCE:
+            # Beyond the greatest number they begin anew.
+            part.base_sequence = (batch.base_sequence + own[0].offset) % SEQUENCES
+    batch.replace(first, second)
+    return first, second

@@ -1,0 +1,36 @@
+"""Code of the user that sees every record of a producer on its way (KIP-42)."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Sequence
+from typing import Any, Protocol
+
+from odradek.client.errors import ClientError
+from odradek.client.producer.delivery import Delivery, RecordMetadata
+
+log = logging.getLogger("odradek.client")
+
+
+class Interceptor(Protocol):
+    """Sees every record on its way (KIP-42)."""
+
+    def on_send(self, topic: str, key: Any, value: Any) -> tuple[Any, Any]:
+        """The key and value to send instead."""
+        ...
+
+    def on_acknowledgement(self, metadata: RecordMetadata | None, error: ClientError | None) -> None: ...
+
+
+async def tell_acknowledged(interceptors: Sequence[Interceptor], delivery: Delivery) -> None:
+    """Wait until the record is written or given up, and tell them."""
+    metadata, error = None, None
+    try:
+        metadata = await delivery
+    except ClientError as failure:
+        error = failure
+    for interceptor in interceptors:
+        try:
+            interceptor.on_acknowledgement(metadata, error)
+        except Exception:  # the user's code, of which the records know nothing
+            log.exception("an interceptor failed")

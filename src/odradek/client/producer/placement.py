@@ -1,0 +1,475 @@
+"""From a record to its partition: by its key, by the user's own rule, or where there is room; and what waits for its topic or partition.
+
+It runs for each record, so mypyc compiles it; it also runs as it stands.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections import deque
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any, Final, final
+
+from mypy_extensions import mypyc_attr
+
+from odradek.base.error_codes import ErrorCode, error_entry
+from odradek.base.errors import Misuse
+from odradek.base.identifiers import TopicPartition
+from odradek.client.connection.core.cluster import NO_LEADER, TopicDescription
+from odradek.client.connection.topic_leaders import TopicLeaders
+from odradek.client.errors import ClientError, DeadlinePassed, Refused
+from odradek.client.producer.core.absent_partitions import why_absent
+from odradek.client.producer.core.accumulator import Accumulator
+from odradek.client.producer.core.batch_intake import PartitionQueue
+from odradek.client.producer.core.line_block import LineBlock
+from odradek.client.producer.core.partitioner import RoundRobin, StickyPartition, partition_of_key
+from odradek.client.producer.core.pending_batch import RECORD_OVERHEAD_MAX, PendingBatch
+from odradek.client.producer.core.record_parts import NO_HEADERS, Headers, as_bytes, headers_of
+from odradek.client.producer.delivery import Delivery
+from odradek.client.serialization import PairSerializer, Serializer
+from odradek.config.client.producer_settings import MAX_REQUEST_SIZE
+from odradek.records.record import Header
+
+# The partition of a record: topic, bytes of the key, how many partitions there are. None leaves it to the producer.
+Partitioner = Callable[[str, bytes | None, int], int | None]
+# Then others of the loop have their turn, and what is there leaves.
+PLACED_AT_ONCE: Final = 5_000
+# What a record waits for whose topic is not known at all.
+ANY_PARTITION: Final = -1
+
+
+# Thousands may wait, and the garbage collector need not look at each: a producer that ends lets go of them.
+@final
+@mypyc_attr(acyclic=True)
+class WaitingRecord:
+    """A record whose topic or partition is not known yet."""
+
+    __slots__ = ("delivery", "headers", "key", "partition", "size", "timestamp_ms", "until_s", "value")
+
+    def __init__(
+        self,
+        key: bytes | None,
+        value: bytes | None,
+        partition: int | None,
+        headers: Sequence[Header],
+        timestamp_ms: int,
+        size: int,
+        delivery: Delivery,
+        until_s: float,
+    ) -> None:
+        self.key = key
+        self.value = value
+        self.partition = partition
+        self.headers = headers
+        self.timestamp_ms = timestamp_ms
+        self.size = size
+        self.delivery = delivery
+        self.until_s = until_s
+
+
+@final
+class TopicPlaces:
+    """The queues of one topic, as long as nothing new is known of it."""
+
+    __slots__ = ("available", "chooser", "count", "queue_sizes", "queues")
+
+    def __init__(
+        self,
+        queues: dict[int, PartitionQueue],
+        available: Sequence[int],
+        chooser: StickyPartition | RoundRobin,
+        queue_sizes: Callable[[], Sequence[int]],
+    ) -> None:
+        self.queues = queues
+        self.count = len(queues)
+        self.available = available
+        self.chooser = chooser
+        self.queue_sizes = queue_sizes
+
+    def no_partition(self, topic: str, index: int) -> ClientError:
+        """A record cannot go where somebody wants it, and never will."""
+        return ClientError(f"topic {topic} has the partitions 0 to {self.count - 1}, and not {index}")
+
+
+@final
+class RecordPlacement:
+    """Puts records into the accumulator. `bytes_waiting` are those of records whose topic or partition is not known yet."""
+
+    __slots__ = (
+        "_accumulator",
+        "_are_keys_ignored",
+        "_buffer_size",
+        "_choosers",
+        "_hurry",
+        "_intake",
+        "_is_adaptive",
+        "_is_in_turn",
+        "_key_serializer",
+        "_leaders",
+        "_loop",
+        "_now_ms",
+        "_pair_serializer",
+        "_partitioner",
+        "_places",
+        "_record_size_max",
+        "_rng",
+        "_sticky_bytes",
+        "_time_ns",
+        "_value_serializer",
+        "_wait_s",
+        "_waiting",
+        "_wake",
+        "bytes_waiting",
+    )
+
+    def __init__(
+        self,
+        accumulator: Accumulator,
+        leaders: TopicLeaders,
+        *,
+        sticky_bytes: int,
+        record_size_max: int,
+        buffer_size: int,
+        are_keys_ignored: bool,
+        is_adaptive: bool,
+        is_in_turn: bool,
+        partitioner: Partitioner | None,
+        key_serializer: Serializer | None,
+        value_serializer: Serializer | None,
+        pair_serializer: PairSerializer | None,
+        wait_s: float,
+        now_ms: Callable[[], int],
+        time_ns: Callable[[], int],
+        rng: random.Random,
+        hurry: Callable[[], None],
+        wake: Callable[[], None],
+    ) -> None:
+        """Who waits for a delivery calls `hurry`; `wake` is called when a batch has begun or is full."""
+        self.bytes_waiting = 0
+        self._accumulator = accumulator
+        self._intake = accumulator.intake
+        self._leaders = leaders
+        # Looking for the running one costs a system call.
+        self._loop = asyncio.get_running_loop()
+        self._sticky_bytes = sticky_bytes
+        self._record_size_max = record_size_max
+        self._buffer_size = buffer_size
+        self._are_keys_ignored = are_keys_ignored
+        self._is_adaptive = is_adaptive
+        self._is_in_turn = is_in_turn
+        self._partitioner = partitioner
+        self._key_serializer = key_serializer
+        self._value_serializer = value_serializer
+        self._pair_serializer = pair_serializer
+        self._wait_s = wait_s
+        self._now_ms = now_ms
+        self._time_ns = time_ns
+        self._rng = rng
+        self._hurry = hurry
+        self._wake = wake
+        self._places: dict[str, TopicPlaces] = {}
+        self._choosers: dict[str, StickyPartition | RoundRobin] = {}
+        # In the order in which somebody began to wait, so that records of one partition are placed as they came.
+        self._waiting: dict[TopicPartition, deque[WaitingRecord]] = {}
+
+    @property
+    def is_waiting(self) -> bool:
+        """Whether records wait for their topic or partition."""
+        return bool(self._waiting)
+
+    def send(
+        self, topic: str, key: Any, value: Any, partition: int | None, headers: Headers | None, timestamp_ms: int | None
+    ) -> Delivery | None:
+        """Place a record, or keep it until its topic and partition are known; None where there is no room for it.
+
+        Raises:
+            Misuse: it is too large, or cannot be written.
+        """
+        named: Sequence[Header] = headers_of(headers) if headers else NO_HEADERS
+        if self._pair_serializer is None:
+            key_bytes = as_bytes(key) if self._key_serializer is None else self._key_serializer(topic, key)
+            value_bytes = as_bytes(value) if self._value_serializer is None else self._value_serializer(topic, value)
+        else:
+            changeable = list(named)
+            key_bytes, value_bytes = self._pair_serializer(topic, key, value, changeable)
+            named = changeable
+        size = self._size_of(key_bytes, value_bytes)
+        if self._intake.bytes_held + self.bytes_waiting + size > self._buffer_size:
+            return None
+        if timestamp_ms is None:
+            timestamp_ms = self._time_ns() // 1_000_000
+        delivery = Delivery(timestamp_ms, self._hurry)
+        places = self._places_of(topic)
+        if places is None:
+            until_s: float = self._loop.time() + self._wait_s
+            record = WaitingRecord(key_bytes, value_bytes, partition, named, timestamp_ms, size, delivery, until_s)
+            self._keep(TopicPartition(topic, ANY_PARTITION), record)
+        else:
+            self._place(topic, places, key_bytes, value_bytes, partition, named, timestamp_ms, size, delivery, None)
+        return delivery
+
+    def send_all(
+        self,
+        topic: str,
+        items: Iterator[Any],
+        *,
+        are_pairs: bool,
+        headers: Headers | None,
+        into: set[PendingBatch],
+        late: list[Delivery],
+    ) -> int:
+        """Place some of the values that come, or pairs of key and value, without a delivery for each: `into` gets their batches.
+
+        A record whose partition is not known is the last: `late` gets its delivery, to be awaited before the next call.
+
+        How many were placed; none where the topic is not known, nothing more comes, or the buffer is full, which the last may exceed.
+
+        Raises:
+            Misuse: a record is too large, or cannot be written.
+            ClientError: there can be no such partition.
+        """
+        places = self._places_of(topic)
+        if places is None or not self.has_room:
+            return 0
+        timestamp_ms = self._time_ns() // 1_000_000
+        if isinstance(items, LineBlock) and not (are_pairs or headers or self._has_rules_for_records):
+            chooser = places.chooser
+            if isinstance(chooser, StickyPartition):
+                count = self._send_lines(places, chooser, items, timestamp_ms, into)
+                self._wake()
+                return count
+        named = headers_of(headers) if headers else NO_HEADERS
+        last: PendingBatch | None = None
+        count = 0
+        for item in items:
+            # A pair is only made where there is one.
+            key, value = None, item
+            if are_pairs:
+                key, value = item
+            key_bytes: bytes | None = None
+            if key is not None or self._key_serializer is not None:
+                key_bytes = as_bytes(key) if self._key_serializer is None else self._key_serializer(topic, key)
+            value_bytes = as_bytes(value) if self._value_serializer is None else self._value_serializer(topic, value)
+            size = self._size_of(key_bytes, value_bytes)
+            index = self._partition_of(topic, places, key_bytes, None, size)
+            queue = places.queues.get(index)
+            if queue is None:
+                if index < 0:
+                    raise places.no_partition(topic, index)
+                delivery = Delivery(timestamp_ms, self._hurry)
+                self._place(topic, places, key_bytes, value_bytes, index, named, timestamp_ms, size, delivery, None)
+                late.append(delivery)
+                count += 1
+                break
+            batch, _ = self._intake.append(queue, self._now_ms, timestamp_ms, key_bytes, value_bytes, named, size)
+            if batch is not last:
+                last = batch
+                into.add(batch)
+            count += 1
+            if count == PLACED_AT_ONCE or not self.has_room:
+                break
+        self._wake()
+        return count
+
+    @property
+    def _has_rules_for_records(self) -> bool:
+        """Whether somebody wants to see each record."""
+        return self._key_serializer is not None or self._value_serializer is not None or self._partitioner is not None
+
+    def _send_lines(
+        self, places: TopicPlaces, chooser: StickyPartition, lines: LineBlock, timestamp_ms: int, into: set[PendingBatch]
+    ) -> int:
+        """Place the lines of a block, each the value of a record, a batch at a time; how many.
+
+        Raises:
+            Misuse: one is too large. It stays in `lines`.
+        """
+        intake = self._intake
+        count = 0
+        while self.has_room:
+            line = lines.take()
+            if line is None:
+                break
+            try:
+                size = self._size_of(None, line)
+            except Misuse:
+                lines.put_back(line)
+                raise
+            queue = places.queues[chooser.take(size, places.available, places.queue_sizes)]
+            batch, _ = intake.append(queue, self._now_ms, timestamp_ms, None, line, NO_HEADERS, size)
+            into.add(batch)
+            before = batch.size
+            room = self._buffer_size - intake.bytes_held - self.bytes_waiting
+            count += 1 + intake.append_lines(queue, batch, lines, timestamp_ms, before + room, self._record_size_max)
+            # What is left over of a full batch's bytes is not worth a batch of its own.
+            chooser.spend(self._sticky_bytes if lines.is_ahead else batch.size - before)
+        return count
+
+    @property
+    def has_room(self) -> bool:
+        """Whether `buffer.memory` is not used up."""
+        return self._intake.bytes_held + self.bytes_waiting < self._buffer_size
+
+    def on_topics(self) -> None:
+        """Something new is known of the topics."""
+        self._places.clear()
+        for wanted in list(self._waiting):
+            topic = wanted.topic
+            described = self._leaders.topic(topic)
+            if described is not None:
+                if wanted.partition == ANY_PARTITION or wanted.partition in described.partitions:
+                    self._place_waiting(wanted)
+            elif (refusal := self.refusal(topic)) is not None:
+                for record in self._take_waiting(wanted):
+                    self._fail(record.delivery, refusal)
+
+    def _place_waiting(self, wanted: TopicPartition) -> None:
+        """What these records have waited for is there; some of those that waited for their topic now wait for their partition."""
+        topic = wanted.topic
+        records = self._take_waiting(wanted)
+        places = self._places_of(topic)
+        assert places is not None, "the topic is known, and nothing waits for it any more"
+        for one in records:
+            try:
+                self._place(
+                    topic, places, one.key, one.value, one.partition, one.headers, one.timestamp_ms, one.size, one.delivery, one.until_s
+                )
+            except Exception as error:  # also what a partitioner of the user raises
+                failure = ClientError(str(error) if isinstance(error, Misuse) else repr(error))
+                failure.__cause__ = error
+                self._fail(one.delivery, failure)
+
+    def give_up_all(self, error: ClientError) -> None:
+        """Nothing more will be sent."""
+        for wanted in list(self._waiting):
+            for record in self._take_waiting(wanted):
+                self._fail(record.delivery, error)
+
+    def refusal(self, topic: str) -> Refused | None:
+        """Why a topic will never be there, if the cluster has said so."""
+        code = self._leaders.error_of(topic)
+        return None if code == ErrorCode.NONE or error_entry(code).retriable else Refused(code)
+
+    def unknown(self, topic: str, wait_s: float | None = None) -> ClientError:
+        """Why a topic cannot be written to; its cause is what the cluster has said of the topic."""
+        code, error = self._leaders.error_of(topic), self._leaders.last_error
+        refusal = None if code == ErrorCode.NONE else Refused(code)
+        within = f"{self._wait_s if wait_s is None else wait_s:g} s"
+        late = DeadlinePassed(
+            f"the partitions of topic {topic} are not known within {within}: {refusal or error or 'no broker has responded'}"
+        )
+        late.__cause__ = refusal
+        return late
+
+    def _fail(self, delivery: Delivery, error: ClientError) -> None:
+        self._accumulator.counters.errors += 1
+        delivery.fail(error)
+
+    def _size_of(self, key: bytes | None, value: bytes | None) -> int:
+        size = RECORD_OVERHEAD_MAX
+        if key is not None:
+            size += len(key)
+        if value is not None:
+            size += len(value)
+        if size > self._record_size_max:
+            raise Misuse(f"the record takes {size} bytes, and {MAX_REQUEST_SIZE.name} is {self._record_size_max}")
+        return size
+
+    def _places_of(self, topic: str) -> TopicPlaces | None:
+        places = self._places.get(topic)
+        if places is not None:
+            return places
+        if TopicPartition(topic, ANY_PARTITION) in self._waiting:
+            return None
+        described = self._leaders.topic(topic)
+        if described is None:
+            return None
+        places = self._places[topic] = self._new_places(topic, described)
+        return places
+
+    def _new_places(self, topic: str, described: TopicDescription) -> TopicPlaces:
+        queues = {index: self._intake.queue_of(TopicPartition(topic, index)) for index in described.partitions}
+        available = [index for index, one in described.partitions.items() if one.leader_id != NO_LEADER] or list(described.partitions)
+        chooser = self._choosers.get(topic)
+        if chooser is None:
+            chooser = self._choosers[topic] = RoundRobin(self._rng) if self._is_in_turn else StickyPartition(self._sticky_bytes, self._rng)
+        among = [queues[index] for index in available] if self._is_adaptive else []
+        return TopicPlaces(queues, available, chooser, lambda: [len(queue.waiting) + len(queue.in_flight) for queue in among])
+
+    def _place(
+        self,
+        topic: str,
+        places: TopicPlaces,
+        key: bytes | None,
+        value: bytes | None,
+        partition: int | None,
+        headers: Sequence[Header],
+        timestamp_ms: int,
+        size: int,
+        delivery: Delivery,
+        until_s: float | None,
+    ) -> None:
+        """`until_s` is when a record is given up that has waited already."""
+        index = self._partition_of(topic, places, key, partition, size)
+        queue = places.queues.get(index)
+        if queue is None:
+            if index < 0:
+                self._fail(delivery, places.no_partition(topic, index))
+                return
+            if until_s is None:
+                until_s = self._loop.time() + self._wait_s
+            self._keep(TopicPartition(topic, index), WaitingRecord(key, value, index, headers, timestamp_ms, size, delivery, until_s))
+            return
+        batch, number = self._intake.append(queue, self._now_ms, timestamp_ms, key, value, headers, size)
+        delivery.place(batch, number)
+        if number == 0 or batch.size >= self._sticky_bytes:
+            self._wake()
+
+    def _partition_of(self, topic: str, places: TopicPlaces, key: bytes | None, partition: int | None, size: int) -> int:
+        if partition is None and self._partitioner is not None:
+            partition = self._partitioner(topic, key, places.count)
+        if partition is not None:
+            return partition
+        if key is not None and not self._are_keys_ignored:
+            return partition_of_key(key, places.count)
+        return places.chooser.take(size, places.available, places.queue_sizes)
+
+    def _keep(self, wanted: TopicPartition, record: WaitingRecord) -> None:
+        waiting = self._waiting.get(wanted)
+        if waiting is None:
+            waiting = self._waiting[wanted] = deque()
+            # One timer for all: the first is the first whose time is over.
+            self._loop.call_at(record.until_s, self._give_up_old, wanted)
+            if wanted.partition != ANY_PARTITION:
+                self._leaders.want(wanted)
+        waiting.append(record)
+        self.bytes_waiting += record.size
+
+    def _take_waiting(self, wanted: TopicPartition) -> deque[WaitingRecord]:
+        records = self._waiting.pop(wanted, deque())
+        self._leaders.want_no_more(wanted)
+        for record in records:
+            self.bytes_waiting -= record.size
+        return records
+
+    def _give_up_old(self, wanted: TopicPartition) -> None:
+        waiting = self._waiting.get(wanted)
+        if waiting is None:
+            return
+        # A timer may come a little early.
+        now_s = self._loop.time() + 0.001
+        while waiting and waiting[0].until_s <= now_s:
+            record = waiting.popleft()
+            self.bytes_waiting -= record.size
+            self._fail(record.delivery, self._too_late(wanted))
+        if waiting:
+            self._loop.call_at(waiting[0].until_s, self._give_up_old, wanted)
+        else:
+            self._take_waiting(wanted)
+
+    def _too_late(self, wanted: TopicPartition) -> ClientError:
+        described = None if wanted.partition == ANY_PARTITION else self._leaders.topic(wanted.topic)
+        if described is None:
+            return self.unknown(wanted.topic)
+        return DeadlinePassed(why_absent(wanted, len(described.partitions), self._wait_s))

@@ -1,0 +1,1 @@
+"""Task, clock and wake-up helpers that the producer and the consumer share."""

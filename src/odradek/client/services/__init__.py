@@ -1,0 +1,1 @@
+"""Group membership and state topics for services such as the schema registry and the Connect worker."""

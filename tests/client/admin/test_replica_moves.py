@@ -1,0 +1,110 @@
+"""What is moved when a broker is drained and when a cluster is balanced."""
+
+from __future__ import annotations
+
+import random
+from collections import Counter
+
+import pytest
+
+from odradek.base.identifiers import TopicPartition
+from odradek.client.admin.core.replica_calls import Reassignment
+from odradek.client.admin.core.replica_moves import Move, moves_under_way, plan_balance, plan_drain, planned_replicas
+from odradek.client.connection.core.cluster import Cluster, PartitionDescription, TopicDescription
+
+FIRST = TopicPartition("orders", 0)
+
+
+def replicas_of(*found: tuple[int, ...], topic: str = "orders") -> dict[TopicPartition, tuple[int, ...]]:
+    """One partition for each tuple of replicas."""
+    return {TopicPartition(topic, index): one for index, one in enumerate(found)}
+
+
+def one_rack(*broker_ids: int) -> dict[int, str | None]:
+    return dict.fromkeys(broker_ids, None)
+
+
+def held(replicas: dict[TopicPartition, tuple[int, ...]], moves: list[Move]) -> dict[TopicPartition, tuple[int, ...]]:
+    """The replicas after the moves."""
+    return replicas | {move.partition: move.after for move in moves}
+
+
+def test_drained_broker_is_replaced_in_its_place_by_those_that_have_the_fewest() -> None:
+    moves = plan_drain(replicas_of((3, 1), (1, 2), (2, 3), (3, 2)), one_rack(1, 2, 4, 5), leaving={3})
+
+    assert [(move.partition.partition, move.after, move.added_ids) for move in moves] == [
+        (0, (4, 1), (4,)),
+        (2, (2, 5), (5,)),
+        (3, (4, 2), (4,)),
+    ]
+
+
+def test_drained_replica_goes_to_a_rack_that_the_others_are_not_in() -> None:
+    racks: dict[int, str | None] = {1: "cellar", 2: "cellar", 4: "attic"}
+    busy = replicas_of((4,), (4,), (4,), topic="busy")
+
+    (move,) = plan_drain(replicas_of((1, 3)) | busy, racks, leaving={3})
+
+    assert move.after == (1, 4)
+
+
+def test_two_brokers_are_drained_at_once() -> None:
+    (move,) = plan_drain(replicas_of((3, 4, 1)), one_rack(1, 2, 5), leaving={3, 4})
+
+    assert move.after == (2, 5, 1)
+
+
+def test_new_broker_gets_its_share_and_nothing_else_moves() -> None:
+    before = replicas_of(*[(1, 2), (2, 3), (3, 1)] * 4)
+
+    moves = plan_balance(before, one_rack(1, 2, 3, 4))
+    after = held(before, moves)
+
+    assert Counter(one for found in after.values() for one in found) == {1: 6, 2: 6, 3: 6, 4: 6}
+    assert Counter(found[0] for found in after.values()) == {1: 3, 2: 3, 3: 3, 4: 3}
+    assert all(move.added_ids in ((4,), ()) for move in moves)
+    assert sum(len(move.added_ids) for move in moves) == 6
+
+
+def test_even_cluster_is_left_alone() -> None:
+    assert plan_balance(replicas_of((1, 2), (2, 3), (3, 1)), one_rack(1, 2, 3)) == []
+
+
+def test_balance_keeps_partitions_in_as_many_racks_as_they_are() -> None:
+    racks: dict[int, str | None] = {1: "cellar", 2: "attic", 3: "attic"}
+    before = replicas_of(*[(1, 2)] * 6)
+
+    after = held(before, plan_balance(before, racks))
+
+    assert all({racks[one] for one in found} == {"cellar", "attic"} for found in after.values())
+    assert Counter(one for found in after.values() for one in found) == {1: 6, 2: 3, 3: 3}
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_plans_are_complete_and_valid_whatever_there_is(seed: int) -> None:
+    rng = random.Random(seed)
+    broker_ids = range(1, rng.randint(5, 9))
+    racks: dict[int, str | None] = {broker_id: rng.choice(["a", "b", "c"]) for broker_id in broker_ids}
+    before = {
+        TopicPartition(rng.choice(["orders", "users"]), index): tuple(rng.sample(broker_ids, rng.randint(1, 3))) for index in range(60)
+    }
+    leaving = rng.choice(broker_ids)
+
+    drained = held(before, plan_drain(before, {one: rack for one, rack in racks.items() if one != leaving}, leaving={leaving}))
+    balanced = held(before, plan_balance(before, racks))
+
+    assert not any(leaving in found for found in drained.values())
+    for after in (drained, balanced):
+        assert all(len(set(found)) == len(before[partition]) for partition, found in after.items())
+    for partition, found in balanced.items():
+        assert len({racks[one] for one in found}) >= len({racks[one] for one in before[partition]})
+
+
+def test_partition_on_its_way_counts_as_arrived() -> None:
+    topic = TopicDescription("orders", False, 0, {0: PartitionDescription(0, 1, (4, 1, 3), 0)})
+    cluster = Cluster({}, {"orders": topic})
+
+    (move,) = moves_under_way(cluster, {FIRST: Reassignment((4,), (3,))})
+
+    assert (move.before, move.after) == ((1, 3), (4, 1))
+    assert planned_replicas(cluster, [move]) == {FIRST: (4, 1)}
