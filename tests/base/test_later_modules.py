@@ -12,7 +12,7 @@ from types import ModuleType
 
 import pytest
 
-from odradek.base.later_modules import LaterModule, put_off
+from odradek.base.lazy_imports import LaterModule, put_off
 
 NAME = "seldom_used_by_tests"
 
@@ -68,7 +68,7 @@ def test_module_that_is_not_there_or_loaded_already_is_left_alone() -> None:
 def test_error_is_logged_with_its_traceback_when_no_descriptor_is_left(tmp_path: Path) -> None:
     program = tmp_path / "program.py"
     program.write_text("""
-from odradek.base.later_modules import NOT_FOR_START, put_off
+from odradek.base.lazy_imports import NOT_FOR_START, put_off
 put_off(*NOT_FOR_START)
 import logging, os, resource, sys
 from odradek.base.structured_log import HumanFormatter, JsonFormatter
@@ -89,7 +89,7 @@ except OSError:
 def test_node_has_no_tls_until_a_connection_needs_it() -> None:
     program = (
         "import sys\n"
-        "from odradek.base.later_modules import ASYNCIO_TLS, NOT_FOR_START, SELDOM_USED, put_off\n"
+        "from odradek.base.lazy_imports import ASYNCIO_TLS, NOT_FOR_START, SELDOM_USED, put_off\n"
         "put_off(*SELDOM_USED, *NOT_FOR_START, ASYNCIO_TLS)\n"
         "import asyncio, odradek.cli.node.up, odradek.broker.main, odradek.broker.assembly\n"
         "from odradek.net.network import SystemNetwork\n"

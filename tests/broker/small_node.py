@@ -13,7 +13,7 @@ from typing import cast
 from odradek.base.clock import ManualClock
 from odradek.base.identifiers import Uuid
 from odradek.broker.access.mutation_quotas import MutationQuotas
-from odradek.broker.access.rights import Access
+from odradek.broker.access.permissions import Access
 from odradek.broker.background import Tasks
 from odradek.broker.cluster_view.auto_topic_creation import AutoTopicCreation
 from odradek.broker.cluster_view.client_endpoints import ClientEndpoints

@@ -116,7 +116,7 @@ def test_everything_that_a_request_can_need_is_loaded_ahead() -> None:
 def test_what_the_command_line_has_put_off_is_loaded_ahead_too() -> None:
     program = """
 import sys
-from odradek.base.later_modules import LaterModule
+from odradek.base.lazy_imports import LaterModule
 from odradek.cli.main import main
 sys.argv = ["odradek", "up", "--help"]
 main()

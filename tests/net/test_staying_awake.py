@@ -10,8 +10,8 @@ from unittest.mock import Mock
 
 import pytest
 
+from odradek.net.busy_poll import SKIPPED_MAX, StayingAwake
 from odradek.net.readiness import HAS_EPOLL, READABLE, EpollReadiness
-from odradek.net.staying_awake import SKIPPED_MAX, StayingAwake
 from odradek.net.turn import Turn
 
 needs_epoll = pytest.mark.skipif(not HAS_EPOLL, reason="this system has no epoll; the loop itself waits")

@@ -7,7 +7,8 @@ from collections.abc import Callable, Sequence
 import pytest
 
 from odradek.base.errors import CorruptRecords
-from odradek.raft import asking, log_following, membership
+from odradek.raft import log_following, membership
+from odradek.raft import outgoing_requests as asking
 from odradek.raft.log_outline import LogOutline, OffsetAndEpoch
 from odradek.raft.replica import Replica
 from odradek.raft.roles.leader import Leader

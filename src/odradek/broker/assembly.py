@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, final
 
 from odradek.base.clock import Clock
 from odradek.base.errors import StorageFailure
-from odradek.base.later_modules import PASSWORD_MODULES, load_now
+from odradek.base.lazy_imports import PASSWORD_MODULES, load_now
 from odradek.broker.access.client_quotas import ClientQuotas
 from odradek.broker.background import Background
 from odradek.broker.configs.dynamic import DynamicConfiguration, SettingsChange

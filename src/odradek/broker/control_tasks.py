@@ -16,7 +16,7 @@ from odradek.net.dialler import Dialler
 
 if TYPE_CHECKING:
     from odradek.broker.access.audit import AuditTrail
-    from odradek.broker.access.rights import Access
+    from odradek.broker.access.permissions import Access
     from odradek.broker.node import Node
 
 

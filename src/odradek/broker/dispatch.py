@@ -21,7 +21,7 @@ from librt.strings import read_i16_be, read_i32_be
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import Misuse, ProtocolViolation, RequestRefused
 from odradek.broker.background import Tasks
-from odradek.broker.handlers import refusals
+from odradek.broker.handlers import unsupported as refusals
 from odradek.broker.handlers.by_key import Handler, handler_on
 from odradek.broker.node import Node
 from odradek.broker.requests.context import RequestContext, context_of

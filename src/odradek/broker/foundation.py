@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from odradek.base.identifiers import NodeId, random_uuid
 from odradek.base.quick_dataclass import dataclass
 from odradek.broker.access.mutation_quotas import MutationQuotas
-from odradek.broker.access.rights import Access
+from odradek.broker.access.permissions import Access
 from odradek.broker.cluster_view.auto_topic_creation import AutoTopicCreation
 from odradek.broker.cluster_view.client_endpoints import ClientEndpoints
 from odradek.broker.configs.dynamic import DynamicConfiguration

@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterator
 from typing import Final
 
 from odradek.base.large_library import keep_descriptors
-from odradek.base.later_modules import NOT_FOR_START, load_now
+from odradek.base.lazy_imports import NOT_FOR_START, load_now
 from odradek.protocol import apis
 
 # More than the other nodes of a usual cluster and somebody who tries something have together.
@@ -31,7 +31,7 @@ OTHERS: Final = (
     "odradek.broker.coordinators.shard_runner",
     "odradek.broker.handlers.delegation_tokens",
     "odradek.broker.handlers.guard",
-    "odradek.broker.logs.cleaner_workshop",
+    "odradek.broker.logs.cleaner_runner",
     "odradek.broker.metrics.pushed_metrics",
     "odradek.broker.transactions.effects",
     "odradek.broker.transactions.markers",

@@ -19,7 +19,7 @@ from odradek.config.settings import Settings
 
 if TYPE_CHECKING:
     from odradek.broker.access.mutation_quotas import MutationQuotas
-    from odradek.broker.access.rights import Access
+    from odradek.broker.access.permissions import Access
     from odradek.broker.cluster_view.auto_topic_creation import AutoTopicCreation
     from odradek.broker.cluster_view.client_endpoints import ClientEndpoints
     from odradek.broker.configs.dynamic import DynamicConfiguration

@@ -30,7 +30,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     if sys.argv[1:2] in NODE_COMMANDS:
         # Before anything imports them: what runs for months does not carry what it never uses.
         with without_collector(is_for_good=True):
-            from odradek.base.later_modules import ASYNCIO_TLS, NOT_FOR_START, SELDOM_USED, put_off
+            from odradek.base.lazy_imports import ASYNCIO_TLS, NOT_FOR_START, SELDOM_USED, put_off
             from odradek.base.own_modules import take_short_way
 
             take_short_way()

@@ -18,7 +18,7 @@ import time
 from collections.abc import Callable
 from typing import Final, Protocol, final
 
-from odradek.net.staying_awake import AWAKE_S_MAX, StayingAwake
+from odradek.net.busy_poll import AWAKE_S_MAX, StayingAwake
 from odradek.net.turn import Turn
 
 if sys.platform == "linux":

@@ -10,7 +10,8 @@ import random
 from collections.abc import Callable
 from typing import Final, assert_never
 
-from odradek.raft import asking, elections, log_following, log_serving, membership
+from odradek.raft import elections, log_following, log_serving, membership
+from odradek.raft import outgoing_requests as asking
 from odradek.raft.control_records import QuorumHistory
 from odradek.raft.effects import Effect, ProposalRefused
 from odradek.raft.election_state import ElectionState

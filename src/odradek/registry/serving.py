@@ -17,8 +17,8 @@ from odradek.registry.core.state import State
 from odradek.registry.leadership import ElectionSettings, Leadership
 from odradek.registry.registry import Registry, Rules
 from odradek.registry.routes.associations import AssociationRoutes
-from odradek.registry.routes.at_once import AnswersAtOnce
 from odradek.registry.routes.compatibility import CompatibilityRoutes
+from odradek.registry.routes.fast_path import AnswersAtOnce
 from odradek.registry.routes.route import is_reading
 from odradek.registry.routes.schemas import SchemaRoutes
 from odradek.registry.routes.server import ServerRoutes

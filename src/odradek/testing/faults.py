@@ -21,7 +21,7 @@ from librt.strings import read_i16_be
 
 from odradek.base.error_codes import ErrorCode
 from odradek.broker.dispatch import REQUEST_HEADER_SIZE_MIN
-from odradek.broker.handlers.refusals import refusal
+from odradek.broker.handlers.unsupported import refusal
 from odradek.broker.requests.context import context_of
 from odradek.broker.requests.response_frame import encode_response
 from odradek.net.frame_connection import FrameConnection, FrameHandler

@@ -21,7 +21,7 @@ import uvicorn
 from starlette.types import ASGIApp
 
 from odradek.base.errors import StartRefused
-from odradek.web.answers_at_once import AtOnce, with_answers_at_once
+from odradek.web.fast_path import AtOnce, with_answers_at_once
 from odradek.web.joined_writes import with_joined_writes
 
 # What a stop waits for responses; more than any route takes.

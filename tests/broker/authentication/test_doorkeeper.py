@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from odradek.base.clock import ManualClock
-from odradek.broker.authentication.doorkeeper import Doorkeeper, LoginRules
+from odradek.broker.authentication.sasl_gate import Doorkeeper, LoginRules
 from odradek.net.frame_connection import FrameConnection, FrameHandler
 from odradek.protocol.messages.metadata import MetadataRequest
 from odradek.security.sasl.plain import PlainExchange

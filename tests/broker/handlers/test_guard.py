@@ -9,7 +9,7 @@ from typing import cast
 import pytest
 
 from odradek.base.error_codes import ErrorCode
-from odradek.broker.access.rights import Access
+from odradek.broker.access.permissions import Access
 from odradek.broker.access.rules import RULES, RULES_ON_CONTROLLER, Need
 from odradek.broker.handlers.by_key import handler_on
 from odradek.broker.requests.context import RequestContext

@@ -12,7 +12,7 @@ import pytest
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import Misuse
-from odradek.broker.handlers import refusals
+from odradek.broker.handlers import unsupported as refusals
 from odradek.broker.requests.context import RequestContext
 from odradek.protocol import apis
 from odradek.protocol.message import Message

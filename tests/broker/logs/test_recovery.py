@@ -40,7 +40,7 @@ from tests.simulator.machine.virtual_loop import VirtualLoop
 from tests.storage.building import START_MS
 from tests.storage.building import batch as marked_batch
 from tests.storage.machine import TOPIC_ID, Machine
-from tests.storage.test_log_opening import WornDisk, crashed_machine
+from tests.storage.recovery.test_log_opening import WornDisk, crashed_machine
 from tests.support.node_in_process import SETTINGS, NodeInProcess
 from tests.support.wire_client import WireClient
 

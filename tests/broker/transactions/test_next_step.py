@@ -1,4 +1,4 @@
-"""Only inside a transaction does a node expect the next request (`net.staying_awake`)."""
+"""Only inside a transaction does a node expect the next request (`net.busy_poll`)."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """The simulated disk loses what a real one may lose, and nothing else.
 
-What a program sees of it is tested with the real file system in `tests/storage/test_filesystem.py`.
+What a program sees of it is tested with the real file system in `tests/storage/files/test_filesystem.py`.
 """
 
 from __future__ import annotations

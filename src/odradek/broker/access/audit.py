@@ -24,7 +24,7 @@ from odradek.security.audit import AuditChoice
 from odradek.security.sentences import sentence
 
 if TYPE_CHECKING:
-    from odradek.broker.access.rights import AccessEvent
+    from odradek.broker.access.permissions import AccessEvent
 
 log = logging.getLogger("odradek.audit")
 

@@ -9,7 +9,7 @@ from odradek.broker.requests.authorized_operations import CLUSTER_OPERATIONS, GR
 from odradek.security.acl import CLUSTER_NAME, AclOperation, ResourceKind
 
 if TYPE_CHECKING:
-    from odradek.broker.access.rights import Access
+    from odradek.broker.access.permissions import Access
     from odradek.broker.requests.context import RequestContext
 
 _ALL: Final[Mapping[ResourceKind, int]] = {

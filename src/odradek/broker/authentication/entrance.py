@@ -7,11 +7,11 @@ from collections.abc import Callable
 from typing import final
 
 from odradek.base.clock import Clock
-from odradek.broker.authentication.doorkeeper import Doorkeeper
 from odradek.broker.authentication.known_tokens import KnownTokens
 from odradek.broker.authentication.login_rules import ListenerLogins
 from odradek.broker.authentication.node_network import check_node_networks, node_networks
 from odradek.broker.authentication.own_clients import own_client_settings
+from odradek.broker.authentication.sasl_gate import Doorkeeper
 from odradek.broker.authentication.tls_contexts import TlsContexts, listener_context
 from odradek.config.broker.listeners import listeners
 from odradek.config.settings import Settings

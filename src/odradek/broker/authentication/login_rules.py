@@ -10,7 +10,7 @@ from typing import Final, final
 
 from odradek.base.clock import Clock
 from odradek.base.errors import Misuse, SettingError
-from odradek.broker.authentication.doorkeeper import LoginRules
+from odradek.broker.authentication.sasl_gate import LoginRules
 from odradek.config.broker.listeners import security_protocols
 from odradek.config.broker.table import (
     CONNECTION_FAILED_AUTHENTICATION_DELAY_MS,

@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, final
 
 from odradek.base.error_codes import ErrorCode
-from odradek.broker.access.rights import Access
+from odradek.broker.access.permissions import Access
 from odradek.broker.fetch.gate import FetchGate
 from odradek.broker.fetch.plan import PartitionFetch, PartitionResult
 from odradek.broker.fetch.request import FetchFrame

@@ -31,7 +31,7 @@ from odradek.protocol.messages.add_partitions_to_txn import (
 from odradek.security.acl import AclOperation, ResourceKind
 
 if TYPE_CHECKING:
-    from odradek.broker.access.rights import Access
+    from odradek.broker.access.permissions import Access
     from odradek.broker.node import Node
 
 

@@ -6,7 +6,8 @@ import importlib
 from collections.abc import Callable
 from typing import Any, cast
 
-from odradek.broker.handlers import forwarding, quorum, refusals
+from odradek.broker.handlers import forwarding, quorum
+from odradek.broker.handlers import unsupported as refusals
 from odradek.broker.node import Node
 from odradek.broker.requests.context import RequestContext
 from odradek.protocol import apis

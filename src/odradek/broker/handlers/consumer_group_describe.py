@@ -19,7 +19,7 @@ from odradek.protocol.messages.consumer_group_describe import (
 from odradek.security.acl import AclOperation, ResourceKind
 
 if TYPE_CHECKING:
-    from odradek.broker.access.rights import Access
+    from odradek.broker.access.permissions import Access
     from odradek.broker.node import Node
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from odradek.base.error_codes import ErrorCode
-from odradek.broker.handlers import refusals
+from odradek.broker.handlers import unsupported as refusals
 from odradek.config.broker.table import DELEGATION_TOKEN_SECRET_KEY
 from odradek.controller.delegation_tokens import owner_of
 from odradek.metadata.delegation_tokens import DelegationToken

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
-from odradek.broker.handlers import refusals
+from odradek.broker.handlers import unsupported as refusals
 from odradek.broker.handlers.by_key import handler_on
 from odradek.broker.requests.envelopes import opened, seal_response
 from odradek.protocol.messages.envelope import EnvelopeRequest, EnvelopeResponse

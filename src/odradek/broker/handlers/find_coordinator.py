@@ -10,7 +10,7 @@ from collections.abc import Coroutine, Set
 from typing import TYPE_CHECKING, Final
 
 from odradek.base.error_codes import ErrorCode
-from odradek.broker.handlers import refusals
+from odradek.broker.handlers import unsupported as refusals
 from odradek.broker.requests.context import RequestContext
 from odradek.controller.topic_names import GROUP_METADATA_TOPIC, TRANSACTION_STATE_TOPIC
 from odradek.coordinator.placement import partition_of

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, cast
 
 from odradek.base.error_codes import ErrorCode
-from odradek.broker.handlers import refusals
+from odradek.broker.handlers import unsupported as refusals
 from odradek.broker.handlers.mutation_limits import STRICT_SINCE, decide_within_limits
 from odradek.protocol import api_keys
 from odradek.protocol.message import Message

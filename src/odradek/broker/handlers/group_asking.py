@@ -9,7 +9,7 @@ from odradek.coordinator.group.caller import Caller
 from odradek.security.acl import AclOperation, ResourceKind
 
 if TYPE_CHECKING:
-    from odradek.broker.access.rights import Access
+    from odradek.broker.access.permissions import Access
 
 
 def caller_of(context: RequestContext, access: Access | None = None) -> Caller:

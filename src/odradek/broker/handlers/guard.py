@@ -14,14 +14,15 @@ from typing import TYPE_CHECKING, Any, Final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.broker.access.rules import RULES, RULES_ON_CONTROLLER, Need, Rule
-from odradek.broker.handlers import guarded_topics, refusals
+from odradek.broker.handlers import guarded_topics
+from odradek.broker.handlers import unsupported as refusals
 from odradek.broker.quorum.controller_listeners import is_for_controller
 from odradek.config.resource_type import ResourceType
 from odradek.protocol import api_keys, apis
 from odradek.security.acl import CLUSTER_NAME, AclOperation, ResourceKind
 
 if TYPE_CHECKING:
-    from odradek.broker.access.rights import Access
+    from odradek.broker.access.permissions import Access
     from odradek.broker.handlers.by_key import Handler
     from odradek.broker.node import Node
     from odradek.broker.requests.context import RequestContext

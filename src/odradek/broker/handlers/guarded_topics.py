@@ -11,7 +11,7 @@ from odradek.protocol.messages.delete_topics import DeleteTopicsResponse
 from odradek.security.acl import AclOperation, ResourceKind
 
 if TYPE_CHECKING:
-    from odradek.broker.access.rights import Access
+    from odradek.broker.access.permissions import Access
     from odradek.broker.node import Node
     from odradek.broker.requests.context import RequestContext
     from odradek.protocol.message import Message

@@ -46,7 +46,7 @@ from odradek.protocol.messages.metadata import (
 from odradek.security.acl import AclOperation, ResourceKind
 
 if TYPE_CHECKING:
-    from odradek.broker.access.rights import Access
+    from odradek.broker.access.permissions import Access
     from odradek.broker.node import Node
     from odradek.broker.requests.context import RequestContext
 

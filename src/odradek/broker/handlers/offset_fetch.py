@@ -23,7 +23,7 @@ from odradek.protocol.messages.offset_fetch import (
 from odradek.security.acl import AclOperation, ResourceKind
 
 if TYPE_CHECKING:
-    from odradek.broker.access.rights import Access
+    from odradek.broker.access.permissions import Access
     from odradek.broker.node import Node
 
 INVALID_OFFSET: Final = -1

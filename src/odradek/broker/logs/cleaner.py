@@ -43,7 +43,7 @@ from odradek.storage.errors import NoRoom, is_shortage
 from odradek.storage.log.log import Log
 
 if TYPE_CHECKING:
-    from odradek.broker.logs.cleaner_workshop import Workshop
+    from odradek.broker.logs.cleaner_runner import Workshop
 
 log = logging.getLogger("odradek.broker.log_cleaner")
 
@@ -276,7 +276,7 @@ class LogCleaner:
 
 
 def _workshop_type() -> type[Workshop]:
-    from odradek.broker.logs.cleaner_workshop import Workshop
+    from odradek.broker.logs.cleaner_runner import Workshop
 
     return Workshop
 

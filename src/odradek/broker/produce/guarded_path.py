@@ -12,7 +12,7 @@ from typing import final
 from mypy_extensions import i64
 
 from odradek.base.error_numbers import TOPIC_AUTHORIZATION_FAILED, TRANSACTIONAL_ID_AUTHORIZATION_FAILED
-from odradek.broker.access.rights import Access
+from odradek.broker.access.permissions import Access
 from odradek.broker.produce.path import ProducePath
 from odradek.broker.produce.request import SOME_PARTS, ProduceFrame, has_transactional_batch, read_frame
 from odradek.broker.requests.frame_path import FramePath

@@ -21,7 +21,7 @@ def run(options: argparse.Namespace) -> int:
     if options.into is None:
         width = max(map(len, SCRIPTS))
         for name, entry in SCRIPTS.items():
-            print(_alias(name, summary, width))
+            print(_alias(name, entry.summary, width))
         return ExitCode.DONE
     directory: Path = options.into
     try:
@@ -40,7 +40,7 @@ def run(options: argparse.Namespace) -> int:
 
 def _alias(name: str, summary: str, width: int) -> str:
     alias = f"alias {name}.sh='odradek {name}'"
-    return f"{alias:<{2 * width + 22}}# {entry.summary}"
+    return f"{alias:<{2 * width + 22}}# {summary}"
 
 
 def _text(name: str) -> str:

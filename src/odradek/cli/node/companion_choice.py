@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 
+from odradek.cli.connect import PORT_DEFAULT as CONNECT_PORT_DEFAULT
 from odradek.cli.connect import run as connect_run
 from odradek.cli.node.client_listener import HOST_DEFAULT
 from odradek.cli.node.properties import port_number
@@ -26,7 +27,7 @@ def add_companion_arguments(parser: argparse.ArgumentParser) -> None:
         "--connect-port",
         type=port_number,
         metavar="PORT",
-        help=f"the same, at this port; default: {connect_run.PORT_DEFAULT}; 0 takes any free one",
+        help=f"the same, at this port; default: {CONNECT_PORT_DEFAULT}; 0 takes any free one",
     )
 
 
@@ -43,7 +44,7 @@ def registry_port(options: argparse.Namespace) -> int:
 
 
 def connect_port(options: argparse.Namespace) -> int:
-    return connect_run.PORT_DEFAULT if options.connect_port is None else int(options.connect_port)
+    return CONNECT_PORT_DEFAULT if options.connect_port is None else int(options.connect_port)
 
 
 def check_companions(options: argparse.Namespace) -> None:

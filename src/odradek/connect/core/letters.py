@@ -15,7 +15,7 @@ from typing import Any, Final, final
 
 from odradek.base.identifiers import TopicPartition
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
-from odradek.connect.core.error_rules import HEADER_PREFIX
+from odradek.connect.core.error_handling import HEADER_PREFIX
 from odradek.records.record import Header
 
 NAME_PREFIX: Final = "odradek.letters:"

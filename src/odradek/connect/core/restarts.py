@@ -7,7 +7,7 @@ from typing import Final, Generic, TypeVar, final
 
 from odradek.base.errors import SettingError
 from odradek.connect.core.connector_settings import ConnectorSettings
-from odradek.connect.core.error_rules import FailedElsewhere
+from odradek.connect.core.error_handling import FailedElsewhere
 from odradek.connect.plugin.errors import ToleranceExceeded
 
 K = TypeVar("K")

@@ -8,7 +8,7 @@ from typing import Final, final
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.connect.converters.choice import converter_for, header_converter_for
 from odradek.connect.converters.converter import Converter, HeaderConverter
-from odradek.connect.core.error_rules import Stage
+from odradek.connect.core.error_handling import Stage
 from odradek.connect.data.record import ConnectHeader, ConnectRecord
 from odradek.connect.tasks.source_writing import Outgoing
 from odradek.connect.transforms.chain import Step, chain_of

@@ -13,7 +13,7 @@ from odradek.client.errors import ClientError, Refused
 from odradek.client.producer.producer import Producer
 from odradek.connect.client_settings import ClientSettings
 from odradek.connect.core.connector_settings import LETTERS_TOPIC, SinkSettings
-from odradek.connect.core.error_rules import Failure
+from odradek.connect.core.error_handling import Failure
 from odradek.connect.plugin.errors import ConnectError
 
 log = logging.getLogger("odradek.connect")

@@ -21,7 +21,7 @@ from typing import Any, final
 from odradek.base.own_program import become_helper
 from odradek.connect.config_providers import ConfigProviders
 from odradek.connect.core.connector_settings import ConnectorSettings
-from odradek.connect.core.error_rules import trace_of
+from odradek.connect.core.error_handling import trace_of
 from odradek.connect.core.restarts import is_worth_restarting
 from odradek.connect.core.source_offsets import Fields
 from odradek.connect.plugin.errors import ConnectError

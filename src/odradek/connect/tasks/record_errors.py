@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable
 from typing import Protocol, TypeVar, final
 
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
-from odradek.connect.core.error_rules import ErrorRules, Failure
+from odradek.connect.core.error_handling import ErrorRules, Failure
 from odradek.connect.plugin.errors import RetriableError, ToleranceExceeded
 
 log = logging.getLogger("odradek.connect")

@@ -17,7 +17,7 @@ from odradek.client.consumer.consumer import Consumer
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.client.errors import ClientError
 from odradek.connect.core.connector_settings import SinkSettings
-from odradek.connect.core.error_rules import Failure, Stage
+from odradek.connect.core.error_handling import Failure, Stage
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.plugin.connector import SinkConnector
 from odradek.connect.plugin.errors import RetriableError, ToleranceExceeded

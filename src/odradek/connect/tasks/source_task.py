@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Final, Protocol, final
 
 from odradek.base.json_value import compact_json
-from odradek.connect.core.error_rules import Failure, Stage
+from odradek.connect.core.error_handling import Failure, Stage
 from odradek.connect.core.source_offsets import Fields
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.plugin.connector import SourceConnector

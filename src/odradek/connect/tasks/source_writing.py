@@ -20,7 +20,7 @@ from odradek.client.producer.block_delivery import BlockDelivery
 from odradek.client.producer.delivery import Delivery
 from odradek.client.producer.producer import BufferFull, Producer
 from odradek.connect.core.acknowledged import Acknowledged
-from odradek.connect.core.error_rules import Failure, Stage
+from odradek.connect.core.error_handling import Failure, Stage
 from odradek.connect.core.source_offsets import Fields
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.store.errors import StoreFailed

@@ -15,7 +15,7 @@ from multiprocessing import get_context
 from typing import TYPE_CHECKING, Final, final
 
 from odradek.connect.config_providers import ConfigProviders
-from odradek.connect.core.error_rules import FailedElsewhere
+from odradek.connect.core.error_handling import FailedElsewhere
 from odradek.connect.plugin.errors import ConnectError
 from odradek.connect.tasks.host import Host, Signals, TaskPlan
 from odradek.connect.tasks.process_messages import Answer, Call, End, Line, Told

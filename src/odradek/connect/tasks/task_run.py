@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Any
 
 from odradek.connect.core.connector_settings import SinkSettings, SourceSettings
-from odradek.connect.core.error_rules import ErrorRules
+from odradek.connect.core.error_handling import ErrorRules
 from odradek.connect.plugin.connector import SinkConnector, SourceConnector
 from odradek.connect.plugin.settings import settings_from
 from odradek.connect.store.own_offsets import OwnOffsets

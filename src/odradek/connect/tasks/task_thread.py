@@ -15,7 +15,7 @@ from enum import Enum
 from typing import Any, Protocol, TypeVar, final
 
 from odradek.connect.core.configs import TaskId
-from odradek.connect.core.error_rules import trace_of
+from odradek.connect.core.error_handling import trace_of
 from odradek.connect.core.source_offsets import Fields
 from odradek.connect.store.errors import StoreFailed
 from odradek.connect.tasks.host import Signals, TaskPlan

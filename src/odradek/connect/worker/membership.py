@@ -21,7 +21,7 @@ from odradek.client.services.group_membership import FORGOTTEN, GroupMembership,
 from odradek.connect.core.configs import Configs, TaskId
 from odradek.connect.core.group_messages import PROTOCOL, PROTOCOL_TYPE, Assignment, Claim
 from odradek.connect.core.reconciling import configured
-from odradek.connect.core.sharing import Sharing
+from odradek.connect.core.task_assignor import Sharing
 from odradek.connect.core.worker_settings import WorkerSettings
 from odradek.connect.store.errors import StoreFailed
 from odradek.protocol.messages.join_group import JoinGroupResponse

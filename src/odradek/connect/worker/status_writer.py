@@ -9,7 +9,7 @@ from contextlib import suppress
 from typing import Final, final
 
 from odradek.connect.core.configs import CONNECTOR, TaskId, Written
-from odradek.connect.core.error_rules import trace_of
+from odradek.connect.core.error_handling import trace_of
 from odradek.connect.core.statuses import State, Status, status_record, topic_record
 from odradek.connect.store.errors import StoreFailed
 from odradek.connect.store.state import Kind, Store

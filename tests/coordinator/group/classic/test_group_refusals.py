@@ -2,7 +2,7 @@
 
 So `pytest -k FENCED_INSTANCE_ID` shows who is fenced. What the consumer protocol refuses is in `test_consumer_refusals`, offsets are in
 `test_offset_refusals`; what is decided before the coordinator is asked, in tests/broker/handlers/test_coordinator_refusals.py. That no
-error goes without a case is watched by tests/workshop/test_coordinator_errors.py, and that they are Kafka's, by the recorded
+error goes without a case is watched by tests/docs/test_coordinator_errors.py, and that they are Kafka's, by the recorded
 conversations of tests/system/conformance/differential.
 """
 

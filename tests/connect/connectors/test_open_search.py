@@ -120,7 +120,7 @@ def test_worker_indexes_a_topic_with_the_json_that_everybody_has(url: str, broke
 
 @pytest.mark.skipif(missing_database("postgresql") is not None, reason=str(missing_database("postgresql")))
 def test_rows_of_postgresql_are_found_by_the_two_configurations_of_the_page(url: str, broker: Kafka) -> None:
-    page = (Path(__file__).parents[2] / "docs" / "connect.md").read_text()
+    page = (Path(__file__).parents[3] / "docs" / "connect.md").read_text()
     section = page.partition("## From PostgreSQL to a search index")[2].partition("\n## ")[0]
     source, sink = (json.loads(block) for block in re.findall(r"```json\n(.*?)```", section, re.DOTALL))
     with DatabaseServer("postgresql") as server, WorkerServer(broker.bootstrap, is_alone=True) as worker:

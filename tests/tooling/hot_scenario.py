@@ -1,6 +1,6 @@
 """What the hot modules make of one fixed sequence of good and damaged input, as text: run it compiled and interpreted, and compare.
 
-`python -m tests.workshop.hot_scenario` prints one line for each outcome: a code, bytes in hexadecimal, or the name of what was raised.
+`python -m tests.tooling.hot_scenario` prints one line for each outcome: a code, bytes in hexadecimal, or the name of what was raised.
 """
 
 from __future__ import annotations

@@ -30,7 +30,7 @@ def test_hot_modules_make_the_same_bytes_compiled_and_interpreted() -> None:
 def scenario(*, is_pure: bool) -> list[str]:
     """The lines that the scenario prints in a process of its own."""
     environment = {**os.environ, "ODRADEK_PURE": "1" if is_pure else "0", "PYTHONPATH": os.pathsep.join(sys.path)}
-    command = [sys.executable, "-m", "tests.workshop.hot_scenario"]
+    command = [sys.executable, "-m", "tests.tooling.hot_scenario"]
     lines = subprocess.run(command, cwd=PROJECT, env=environment, capture_output=True, text=True, check=True).stdout.splitlines()
     assert len(lines) > 1000
     return lines

@@ -6,7 +6,7 @@ import random
 
 from odradek.connect.core.configs import CONNECTOR, TaskId
 from odradek.connect.core.group_messages import Assignment, Claim
-from odradek.connect.core.sharing import Sharing
+from odradek.connect.core.task_assignor import Sharing
 
 DELAY_MS = 5_000
 TASKS = [TaskId("a", CONNECTOR), *(TaskId("a", index) for index in range(6))]
