@@ -93,6 +93,7 @@ def test_processing_a_record_goes_on_with_the_trace_of_who_sent_it(spans: InMemo
 
 
 def test_clients_do_not_import_opentelemetry_when_the_program_does_not() -> None:
-    asked = "import sys, odradek.client.producer.producer, odradek.client.consumer.consumer; print([name for name in sys.modules if 'opentelemetry' in name])"
+    asked = "import sys, odradek.client.producer.producer, odradek.client.consumer.consumer"
+    asked += "; print([name for name in sys.modules if 'opentelemetry' in name])"
 
     assert subprocess.run([sys.executable, "-c", asked], capture_output=True, text=True, check=True).stdout.strip() == "[]"
