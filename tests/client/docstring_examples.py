@@ -67,7 +67,7 @@ class Documented:
 
     @property
     def is_blocking(self) -> bool:
-        return self.face.__module__ == blocking.__name__
+        return self.face.__module__.startswith(blocking.__name__)
 
 
 def documented() -> Iterator[Documented]:
@@ -112,7 +112,7 @@ async def _run_awaiting(one: Documented, bootstrap: str) -> list[tuple[str, str,
 
 def _run_blocking(one: Documented, bootstrap: str) -> list[tuple[str, str, str]]:
     different: list[tuple[str, str, str]] = []
-    names = dict(vars(blocking))
+    names = vars(importlib.import_module(one.face.__module__)) | {"TopicPartition": TopicPartition}
     with ExitStack() as open_clients:
         if one.face is blocking.Producer:
             settings = {"transactional.id": "till"} if "transaction" in one.name else {}

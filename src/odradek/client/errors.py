@@ -55,7 +55,6 @@ class UnsupportedByBroker(ClientError):
     """The broker has no version of an API that could carry the request (`UnsupportedVersionException`)."""
 
 
-@final
 class Refused(ClientError):
     """The response has an error code. `message` is the broker's own, or what the table of codes says."""
 

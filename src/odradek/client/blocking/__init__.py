@@ -1,0 +1,22 @@
+"""The clients without `await`, for programs that have no event loop. Each client runs one in a background thread.
+
+with Producer("127.0.0.1:9092") as producer:
+    written = producer.send("orders", b'{"order": 1}').result()
+
+with Consumer("127.0.0.1:9092", {"group.id": "billing", "auto.offset.reset": "earliest"}) as consumer:
+    consumer.subscribe("orders")
+    for record in consumer:
+        print(record.value)
+"""
+
+from typing import TYPE_CHECKING
+
+from odradek.base.lazy_exports import lazy_exports
+
+if TYPE_CHECKING:
+    from odradek.client.blocking.consumer import Consumer
+    from odradek.client.blocking.producer import Producer
+else:
+    __getattr__ = lazy_exports(__name__, {"Consumer": "odradek.client.blocking.consumer", "Producer": "odradek.client.blocking.producer"})
+
+__all__ = ["Consumer", "Producer"]
