@@ -19,19 +19,17 @@ import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import Executor, ThreadPoolExecutor
 from functools import partial
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.broker.produce.held_request import HeldRequest
 from odradek.broker.produce.request import ProducedPart, ProduceFrame
+from odradek.broker.produce.stages import ProduceStages
 from odradek.net.frame_connection import FrameConnection
 from odradek.records.compression import LEVEL_DEFAULT, Codec
 from odradek.records.header import BatchHeader
 from odradek.records.produce_rules import KEEPS_CODEC, ProduceRules
 from odradek.records.validation import OPENED_BYTES_MAX, RECORD_OVERHEAD_BYTES, ValidationResult, do_not_pause, validate_batch
-
-if TYPE_CHECKING:
-    from odradek.broker.produce.path import ProducePath
 
 # More would only take the cores from whoever else works on the machine.
 THREADS_MAX: Final = 4
@@ -80,7 +78,7 @@ class Conversions:
         self._threads = threads
         self._pause = pause
 
-    def finish(self, connection: FrameConnection, frame: ProduceFrame, data: bytes, now_ms: int, produce: ProducePath) -> bool:
+    def finish(self, connection: FrameConnection, frame: ProduceFrame, data: bytes, now_ms: int, produce: ProduceStages) -> bool:
         """Look into the batches of `frame` that `is_to_look_into` names, and note the outcome of each.
 
         If that takes a while, this returns False, and `produce` gets the frame back later.

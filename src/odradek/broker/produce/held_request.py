@@ -8,14 +8,12 @@ whose connection or node ends meanwhile was never acknowledged, and is forgotten
 from __future__ import annotations
 
 import logging
-from typing import TYPE_CHECKING, final
+from typing import final
 
 from odradek.broker.produce.request import ProduceFrame
+from odradek.broker.produce.stages import ProduceStages
 from odradek.net.frame_connection import FrameConnection
 from odradek.net.output import HeldResponse
-
-if TYPE_CHECKING:
-    from odradek.broker.produce.path import ProducePath
 
 log = logging.getLogger("odradek.broker.produce")
 
@@ -26,7 +24,7 @@ class HeldRequest:
 
     __slots__ = ("_connection", "_data", "_frame", "_held", "_is_over", "_produce")
 
-    def __init__(self, connection: FrameConnection, frame: ProduceFrame, data: bytes, produce: ProducePath) -> None:
+    def __init__(self, connection: FrameConnection, frame: ProduceFrame, data: bytes, produce: ProduceStages) -> None:
         self._connection = connection
         self._frame = frame
         self._data = data

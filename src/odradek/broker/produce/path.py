@@ -44,10 +44,10 @@ from odradek.broker.produce.conversions import Conversions
 from odradek.broker.produce.held_request import HeldRequest
 from odradek.broker.produce.request import NOT_CHECKED, SOME_PARTS, ProducedPart, ProduceFrame, has_transactional_batch, read_frame
 from odradek.broker.produce.response import encode_response_frame
+from odradek.broker.produce.stages import ProduceStages
 from odradek.broker.produce.transaction_gate import TransactionGate
 from odradek.broker.replicas.partition import Partition
 from odradek.broker.replicas.registry import PartitionRegistry
-from odradek.broker.requests.frame_path import FramePath
 from odradek.net.frame_connection import FrameConnection
 from odradek.protocol.field_versions import PRODUCE_TOPIC_ID_SINCE
 from odradek.records.header import ACCEPTED, check_batch, needs_looking_into, parse_header
@@ -62,7 +62,7 @@ ADMIN_CLIENT_ID: Final = "__admin_client"
 
 
 @final
-class ProducePath(FramePath):
+class ProducePath(ProduceStages):
     """Decides Produce requests for one node."""
 
     __slots__ = ("_appends", "_clock", "_conversions", "_now_ms", "_now_turn", "_out", "_registry", "_slow_path", "_transactions")

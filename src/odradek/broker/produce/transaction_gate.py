@@ -6,17 +6,15 @@ mypyc compiles this module; it also runs as it stands.
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from mypy_extensions import i64
 
 from odradek.broker.produce.request import ProducedPart, ProduceFrame
+from odradek.broker.produce.stages import ProduceStages
 from odradek.broker.replicas.partition import Partition
 from odradek.net.frame_connection import FrameConnection
 from odradek.records.header import BatchHeader
-
-if TYPE_CHECKING:
-    from odradek.broker.produce.path import ProducePath
 
 # From this version on a transactional producer does not announce its partitions (KIP-890).
 IMPLICIT_JOIN_VERSION_MIN: Final[i64] = 12
@@ -28,7 +26,7 @@ class TransactionGate(ABC):
     __slots__ = ()
 
     @abstractmethod
-    def joins(self, connection: FrameConnection, frame: ProduceFrame, data: bytes, produce: ProducePath) -> bool:
+    def joins(self, connection: FrameConnection, frame: ProduceFrame, data: bytes, produce: ProduceStages) -> bool:
         """Whether partitions of the request join the producer's transaction first; `produce` decides the request when they have."""
 
     @abstractmethod

@@ -20,6 +20,7 @@ from odradek.base.error_codes import NO_ERROR, ErrorCode
 from odradek.base.errors import RequestRefused
 from odradek.broker.configs.dynamic import DynamicConfiguration
 from odradek.broker.produce.request import ProducedPart, ProduceFrame
+from odradek.broker.produce.stages import ProduceStages
 from odradek.broker.produce.transaction_gate import IMPLICIT_JOIN_VERSION_MIN, TransactionGate
 from odradek.broker.replicas.partition import Partition
 from odradek.broker.replicas.registry import PartitionRegistry
@@ -31,7 +32,6 @@ from odradek.net.frame_connection import FrameConnection
 from odradek.records.header import BatchHeader
 
 if TYPE_CHECKING:
-    from odradek.broker.produce.path import ProducePath
     from odradek.broker.transactions.coordinator import TransactionCoordinator
 
 # The transaction version of a producer that does not announce its partitions.
@@ -60,7 +60,7 @@ class TransactionalProduce(TransactionGate):
         self._configuration = configuration
         self._clock = clock
 
-    def joins(self, connection: FrameConnection, frame: ProduceFrame, data: bytes, produce: ProducePath) -> bool:
+    def joins(self, connection: FrameConnection, frame: ProduceFrame, data: bytes, produce: ProduceStages) -> bool:
         """Where the producer's transaction does not know of all partitions yet, have it know of them and decide the request then.
 
         Its connection's next request waits so long. False where the transaction knows of all.
@@ -113,7 +113,7 @@ class TransactionalProduce(TransactionGate):
         connection: FrameConnection,
         frame: ProduceFrame,
         data: bytes,
-        produce: ProducePath,
+        produce: ProduceStages,
     ) -> None:
         """Decide the request when the coordinator has said what it has to; `ask` gives why all of it is refused, or NONE."""
         try:
@@ -164,7 +164,7 @@ class TransactionalProduce(TransactionGate):
             await asyncio.sleep(wait_ms / 1000)
 
 
-def _decide(connection: FrameConnection, frame: ProduceFrame, data: bytes, produce: ProducePath, code: ErrorCode) -> None:
+def _decide(connection: FrameConnection, frame: ProduceFrame, data: bytes, produce: ProduceStages, code: ErrorCode) -> None:
     """Decide the request after its partitions were added or not; a refusal is the response to all of it."""
     try:
         if code is not NO_ERROR:

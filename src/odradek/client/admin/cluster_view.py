@@ -7,10 +7,11 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final, Protocol, final
+from typing import TYPE_CHECKING, Protocol, final
 
+from odradek.client.admin.requesting import Asking, described_topics
 from odradek.client.connection.core.cluster import Broker, Cluster
-from odradek.client.connection.core.keyed_call import Call, K, Outcomes, V, in_parts
+from odradek.client.connection.core.keyed_call import Outcomes
 
 if TYPE_CHECKING:
     from odradek.client.admin.core.cluster_calls import ClusterListing, QuorumDescription
@@ -20,9 +21,6 @@ if TYPE_CHECKING:
     from odradek.client.admin.core.group_listing import GroupListing
     from odradek.client.admin.core.topic_calls import TopicSetting
 
-# A cluster may have more topics than fit into one response.
-TOPICS_PER_REQUEST_MAX: Final = 500
-
 
 class Describing(Protocol):
     """Whoever can say which brokers and topics there are."""
@@ -30,26 +28,6 @@ class Describing(Protocol):
     async def describe_cluster(self) -> ClusterListing: ...
 
     async def describe_topics(self, topics: Iterable[str] | None) -> Cluster: ...
-
-
-class Asking(Protocol):
-    """Whoever carries questions out: `Questions`, or `DirectQuestions`, which have no event loop."""
-
-    def broker(self, node_id: int) -> Broker | None: ...
-
-    async def cluster(self, topics: Iterable[str] | None) -> Cluster: ...
-
-    async def each(self, call: Call[K, V], keys: Iterable[K]) -> Outcomes[K, V]: ...
-
-    async def one(self, call: Call[K, V], key: K) -> V: ...
-
-
-async def described_topics(questions: Asking, topics: Iterable[str] | None) -> Cluster:
-    """The topics with these names, or all topics, in as many requests as that takes."""
-    if topics is None:
-        return await questions.cluster(None)
-    parts = [await questions.cluster(part) for part in in_parts(sorted(topics), TOPICS_PER_REQUEST_MAX)]
-    return Cluster(parts[-1].brokers if parts else {}, {name: topic for part in parts for name, topic in part.topics.items()})
 
 
 async def listed_groups(questions: Asking, states: Sequence[str], types: Sequence[str]) -> list[GroupListing]:

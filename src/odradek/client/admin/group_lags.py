@@ -6,10 +6,10 @@ from collections.abc import Collection
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import LATEST_TIMESTAMP, TopicPartition
-from odradek.client.admin.cluster_view import Asking, described_topics
 from odradek.client.admin.core.group_description import GroupDescription
 from odradek.client.admin.core.group_lag import PartitionLag, partition_lags, partitions_of
 from odradek.client.admin.core.offset_calls import FetchOffsets, ListOffsets
+from odradek.client.admin.requesting import Asking, described_topics
 from odradek.client.connection.core.cluster import NO_LEADER
 from odradek.client.errors import Refused
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
-from odradek.client.admin.cluster_view import described_topics
 from odradek.client.admin.core.topic_calls import (
     AddPartitions,
     AlterTopicSettings,
@@ -16,6 +15,7 @@ from odradek.client.admin.core.topic_calls import (
     TopicSetting,
 )
 from odradek.client.admin.operations import Operations
+from odradek.client.admin.requesting import described_topics
 from odradek.client.admin.requests import Questions
 from odradek.client.connection.core.cluster import Cluster
 from odradek.client.connection.core.keyed_call import Outcomes

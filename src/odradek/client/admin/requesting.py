@@ -1,0 +1,32 @@
+"""The interface through which admin operations send requests, with or without an event loop."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final, Protocol
+
+from odradek.client.connection.core.cluster import Broker, Cluster
+from odradek.client.connection.core.keyed_call import Call, K, Outcomes, V, in_parts
+
+# A cluster may have more topics than fit into one response.
+TOPICS_PER_REQUEST_MAX: Final = 500
+
+
+class Asking(Protocol):
+    """Sends admin requests. `Questions` uses asyncio; `DirectQuestions` uses blocking sockets."""
+
+    def broker(self, node_id: int) -> Broker | None: ...
+
+    async def cluster(self, topics: Iterable[str] | None) -> Cluster: ...
+
+    async def each(self, call: Call[K, V], keys: Iterable[K]) -> Outcomes[K, V]: ...
+
+    async def one(self, call: Call[K, V], key: K) -> V: ...
+
+
+async def described_topics(questions: Asking, topics: Iterable[str] | None) -> Cluster:
+    """The topics with these names, or all topics, in as many requests as that takes."""
+    if topics is None:
+        return await questions.cluster(None)
+    parts = [await questions.cluster(part) for part in in_parts(sorted(topics), TOPICS_PER_REQUEST_MAX)]
+    return Cluster(parts[-1].brokers if parts else {}, {name: topic for part in parts for name, topic in part.topics.items()})
