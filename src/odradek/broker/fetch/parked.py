@@ -49,6 +49,12 @@ class ParkedFetch:
         """Begin to wait; finishes at once when too many wait already."""
         self._parking = purgatory.park(self, self._awaited, deadline_ms)
 
+    def include(self, partition: Partition, fetch: PartitionFetch) -> None:
+        """Also wait for a partition of the session that was idle when the request arrived."""
+        if not self._is_over and self._parking is not None and partition not in self._awaited:
+            self._awaited[partition] = AwaitedPartition(fetch, 0)
+            self._parking.add_key(partition)
+
     def cancel(self) -> None:
         """Nobody waits for the response any more."""
         if not self._is_over and self._parking is not None:

@@ -1,13 +1,13 @@
-"""Fetch (key 1), from the frame to the pieces of its response, which leaves now or when there is enough for it.
+"""Fetch (key 1), from the request frame to the pieces of the response, which is sent immediately or once enough data is available.
 
-The request is decoded, its session says which partitions to look at (`sessions`), each is read within the limits (`plan`), and if that
-is less than `min_bytes` and no partition has an error, the request waits under each of its partitions (`parked`). A partition that
-grows is read alone; only when the sum is enough, all are read again and the response is written (`response`). Reading committed and
-uncommitted, by name and by id, for consumers and for followers: one path (`KafkaApis.handleFetchRequest`, `DelayedFetch`).
+The request is decoded, and its session selects the partitions to read (`sessions`), which excludes the idle ones. Each is read within the
+size limits (`plan`). If the total is below `min_bytes` and no partition has an error, the request is parked (`parked`). A partition that
+changes is then read alone. When the total is enough, the selected and the changed partitions are read again and the response is written
+(`response`). Consumers and followers, both isolation levels, and topic names and ids share this path (`KafkaApis.handleFetchRequest`,
+`DelayedFetch`).
 
-Nobody on the loop waits for the disk: what is not in memory is brought there first (`cold_reads`), and then the fetch is looked at again.
-
-Records that only the remote store has are read there (`remote_fetch`), and the response leaves with them.
+The event loop never waits for the disk: pages that are not in memory are loaded first (`cold_reads`), and then the fetch is retried.
+Records that exist only in remote storage are read by `remote_fetch`.
 
 Version 5: the response has the log start offset.
 Version 6: an offline log is KAFKA_STORAGE_ERROR; before, it is NOT_LEADER_OR_FOLLOWER, on which clients look for another leader.
@@ -25,6 +25,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING, Final, final
 
 from mypy_extensions import i64
@@ -40,7 +41,7 @@ from odradek.broker.fetch.parked import AwaitedPartition, ParkedFetch
 from odradek.broker.fetch.plan import FetchParameters, PartitionFetch, PartitionResult, find, has_remote, locate, read_all
 from odradek.broker.fetch.request import FetchFrame, read_fetch
 from odradek.broker.fetch.response import NodeEndpoint, ResponseWriter
-from odradek.broker.fetch.sessions import FetchContext, FetchSessionCache
+from odradek.broker.fetch.sessions import FetchContext, FetchSessionCache, Incremental
 from odradek.broker.fetch.throttled_reads import hold_back
 from odradek.broker.quorum.metadata_publisher import MetadataPublisher
 from odradek.broker.replicas.partition import Partition
@@ -49,6 +50,7 @@ from odradek.broker.replicas.replication_throttle import ReplicationThrottle
 from odradek.broker.requests.context import RequestContext, context_of
 from odradek.broker.requests.frame_path import FramePath
 from odradek.broker.requests.purgatory import Purgatory
+from odradek.metadata.image import MetadataImage
 from odradek.net.frame_connection import FrameConnection
 from odradek.net.output import FileRange, HeldResponse
 from odradek.protocol.field_versions import (
@@ -126,6 +128,12 @@ class _LaterResponse:
         self._found_now: list[PartitionResult] | None = None
         self._warming: Warming | None = None
         self._warmings_left = WARMINGS_MAX
+
+    def include(self, parked: ParkedFetch, partition: Partition, fetch: PartitionFetch) -> None:
+        """An idle partition of the session has changed while the request is parked: wait for it, and read it for the response."""
+        if not parked.is_over:
+            self._fetches.append(fetch)
+            parked.include(partition, fetch)
 
     def after_warming(self, missing: list[ColdPages]) -> Warming:
         """Finish when these pages are in memory."""
@@ -223,6 +231,7 @@ class FetchPath(FramePath):
         version = context.api_version
         request = read_fetch(frame, body_position, len(frame), version)
         replica_id = request.replica_id
+        image = parts.metadata.image
         session = parts.sessions.begin(
             request.session_id,
             request.session_epoch,
@@ -230,8 +239,8 @@ class FetchPath(FramePath):
             request.forgotten,
             is_follower=replica_id >= 0,
             uses_topic_ids=version >= FETCH_TOPIC_ID_SINCE,
+            read_conditions=_read_conditions(request, context, image) if request.session_epoch > 0 else None,
         )
-        image = parts.metadata.image
         known, unknown = find(session.fetches(), parts.partitions, image)
         parameters = _parameters(request, version, parts.response_bytes_max)
         is_redirected = False
@@ -244,17 +253,16 @@ class FetchPath(FramePath):
             unknown += held_back
             is_held_back = bool(held_back)
         results = read_all(known, parameters, parts.partitions, image)
-        is_enough = (
-            (not results and not is_held_back) or is_redirected or parameters.wait_max_ms <= 0 or _is_enough(results, parameters.bytes_min)
-        )
+        can_wait = bool(results) or is_held_back or (isinstance(session, Incremental) and session.partitions.has_idle)
+        is_enough = not can_wait or is_redirected or parameters.wait_max_ms <= 0 or _is_enough(results, parameters.bytes_min)
         remote_fetches = parts.remote_fetches
         is_remote = remote_fetches is not None and has_remote(results) and not remote_fetches.is_throttled
         cold = [result.cold for result in results if result.cold is not None] if is_enough or is_remote else []
         if is_enough and not cold and not is_remote:
-            reply(self._response(context, session, [*results, *unknown], replica_id >= 0))
+            reply(self._response(context, session, [*results, *unknown], parameters))
             return None
         later = _LaterResponse(
-            parts, parameters, known, lambda found: self._response(context, session, [*found, *unknown], replica_id >= 0), reply
+            parts, parameters, known, lambda found: self._response(context, session, [*found, *unknown], parameters), reply
         )
         if remote_fetches is not None and is_remote:
             if cold:
@@ -263,7 +271,12 @@ class FetchPath(FramePath):
             return later.after_remote(remote_fetches, results)
         if is_enough:
             return later.after_warming(cold)
-        return self._park(later.finish, parameters, known, results) or later.take_warming()
+        parked = self._park(later.finish, parameters, known, results)
+        if parked is None:
+            return later.take_warming()
+        if isinstance(session, Incremental) and session.partitions.has_idle:
+            session.partitions.on_activated = partial(later.include, parked)
+        return parked
 
     def _park(
         self, finish: Callable[[], None], parameters: FetchParameters, fetches: list[PartitionFetch], results: list[PartitionResult]
@@ -279,10 +292,13 @@ class FetchPath(FramePath):
         return None if parked.is_over else parked
 
     def _response(
-        self, context: RequestContext, session: FetchContext, results: list[PartitionResult], is_follower: bool
+        self, context: RequestContext, session: FetchContext, results: list[PartitionResult], parameters: FetchParameters
     ) -> list[bytes | FileRange]:
         throttle = self._parts.throttle
         error, session_id, selected = session.select(results)
+        if isinstance(session, Incremental):
+            session.deactivate_unchanged(parameters, self._parts.purgatory)
+        is_follower = parameters.replica_id >= 0
         version = context.api_version
         endpoints: dict[int, NodeEndpoint] = {}
         for result in selected:
@@ -325,6 +341,23 @@ def _parameters(request: FetchFrame, version: i64, response_bytes_max: int) -> F
         isolation_level=request.isolation_level,
         # A client that can be sent to a follower is served by one (KIP-392).
         is_leader_required=request.replica_id >= 0 or version < FETCH_PREFERRED_READ_REPLICA_SINCE,
+    )
+
+
+def _read_conditions(request: FetchFrame, context: RequestContext, image: MetadataImage) -> object:
+    """What the result for a partition depends on besides that partition: who reads and how, the ACLs, and the brokers with their racks."""
+    identity = context.identity
+    return (
+        request.replica_id,
+        request.replica_epoch,
+        request.isolation_level,
+        request.rack,
+        context.api_version,
+        context.listener_name,
+        identity.principal,
+        identity.host,
+        image.acls,
+        image.cluster,
     )
 
 

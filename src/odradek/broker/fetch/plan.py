@@ -47,6 +47,7 @@ class PartitionFetch:
         "log_start_offset",
         "name_seen",
         "offset",
+        "position",
         "sent_high_watermark",
         "sent_log_start_offset",
         "topic",
@@ -79,6 +80,8 @@ class PartitionFetch:
         self.log_start_offset = log_start_offset
         self.sent_high_watermark = UNKNOWN_OFFSET
         self.sent_log_start_offset = UNKNOWN_OFFSET
+        # The partitions of a session are read in the order of this number.
+        self.position = 0
 
     def take_over(self, newer: PartitionFetch) -> None:
         """The client names the partition again: what it requests is replaced, what was sent to it stays."""

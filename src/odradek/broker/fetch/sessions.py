@@ -1,20 +1,18 @@
-"""Fetch sessions: what a client said it wants, kept so that it need not say it again (KIP-227).
+"""Incremental fetch sessions (KIP-227): the broker remembers what a client fetches, so that requests and responses carry only changes.
 
-A full fetch opens a session; each following request of the session has the next epoch, names only what changed, and its
-response has only what changed. `FetchSessionCache.begin` turns a request into one of four contexts, each of which says which partitions
-to read and which of the results to send:
+A full fetch opens a session, and each following request carries the next epoch. `FetchSessionCache.begin` turns a request into one of
+four contexts, which decides what is read and which results are sent:
 
-    Refused      the session or its epoch is not known: one error, no partitions
-    Sessionless  epoch -1: read and send what was asked, keep nothing
-    Full         epoch 0: the same, and open a session when there is room
-    Incremental  read everything in the session, send what has data, an error or news
+    Refused      the session or its epoch is unknown: one error, no partitions
+    Sessionless  epoch -1: read and send what was requested, and keep nothing
+    Full         epoch 0: the same, and open a session if the cache has space
+    Incremental  read the active partitions (`session_partitions`), and send those with data, an error or new offsets
 
-The cache is bounded. A newcomer replaces a session that was idle for two minutes, or of one that is worth less: a
-consumer's before a follower's, a smaller one before a larger, but never one that is itself younger than two minutes unless the
-newcomer is a follower (`FetchSessionCacheShard.java`; one event loop needs no shards).
+The cache is bounded. A new session evicts one that was unused for two minutes, or else one that is worth less: a consumer's before a
+follower's, and a smaller one before a larger one. Only a follower can evict a session that is younger than two minutes
+(`FetchSessionCacheShard.java`; one event loop needs no shards).
 
-Invariants: the order of a session's partitions is the order of reading, and whoever returned data goes to its end; an epoch is
-handed out once.
+Invariants: a partition that returned data is read last in the next request, and each epoch is used once.
 """
 
 from __future__ import annotations
@@ -26,7 +24,9 @@ from typing import Final, final
 
 from odradek.base.clock import Clock
 from odradek.base.error_codes import NO_ERROR, ErrorCode
-from odradek.broker.fetch.plan import UNKNOWN_OFFSET, PartitionFetch, PartitionKey, PartitionResult
+from odradek.broker.fetch.plan import UNKNOWN_OFFSET, FetchParameters, PartitionFetch, PartitionKey, PartitionResult
+from odradek.broker.fetch.session_partitions import SessionPartitions
+from odradek.broker.requests.purgatory import Purgatory
 from odradek.replication.session_epochs import EPOCH_MAX, FINAL_EPOCH, INITIAL_EPOCH, NO_SESSION, next_epoch
 
 SESSIONS_MAX_DEFAULT: Final = 1000
@@ -36,30 +36,25 @@ EVICTION_MS: Final = 120_000
 
 @final
 class FetchSession:
-    """What one client follows. `epoch` is what its next request has to carry."""
+    """The state of one client. `epoch` is the epoch that its next request must carry."""
 
-    __slots__ = ("created_ms", "epoch", "is_privileged", "last_used_ms", "partitions", "session_id", "uses_topic_ids")
+    __slots__ = ("created_ms", "epoch", "is_open", "is_privileged", "partitions", "read_conditions", "session_id", "uses_topic_ids")
 
     def __init__(self, session_id: int, *, is_privileged: bool, uses_topic_ids: bool, now_ms: int) -> None:
         self.session_id = session_id
         self.epoch = 1
+        self.is_open = True
         self.is_privileged = is_privileged
         self.uses_topic_ids = uses_topic_ids
         self.created_ms = now_ms
-        self.last_used_ms = now_ms
-        self.partitions: dict[PartitionKey, PartitionFetch] = {}
+        self.partitions = SessionPartitions(now_ms)
+        self.read_conditions: object = None
 
-    def update(self, fetches: Iterable[PartitionFetch], forgotten: Iterable[PartitionKey]) -> None:
-        """Take over what the client names: new partitions go to the end, known ones stay where they are."""
-        partitions = self.partitions
-        for fetch in fetches:
-            known = partitions.get(fetch.key)
-            if known is None:
-                partitions[fetch.key] = fetch
-            else:
-                known.take_over(fetch)
-        for key in forgotten:
-            partitions.pop(key, None)
+    def close(self) -> None:
+        """Stop watching the idle partitions. A request that is still parked waits for all partitions and gets its response."""
+        self.is_open = False
+        self.partitions.activate_all()
+        self.partitions.on_activated = None
 
 
 class Refused:
@@ -118,39 +113,53 @@ class Full:
             fetch = result.fetch
             fetch.sent_high_watermark = result.high_watermark
             fetch.sent_log_start_offset = result.log_start_offset
-            session.partitions[fetch.key] = fetch
+        session.partitions.update([result.fetch for result in results], ())
         return NO_ERROR, session.session_id, results
 
 
 class Incremental:
     """A later request of a session."""
 
-    __slots__ = ("_expected_epoch", "_session")
+    __slots__ = ("_expected_epoch", "_session", "_unchanged")
 
     def __init__(self, session: FetchSession) -> None:
         self._session = session
         self._expected_epoch = session.epoch
+        self._unchanged: list[PartitionResult] = []
+
+    @property
+    def partitions(self) -> SessionPartitions:
+        return self._session.partitions
 
     def fetches(self) -> Sequence[PartitionFetch]:
-        return list(self._session.partitions.values())
+        return self._session.partitions.active()
 
     def select(self, results: list[PartitionResult]) -> tuple[ErrorCode, int, list[PartitionResult]]:
-        """Keep what is news. A response that was overtaken by a duplicate of its request has nothing new."""
+        """Keep the results that the client does not know yet. A request that a later one has overtaken gets an error."""
         session = self._session
         if session.epoch != self._expected_epoch:
             return ErrorCode.INVALID_FETCH_SESSION_EPOCH, session.session_id, []
         partitions = session.partitions
+        partitions.on_activated = None
         selected = []
         for result in results:
-            fetch = partitions.get(result.fetch.key)
-            if fetch is None or not fetch.is_news(result):
+            fetch = partitions.find_active(result.fetch.key)
+            if fetch is None:
+                continue
+            if not fetch.is_news(result):
+                self._unchanged.append(result)
                 continue
             selected.append(result)
             if result.size > 0:
-                # To the end: with a small response, every partition has its turn at the front.
-                del partitions[fetch.key]
-                partitions[fetch.key] = fetch
+                # When responses are small, this gives every partition a turn at the front.
+                partitions.move_to_end(fetch)
         return NO_ERROR, session.session_id, selected
+
+    def deactivate_unchanged(self, parameters: FetchParameters, purgatory: Purgatory) -> None:
+        """After `select`: stop reading the partitions that had nothing to report, until they change."""
+        if self._session.is_open:
+            for result in self._unchanged:
+                self._session.partitions.deactivate(result, parameters, purgatory)
 
 
 FetchContext = Refused | Sessionless | Full | Incremental
@@ -181,11 +190,15 @@ class FetchSessionCache:
         *,
         is_follower: bool,
         uses_topic_ids: bool,
+        read_conditions: object = None,
     ) -> FetchContext:
-        """What the request with this session id and epoch means."""
+        """The context of a request with this session id and epoch.
+
+        `read_conditions` is everything outside the partitions that a result depends on. When it differs from that of the previous request,
+        the idle partitions are read again.
+        """
         if session_epoch in (INITIAL_EPOCH, FINAL_EPOCH):
-            if session_id != NO_SESSION:
-                self._sessions.pop(session_id, None)
+            self._remove(session_id)
             if session_epoch == FINAL_EPOCH:
                 return Sessionless(fetches)
             by_key = {fetch.key: fetch for fetch in fetches}
@@ -197,13 +210,19 @@ class FetchSessionCache:
             return Refused(ErrorCode.INVALID_FETCH_SESSION_EPOCH)
         if session.uses_topic_ids != uses_topic_ids:
             return Refused(ErrorCode.FETCH_SESSION_TOPIC_ID_ERROR)
-        session.update(fetches, forgotten)
-        if not session.partitions:
+        partitions = session.partitions
+        partitions.on_activated = None
+        if read_conditions != session.read_conditions:
+            partitions.activate_all()
+        session.read_conditions = read_conditions
+        partitions.update(fetches, forgotten)
+        if len(partitions) == 0:
             # Nothing is left to follow: the session ends with this response.
-            del self._sessions[session_id]
+            self._remove(session_id)
             return Sessionless(fetches)
         session.epoch = next_epoch(session.epoch)
-        session.last_used_ms = self._clock.monotonic_ms()
+        # Set last: this request does not confirm the offsets that it has replaced or forgotten.
+        partitions.last_fetch_ms = self._clock.monotonic_ms()
         self._sessions.move_to_end(session_id)
         return Incremental(session)
 
@@ -220,13 +239,14 @@ class FetchSessionCache:
         return session
 
     def take_back(self, session_id: int, is_new: bool) -> None:
-        """The last response of a session did not leave. With `is_new` the client never hears of it, else it has to hear the news again."""
+        """The last response of a session was not sent. A new session is removed; otherwise the next response repeats the offsets."""
         session = self._sessions.get(session_id)
         if session is None:
             return
         if is_new:
-            del self._sessions[session_id]
-        for fetch in session.partitions.values():
+            self._remove(session_id)
+        # The partitions of the last response are all still active.
+        for fetch in session.partitions.active():
             fetch.sent_high_watermark = UNKNOWN_OFFSET
 
     def statistics(self) -> dict[str, int]:
@@ -237,11 +257,16 @@ class FetchSessionCache:
             "evicted": self._evicted_count,
         }
 
+    def _remove(self, session_id: int) -> None:
+        session = self._sessions.pop(session_id, None)
+        if session is not None:
+            session.close()
+
     def _evict(self, partitions_count: int, is_privileged: bool, now_ms: int) -> bool:
         oldest = next(iter(self._sessions.values()), None)
         if oldest is None:
             return False
-        if now_ms - oldest.last_used_ms > EVICTION_MS:
+        if now_ms - oldest.partitions.last_fetch_ms > EVICTION_MS:
             victim = oldest
         else:
             # Only when the cache is full and busy is it searched, and then by whoever wants to get in.
@@ -251,7 +276,7 @@ class FetchSessionCache:
             victim = min(evictable, key=_worth)
             if (is_privileged, partitions_count, 0) < _worth(victim):
                 return False
-        del self._sessions[victim.session_id]
+        self._remove(victim.session_id)
         self._evicted_count += 1
         return True
 

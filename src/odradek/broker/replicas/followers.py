@@ -8,7 +8,7 @@ from typing import final
 from odradek.base.clock import Clock
 from odradek.broker.quorum.metadata_publisher import MetadataPublisher
 from odradek.metadata.partition_registration import PartitionRegistration
-from odradek.replication.in_sync import InSyncReplicas
+from odradek.replication.in_sync import FollowerProgress, InSyncReplicas
 
 
 @final
@@ -61,6 +61,13 @@ class Followers:
             now_ms=self._clock.monotonic_ms(),
             log_start_offset=log_start_offset,
         )
+
+    def in_sync_at(self, replica: int, end_offset: int) -> FollowerProgress | None:
+        """The progress of `replica` if it is in the ISR and its log ends at `end_offset`."""
+        for candidate, progress in self.in_sync.readable_from(end_offset):
+            if candidate == replica and progress.end_offset == end_offset:
+                return progress
+        return None
 
     def low_watermark(self, log_start_offset: int) -> int:
         """As `InSyncReplicas.low_watermark`, with the brokers that are not fenced."""

@@ -235,6 +235,9 @@ class LeaderSession:
                 continue
             followed.is_in_session = True
             self._forgotten.pop((followed.topic_id, followed.index), None)
+            if followed.log_start_offset != partition.log.log_start_offset or followed.log_end_offset > partition.log.log_end_offset:
+                # The log may have been truncated. Consumers that fetch from this follower are not polled while they are idle.
+                partition.log_start_moved()
             followed.leader_epoch = partition.leader_epoch
             followed.log_start_offset = partition.log.log_start_offset
             followed.log_end_offset = partition.log.log_end_offset

@@ -5,6 +5,8 @@ requests under that key look again. Nothing is polled: without requests there is
 the earliest deadline. A request that is done leaves all its watch lists at once, so none of them ever holds the dead
 (`DelayedOperationPurgatory.java` purges them every thousand completions instead).
 
+A `Watcher` is notified of the next change of a key without being a request: it has no deadline. Idle partitions of fetch sessions use this.
+
 Keys are compared as dictionary keys; partitions are parked for under the `Partition` object itself. Deadlines are monotonic time.
 """
 
@@ -35,6 +37,12 @@ class ParkedOperation(Protocol):
         ...
 
 
+class Watcher(Protocol):
+    """Is notified once, of the next change of a key."""
+
+    def on_change(self) -> None: ...
+
+
 class Cancellable(Protocol):
     """What `asyncio` gives back for a timer."""
 
@@ -47,7 +55,7 @@ class Parking:
 
     __slots__ = ("_purgatory", "_timer", "keys", "operation")
 
-    def __init__(self, purgatory: Purgatory, operation: ParkedOperation, keys: tuple[Hashable, ...]) -> None:
+    def __init__(self, purgatory: Purgatory, operation: ParkedOperation, keys: list[Hashable]) -> None:
         self._purgatory = purgatory
         self._timer: Timer | None = None
         # None once it is over: an operation knows its parking too, and two that hold each other stay until a collection.
@@ -58,6 +66,12 @@ class Parking:
     def is_over(self) -> bool:
         """Whether it has left the purgatory."""
         return self.operation is None
+
+    def add_key(self, key: Hashable) -> None:
+        """Also wait for `key`, which must be new to this operation. Does nothing when the operation is done."""
+        if self.operation is not None:
+            self.keys.append(key)
+            self._purgatory._watchers.setdefault(key, {})[self] = None
 
     def cancel(self) -> None:
         """Leave without a response, because nobody waits for it any more. Does nothing when the operation is done."""
@@ -75,6 +89,7 @@ class Purgatory:
         "_completed_count",
         "_expired_count",
         "_handle",
+        "_one_shot_watchers",
         "_parked_max",
         "_watchers",
         "_wheel",
@@ -92,6 +107,7 @@ class Purgatory:
         self._call_later = call_later
         self._wheel = TimerWheel(clock.monotonic_ms())
         self._watchers: dict[Hashable, dict[Parking, None]] = {}
+        self._one_shot_watchers: dict[Hashable, dict[Watcher, None]] = {}
         self._parked_max = parked_max
         self._handle: Cancellable | None = None
         self._armed_for_ms = 0
@@ -105,7 +121,7 @@ class Purgatory:
         client is a short wait and for the node a limit on memory. Whose number has another limit, and who would come again at once, says
         with `is_limited` that this one is not for him.
         """
-        parking = Parking(self, operation, tuple(dict.fromkeys(keys)))
+        parking = Parking(self, operation, list(dict.fromkeys(keys)))
         if is_limited and len(self._wheel) >= self._parked_max:
             parking.operation = None
             self._expired_count += 1
@@ -121,8 +137,23 @@ class Purgatory:
             self._arm(deadline_ms)
         return parking
 
+    def watch(self, key: Hashable, watcher: Watcher) -> None:
+        """Notify `watcher` of the next change of `key`, before the parked operations are tried."""
+        self._one_shot_watchers.setdefault(key, {})[watcher] = None
+
+    def unwatch(self, key: Hashable, watcher: Watcher) -> None:
+        """Undo `watch`. Does nothing if the watcher has been notified."""
+        watchers = self._one_shot_watchers.get(key)
+        if watchers is not None:
+            watchers.pop(watcher, None)
+            if not watchers:
+                del self._one_shot_watchers[key]
+
     def complete(self, key: Hashable) -> int:
-        """`key` has changed: let everybody who waits for it look. Returns how many are done."""
+        """`key` has changed: notify its watchers and try its parked operations. Returns how many operations completed."""
+        if key in self._one_shot_watchers:
+            for watcher in self._one_shot_watchers.pop(key):
+                watcher.on_change()
         watchers = self._watchers.get(key)
         if not watchers:
             return 0
