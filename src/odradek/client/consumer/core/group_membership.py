@@ -1,4 +1,4 @@
-"""Who a consumer is to the coordinator of its group."""
+"""The identity of a consumer in its group (`ConsumerGroupMetadata.java`)."""
 
 from __future__ import annotations
 
@@ -10,9 +10,14 @@ from odradek.base.quick_dataclass import dataclass
 @final
 @dataclass(frozen=True, slots=True)
 class GroupMembership:
-    """Who commits: the coordinator refuses a member that the group has left behind. Without a member the group has to be empty."""
+    """Sent with every offset commit, so that the coordinator can reject a member that it has evicted.
+
+    The defaults describe a consumer that is not a member. An evicted member keeps its stale generation and member id, with `is_lost`
+    set, until it has rejoined: with the defaults, the coordinator would accept its transactional commits.
+    """
 
     group_id: str
     generation: int = -1
     member_id: str = ""
     instance_id: str | None = None
+    is_lost: bool = False
