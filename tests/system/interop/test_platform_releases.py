@@ -1,0 +1,29 @@
+"""A cluster written by an earlier release opens whole, and its services resume where they stopped (see `platform_release.py`)."""
+
+import tarfile
+
+import httpx
+import pytest
+
+from tests.support.odradek_node import SOURCE
+from tests.system.interop.platform_release import PLATFORM_RELEASES, SCHEMA, TIERED_VALUES, Platform
+
+
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize("archive", sorted(PLATFORM_RELEASES.glob("*.tar.xz")), ids=lambda archive: archive.name.partition(".")[0])
+def test_services_resume_without_loss_or_duplicates_after_an_upgrade(archive, tmp_path, monkeypatch):
+    with tarfile.open(archive) as opened:
+        opened.extractall(tmp_path, filter="data")
+    monkeypatch.chdir(tmp_path)
+    platform = Platform(SOURCE, tmp_path)
+
+    with platform.up():
+        assert b"from-the-release" in platform.run("context show kept")
+        assert b"alice" in platform.run(f"user list -b {platform.bootstrap}")
+        assert platform.values("tiered") == TIERED_VALUES
+        found = httpx.post(f"{platform.registry}/subjects/orders-value", json={"schema": SCHEMA}, timeout=30).json()
+        assert (found["id"], found["version"]) == (1, 1)
+
+        platform.add_orders(range(10, 20))
+
+        assert platform.sink_ids() == platform.mirrored_ids() == platform.table_ids() == list(range(20))
