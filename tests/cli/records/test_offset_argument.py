@@ -1,19 +1,20 @@
-"""Places in a topic in the words of people."""
+"""The values of `--from`, `--until` and `--before`."""
 
 from __future__ import annotations
 
 import argparse
+import time
 from datetime import datetime, timedelta, timezone
 
 import pytest
 
-from odradek.cli.common.offset_argument import BEGINNING, END, Place, place
+from odradek.cli.common.offset_argument import BEGINNING, END, OffsetArgument, offset_argument, utc_offset_argument
 
 NOW = datetime(2026, 3, 2, 12, 30, tzinfo=timezone(timedelta(hours=1)))
 
 
-def moment(text: str) -> Place:
-    return Place(timestamp_ms=round(datetime.fromisoformat(text).timestamp() * 1000))
+def moment(text: str) -> OffsetArgument:
+    return OffsetArgument(timestamp_ms=round(datetime.fromisoformat(text).timestamp() * 1000))
 
 
 @pytest.mark.parametrize(
@@ -21,8 +22,8 @@ def moment(text: str) -> Place:
     [
         ("beginning", BEGINNING),
         ("End", END),
-        ("17", Place(offset=17)),
-        ("-10", Place(offset=-10)),
+        ("17", OffsetArgument(offset=17)),
+        ("-10", OffsetArgument(offset=-10)),
         ("2h", moment("2026-03-02T10:30+01:00")),
         ("2 hours  ago", moment("2026-03-02T10:30+01:00")),
         ("yesterday 14:00", moment("2026-03-01T14:00+01:00")),
@@ -32,11 +33,34 @@ def moment(text: str) -> Place:
         ("2026-01-31T12:00Z", moment("2026-01-31T12:00+00:00")),
     ],
 )
-def test_place_is_understood(text: str, expected: Place) -> None:
-    assert place(text, NOW) == expected
+def test_place_is_understood(text: str, expected: OffsetArgument) -> None:
+    assert offset_argument(text, zone=NOW.tzinfo, now=NOW) == expected
 
 
-@pytest.mark.parametrize("text", ["", "soon", "25:00 o'clock", "2 fortnights ago"])
+@pytest.mark.parametrize("text", ["", "soon", "25:00 o'clock", "2 fortnights ago", "25:00", "99999999999 weeks ago"])
 def test_what_is_no_place_is_refused_with_examples(text: str) -> None:
     with pytest.raises(argparse.ArgumentTypeError, match="write beginning, end, -10"):
-        place(text, NOW)
+        offset_argument(text, zone=NOW.tzinfo, now=NOW)
+
+
+@pytest.fixture
+def central_european_time():
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("TZ", "CET-1CEST,M3.5.0,M10.5.0/3")
+        time.tzset()
+        yield
+    time.tzset()
+
+
+@pytest.mark.usefixtures("central_european_time")
+def test_time_without_a_zone_uses_the_utc_offset_of_its_date_and_names_the_zone():
+    summer, utc = offset_argument("2026-07-01T12:00", now=NOW), utc_offset_argument("2026-07-01T12:00")
+
+    assert (summer, utc) == (moment("2026-07-01T12:00+02:00"), moment("2026-07-01T12:00Z"))
+    assert summer.zone_note == "'2026-07-01T12:00' is read as 2026-07-01T12:00:00+02:00 (local time, CEST)"
+    assert utc.zone_note == "'2026-07-01T12:00' is read as 2026-07-01T12:00:00+00:00 (UTC)"
+    assert offset_argument("2h").zone_note is offset_argument("2026-07-01T12:00Z").zone_note is None
+
+
+def test_time_before_1970_does_not_become_a_special_timestamp_of_list_offsets():
+    assert offset_argument("1969-12-31T23:59:59.999Z").timestamp_ms == 0

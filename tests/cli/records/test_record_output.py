@@ -10,6 +10,7 @@ import pytest
 from odradek.cli.records.record_output import JSON, KCAT, RAW, VALUE, YAML, printer
 from odradek.cli.records.shown_data import Decoded
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
+from odradek.records.record import Header
 
 ORDER = Decoded({"id": 7, "amount": Decimal("12.50")})
 
@@ -58,3 +59,11 @@ def test_colours_change_nothing_but_the_colour(output: str) -> None:
 def test_control_character_in_json_reaches_no_terminal() -> None:
     assert "\x9b" not in shown("\x9b31m".encode(), JSON, is_terminal=True)
     assert "\x9b" in shown("\x9b31m".encode(), JSON)
+
+
+def test_format_string_escapes_control_sequences_on_a_terminal_only():
+    record = ConsumerRecord("orders", 0, 5, 1_000, b"\x1b[2J", b"\x1b]0;title\x07", [Header("\x1b", b"\x9b")])
+    on_terminal, in_pipe = (printer(VALUE, r"\x1b[1m%k %s %h\n", is_terminal=is_terminal)(record) for is_terminal in (True, False))
+
+    assert on_terminal == b"\x1b[1m\\x1b[2J \\x1b]0;title\\x07 1b3d9b\n"
+    assert in_pipe == b"\x1b[1m\x1b[2J \x1b]0;title\x07 \x1b=\x9b\n"

@@ -1,16 +1,16 @@
-"""The offsets that a place in a topic means, for what a consumer reads."""
+"""Resolves `--from` and `--until` to offsets, through a consumer."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 
 from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, TopicPartition
-from odradek.cli.common.offset_argument import Place
+from odradek.cli.common.offset_argument import OffsetArgument
 from odradek.client.consumer.consumer import Consumer
 
 
-async def offsets_of(consumer: Consumer, where: Place) -> Mapping[TopicPartition, int]:
-    """For each partition that the consumer is assigned."""
+async def offsets_of(consumer: Consumer, where: OffsetArgument) -> Mapping[TopicPartition, int]:
+    """The offset in each assigned partition."""
     partitions = consumer.assignment
     if where.timestamp_ms is not None:
         return await consumer.offsets_at(where.timestamp_ms, partitions)

@@ -17,7 +17,7 @@ from odradek.cli.common.allocator_tuning import keep_freed_memory
 from odradek.cli.common.assignments import parse_assignments
 from odradek.cli.common.chosen_cluster import add_bootstrap_arguments, settings_for
 from odradek.cli.common.cluster_registry import add_registry_argument
-from odradek.cli.common.offset_argument import BEGINNING, END, place
+from odradek.cli.common.offset_argument import BEGINNING, END, offset_argument, print_zone_notes
 from odradek.cli.common.offset_lookup import offsets_of
 from odradek.cli.output.colours import AUTO, CHOICES
 from odradek.cli.output.status_line import PlainLines, StatusLine, status_line
@@ -42,9 +42,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("topics", nargs="+", metavar="TOPIC")
     which = parser.add_argument_group("which records")
     which.add_argument(
-        "--from", dest="begin", type=place, default=BEGINNING, metavar="WHEN", help="default: beginning; end, -10, an offset, 2h"
+        "--from", dest="begin", type=offset_argument, default=BEGINNING, metavar="WHEN", help="default: beginning; end, -10, an offset, 2h"
     )
-    which.add_argument("--until", type=place, metavar="WHEN", help="the same; default: go on for ever")
+    which.add_argument("--until", type=offset_argument, metavar="WHEN", help="the same; default: go on for ever")
     which.add_argument("-e", "--exit", dest="until", action="store_const", const=END, help="end with the last record that is there")
     which.add_argument("-F", "--follow", action="store_true", help="go on for ever, and say how many come in a second")
     which.add_argument("-n", "--count", type=int, metavar="N", help="end after so many")
@@ -66,11 +66,12 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(options: argparse.Namespace) -> int:
     # `consume orders -10`, as with `tail`: what looks like a number is no option for argparse.
     if len(options.topics) > 1 and _LAST.fullmatch(options.topics[-1]):
-        options.begin = place(options.topics.pop())
+        options.begin = offset_argument(options.topics.pop())
     if options.group is not None and options.partition:
         raise CommandFailed("a group shares the partitions out by itself: leave -g or -p out", code=ExitCode.WRONG_USAGE)
     if options.follow and options.until is not None:
         raise CommandFailed("--follow goes on for ever, and --until and -e end it: leave one of them out", code=ExitCode.WRONG_USAGE)
+    print_zone_notes(options.begin, options.until)
     keep_freed_memory()
     try:
         return asyncio.run(_consume(options))

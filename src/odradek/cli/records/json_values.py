@@ -1,124 +1,208 @@
-"""JSON values of a file: one a line as they come, or written over several lines, as `jq` and editors do; objects may stand in one list."""
+"""Reads JSON input as a stream: JSON Lines, pretty-printed values one after the other, or one array of objects.
+
+Each value keeps its original text, because parsing and serializing a number can change it. Memory is bounded by the largest value.
+"""
 
 from __future__ import annotations
 
+import codecs
 import json
 import re
-from bisect import bisect_right
 from collections.abc import Iterable, Iterator
-from itertools import chain, islice
-from typing import Final
+from io import BufferedReader
+from itertools import chain
+from typing import Final, final
 
 from odradek.base.json_value import JsonValue
 from odradek.cli.common.input_error import mistake
 from odradek.cli.problems import CommandFailed
 
-# What is written over several lines is held in memory as a whole, several times over.
-DOCUMENT_BYTES_MAX: Final = 256 << 20
-_SPACE: Final = re.compile(r"\s*")
-_SPACE_OR_COMMA: Final = re.compile(r"\s*,?\s*")
-# JSON has no line end inside of a text, so each of them can go.
-_LINE_END: Final = re.compile(r"\s*\n\s*")
+VALUE_CHARACTERS_MAX: Final = 256 << 20
+# An array of objects is split into records if it is the only value in its file. A longer array than this is split without checking.
+LOOKAHEAD_BYTES: Final = 4 << 20
+_CHUNK_BYTES: Final = 1 << 20
+# The parser reports a truncated literal, number or escape at its start, which is less than this far from the end of the text.
+_TOKEN_CHARACTERS_MAX: Final = 16
+_SPACE: Final = re.compile(r"[ \t\r\n]*")
+# A JSON string cannot contain a line break, so every line break is whitespace.
+_LINE_BREAK: Final = re.compile(r"(?<![ \t\r])[ \t\r]*+\n[ \t\r\n]*")
+_ARRAY_OF_OBJECTS: Final = re.compile(r"\[[ \t\r\n]*\{")
 _DECODER: Final = json.JSONDecoder()
 
+# The line on which a value starts, its text on one line, and the parsed value.
+Found = tuple[int, bytes, JsonValue]
 
-def values_in(lines: Iterable[bytes], name: str) -> Iterator[tuple[int, bytes, JsonValue]]:
-    """Each value with its line, its text in one line, and what it says.
+
+def values_in(stream: BufferedReader, name: str) -> Iterator[Found]:
+    """Yield the values of a UTF-8 stream as they arrive.
 
     Raises:
-        CommandFailed: a line has none.
+        CommandFailed: the input is not valid JSON; the message names the line.
     """
-    numbered = ((number, line) for number, line in enumerate(lines, 1) if line.strip())
-    begun = list(islice(numbered, 1))
-    is_list = bool(begun) and _is_list_of_objects(begun[0][1])
-    if is_list:
-        # Alone in its file, it is a list of records.
-        begun += islice(numbered, 1)
-    if len(begun) == 1 and (is_list or _is_unfinished(begun[0][1])):
-        yield from _values_of_text(chain(begun, numbered), name)
-        return
-    for number, line in chain(begun, numbered):
-        try:
-            value = json.loads(line)
-        except ValueError as error:
-            raise _wrong(name, number, error) from error
-        yield number, line, value
+    number, first = 1, stream.readline(LOOKAHEAD_BYTES)
+    while first and not first.strip():
+        number, first = number + 1, stream.readline(LOOKAHEAD_BYTES)
+    if len(first) == LOOKAHEAD_BYTES or _needs_lookahead(first):
+        yield from _Scanner(first, stream, name, number).values()
+    else:
+        yield from _lines(enumerate(chain([first], stream), number), name)
 
 
-def _is_list_of_objects(line: bytes) -> bool:
-    if not line.lstrip().startswith(b"["):
-        return False
+def _needs_lookahead(line: bytes) -> bool:
+    """Whether the first line is an array of objects, or a value that continues on the next line."""
     try:
-        return _are_objects(json.loads(line))
-    except ValueError:
+        return _is_array_of_objects(json.loads(line))
+    except json.JSONDecodeError as error:
+        return bool(line) and error.pos >= len(error.doc.rstrip())
+    except (ValueError, RecursionError):
         return False
 
 
-def _are_objects(value: JsonValue) -> bool:
+def _is_array_of_objects(value: JsonValue) -> bool:
     return isinstance(value, list) and bool(value) and all(isinstance(one, dict) for one in value)
 
 
-def _is_unfinished(line: bytes) -> bool:
-    """Whether nothing is wrong with a value but that its line ends."""
-    try:
-        json.loads(line)
-    except json.JSONDecodeError as error:
-        return error.pos >= len(error.doc.rstrip())
-    except ValueError:
-        pass
-    return False
-
-
-def _values_of_text(numbered: Iterable[tuple[int, bytes]], name: str) -> Iterator[tuple[int, bytes, JsonValue]]:
-    """The values of a text that takes several lines. None comes before all of it was read."""
-    pieces: list[str] = []
-    starts: list[int] = []
-    numbers: list[int] = []
-    size = 0
+def _lines(numbered: Iterable[tuple[int, bytes]], name: str) -> Iterator[Found]:
     for number, line in numbered:
-        if size > DOCUMENT_BYTES_MAX:
-            raise mistake(name, number, f"more than {DOCUMENT_BYTES_MAX >> 20} MiB stand before it", "write one value a line: jq -c '.[]'")
-        starts.append(size)
-        numbers.append(number)
+        if line.strip():
+            line = line.removesuffix(b"\n").removesuffix(b"\r")
+            try:
+                value = json.loads(line.decode())
+            except (ValueError, RecursionError) as error:
+                raise _invalid(name, number, error) from error
+            yield number, line, value
+
+
+@final
+class _Scanner:
+    """Parses values from a sliding window over the stream."""
+
+    def __init__(self, first: bytes, stream: BufferedReader, name: str, line: int) -> None:
+        self._stream = stream
+        self._name = name
+        self._utf8 = codecs.getincrementaldecoder("utf-8")()
+        self._text = ""
+        self._position = 0
+        # The line of `_position`, and the number of characters of the window's first line that were dropped.
+        self._line = line
+        self._columns_dropped = 0
+        self._is_at_end = False
+        self._append(first)
+
+    def values(self) -> Iterator[Found]:
+        if self._peek() == "[" and self._is_array_to_split():
+            yield from self._elements()
+        while self._peek():
+            yield self._value()
+
+    def _is_array_to_split(self) -> bool:
+        while len(self._text) < LOOKAHEAD_BYTES and self._read():
+            pass
+        if not _ARRAY_OF_OBJECTS.match(self._text, self._position):
+            return False
         try:
-            pieces.append(line.decode() + "\n")
-        except ValueError as error:
-            raise _wrong(name, number, error) from error
-        size += len(pieces[-1])
-    text = "".join(pieces)
-    try:
-        found = list(_values(text))
-    except json.JSONDecodeError as error:
-        raise _wrong(name, numbers[bisect_right(starts, error.pos) - 1], error) from error
-    is_list = len(found) == 1 and _are_objects(found[0][2])
-    for begin, end, value in _elements(text, text.index("[") + 1) if is_list else found:
-        yield numbers[bisect_right(starts, begin) - 1], _LINE_END.sub("", text[begin:end]).encode(), value
+            value, end = _DECODER.raw_decode(self._text, self._position)
+        except (ValueError, RecursionError):
+            # An invalid array that fits into the window is parsed again as one value, which fails before any record is written.
+            return not self._is_at_end
+        return _is_array_of_objects(value) and not self._text[end:].strip()
+
+    def _elements(self) -> Iterator[Found]:
+        help_line = "an array is split into records only if it holds objects and is alone in its file; --format lines sends whole lines"
+        separator = ","
+        while separator == ",":
+            self._advance(self._position + 1)
+            if self._peek() not in ("{", ""):
+                raise mistake(self._name, self._line, "the array has an element that is not an object", help_line)
+            yield self._value()
+            separator = self._peek()
+        if separator != "]":
+            raise self._invalid(json.JSONDecodeError("Expecting ',' delimiter", self._text, self._position))
+        self._advance(self._position + 1)
+        if self._peek():
+            raise mistake(self._name, self._line, "more JSON follows the array", help_line)
+
+    def _peek(self) -> str:
+        """Skip whitespace and return the next character, or "" at the end of the input."""
+        while True:
+            self._advance(_after_space(self._text, self._position))
+            if self._position < len(self._text) or not self._read():
+                return self._text[self._position : self._position + 1]
+
+    def _value(self) -> Found:
+        while True:
+            try:
+                value, end = _DECODER.raw_decode(self._text, self._position)
+            except json.JSONDecodeError as error:
+                is_truncated = error.msg.startswith("Unterminated") or len(self._text) - error.pos < _TOKEN_CHARACTERS_MAX
+                if self._is_at_end or not is_truncated:
+                    raise self._invalid(error) from error
+            except (ValueError, RecursionError) as error:
+                raise _invalid(self._name, self._line, error) from error
+            else:
+                # The next chunk can continue a number.
+                if self._is_at_end or not isinstance(value, int | float) or self._text[end : end + 3].strip("eE.+-"):
+                    break
+            self._read()
+        found = self._line, _LINE_BREAK.sub("", self._text[self._position : end]).encode(), value
+        self._advance(end)
+        return found
+
+    def _advance(self, position: int) -> None:
+        self._line += self._text.count("\n", self._position, position)
+        self._position = position
+
+    def _read(self) -> bool:
+        """Drop the parsed text and append the next chunk. Returns False at the end of the input."""
+        pending = len(self._text) - self._position
+        if pending > VALUE_CHARACTERS_MAX:
+            what = f"the value is longer than {VALUE_CHARACTERS_MAX >> 20} MiB"
+            raise mistake(self._name, self._line, what, "write one value per line, for example with jq -c '.items[]'")
+        line_start = self._text.rfind("\n", 0, self._position) + 1
+        self._columns_dropped = self._position - line_start + (0 if line_start else self._columns_dropped)
+        self._text, self._position = self._text[self._position :], 0
+        # Doubling the window keeps the repeated parsing of a long value linear.
+        chunk = self._stream.read(pending) if pending > _CHUNK_BYTES else self._stream.read1(_CHUNK_BYTES)
+        self._is_at_end = not chunk
+        self._append(chunk)
+        return not self._is_at_end
+
+    def _append(self, chunk: bytes) -> None:
+        try:
+            self._text += self._utf8.decode(chunk, final=self._is_at_end)
+        except UnicodeDecodeError as error:
+            line = self._line + self._text.count("\n", self._position) + error.object.count(b"\n", 0, error.start)
+            raise _invalid(self._name, line, error) from error
+
+    def _invalid(self, error: json.JSONDecodeError) -> CommandFailed:
+        if error.lineno == 1:
+            error.colno += self._columns_dropped
+        return _invalid(self._name, self._line + self._text.count("\n", self._position, error.pos), error)
 
 
-def _values(text: str) -> Iterator[tuple[int, int, JsonValue]]:
-    """Where each value begins and ends, and what it says."""
-    position = _end_of(_SPACE, text, 0)
-    while position < len(text):
-        value, end = _DECODER.raw_decode(text, position)
-        yield position, end, value
-        position = _end_of(_SPACE, text, end)
+def member_text(object_text: str, name: str) -> str | None:
+    """The original text of a top-level member of a valid JSON object. As in `json.loads`, the last one of that name counts."""
+    found = None
+    position = _after_space(object_text, _after_space(object_text, 0) + 1)
+    while object_text[position : position + 1] == '"':
+        key, position = _DECODER.raw_decode(object_text, position)
+        start = _after_space(object_text, _after_space(object_text, position) + 1)
+        _, end = _DECODER.raw_decode(object_text, start)
+        if key == name:
+            found = object_text[start:end]
+        position = _after_space(object_text, _after_space(object_text, end) + 1)
+    return found
 
 
-def _elements(text: str, position: int) -> Iterator[tuple[int, int, JsonValue]]:
-    """The same of a list from `position` on. Its text is kept, as a number that is read and written can become another one."""
-    while text[position := _end_of(_SPACE_OR_COMMA, text, position)] != "]":
-        value, end = _DECODER.raw_decode(text, position)
-        yield position, end, value
-        position = end
-
-
-def _end_of(pattern: re.Pattern[str], text: str, position: int) -> int:
-    found = pattern.match(text, position)
+def _after_space(text: str, position: int) -> int:
+    found = _SPACE.match(text, position)
     return position if found is None else found.end()
 
 
-def _wrong(name: str, line: int, error: ValueError) -> CommandFailed:
+def _invalid(name: str, line: int, error: Exception) -> CommandFailed:
     if isinstance(error, UnicodeDecodeError):
-        return mistake(name, line, "is not text in UTF-8", "save the file as UTF-8")
-    why = f"{error.msg}, column {error.colno}" if isinstance(error, json.JSONDecodeError) else str(error)
-    return mistake(name, line, f"is no JSON: {why}", "--format lines sends lines as they are")
+        return mistake(name, line, "is not UTF-8 text", "save the file as UTF-8")
+    why = "it is nested too deeply" if isinstance(error, RecursionError) else str(error)
+    if isinstance(error, json.JSONDecodeError):
+        why = f"{error.msg}, column {error.colno}"
+    return mistake(name, line, f"is not valid JSON: {why}", "--format lines sends lines unchanged")

@@ -16,7 +16,7 @@ from odradek.cli.common.cluster_registry import add_registry_argument, registry_
 from odradek.cli.common.durations import timestamp_ms
 from odradek.cli.common.target_topic import find_topic
 from odradek.cli.problems import CommandFailed, ExitCode
-from odradek.cli.records.record_input import FORMATS
+from odradek.cli.records.record_input import FORMATS, key_delimiter_of
 from odradek.cli.records.record_writing import STANDARD_INPUT, RecordWriting
 from odradek.config.client.producer_settings import PRODUCER_SETTINGS
 
@@ -36,7 +36,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("-f", "--format", choices=FORMATS, help="default: by the name; raw: a record a file; records: as consume -o json")
     keys = parser.add_mutually_exclusive_group()
     keys.add_argument("-k", "--key", metavar="KEY", help="the key of every record")
-    keys.add_argument("-K", "--key-delimiter", metavar="TEXT", help="what stands between key and value in a line")
+    keys.add_argument("-K", "--key-delimiter", type=key_delimiter_of, metavar="TEXT", help="the separator between key and value in a line")
     keys.add_argument("--key-from", metavar="FIELD", help="the field of each value that is its key, such as customer.id")
     parser.add_argument("-H", "--header", action="append", default=[], metavar="NAME=VALUE", help="of every record; can be repeated")
     parser.add_argument("-p", "--partition", type=int, metavar="N", help="default: by the key")

@@ -1,12 +1,17 @@
-"""Records from what people have: lines, JSON, CSV, files. Each is read as programs and spreadsheets save it: with a byte-order mark, in
-UTF-16, with Windows' line ends, with semicolons or tabs, with blank rows.
+"""Reads records from lines, JSON, CSV or whole files.
+
+Input is accepted as programs and spreadsheets save it: with a byte-order mark, in UTF-16, with CRLF, semicolons, tabs or blank rows.
 """
 
 from __future__ import annotations
 
-import base64
+import argparse
+import codecs
+import io
 import json
-from collections.abc import Callable, Iterator, Mapping
+import os
+import re
+from collections.abc import Callable, Iterator, Sequence
 from itertools import chain
 from typing import Any, BinaryIO, Final, final
 
@@ -15,20 +20,22 @@ from odradek.base.quick_dataclass import dataclass
 from odradek.cli.common.input_error import mistake
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.cli.records.json_values import values_in
+from odradek.cli.records.record_json import printed_bytes, printed_headers, printed_value
 from odradek.cli.records.table_rows import rows_in
 from odradek.client.producer.core.line_block import LineBlock
+from odradek.records.record import Header
 
-# Files of other programs that somebody may take for text, by their first bytes.
+# Binary formats that could be mistaken for text, by their magic bytes.
 _PACKED: Final = (
-    (b"\x1f\x8b", "packed with gzip", "gunzip -c FILE | odradek produce TOPIC"),
-    (b"\x28\xb5\x2f\xfd", "packed with zstd", "zstdcat FILE | odradek produce TOPIC"),
+    (b"\x1f\x8b", "compressed with gzip", "gunzip -c FILE | odradek produce TOPIC"),
+    (b"\x28\xb5\x2f\xfd", "compressed with zstd", "zstdcat FILE | odradek produce TOPIC"),
     (b"PK\x03\x04", "a ZIP file or a workbook", 'save the table as "CSV UTF-8", or unpack the file'),
     (b"PAR1\x15", "a Parquet file", "convert it to CSV or JSON lines"),
-    (b"Obj\x01", "a file of Avro", "convert it to JSON lines"),
+    (b"Obj\x01", "an Avro file", "convert it to JSON lines"),
 )
-# Read at once, or as much as a pipe has.
+# The size of one read. A pipe may return less.
 BLOCK_BYTES: Final = 1 << 20
-# Whether lines are long is told by the beginning of a block.
+# This much of a block is sampled to find out whether its lines are long.
 SAMPLE_BYTES: Final = 4 << 10
 LONG_LINE_BYTES: Final = 250
 LINES: Final = "lines"
@@ -37,6 +44,7 @@ CSV: Final = "csv"
 RAW: Final = "raw"
 RECORDS: Final = "records"
 FORMATS: Final = (LINES, JSON, CSV, RAW, RECORDS)
+_ESCAPE: Final = re.compile(r"\\(?:x[0-9a-fA-F]{2}|u[0-9a-fA-F]{4}|U[0-9a-fA-F]{8}|[0-7]{1,3}|[\\'\"abfnrtv])")
 _FORMAT_BY_ENDING: Final = {"csv": CSV, "tsv": CSV, "json": JSON, "ndjson": JSON, "jsonl": JSON}
 
 
@@ -48,9 +56,9 @@ class InputRecord:
     value: bytes | None
     key: bytes | None = None
     fields: Any = None
-    headers: Mapping[str, bytes | None] | None = None
+    headers: Sequence[Header] = ()
     timestamp_ms: int | None = None
-    # Whether the fields are cells of a table, which do not say what is a number.
+    # Whether the fields are CSV cells, which are all text.
     is_row: bool = False
 
 
@@ -68,14 +76,14 @@ def records_in(file: BinaryIO, name: str, format_: str, key_delimiter: bytes | N
     if format_ == RAW:
         yield InputRecord(file.read())
         return
-    lines = _lines(file, name)
+    if format_ in (JSON, RECORDS):
+        for number, text, parsed in values_in(io.BufferedReader(_ChunkStream(_utf8_chunks(file, name)), BLOCK_BYTES), name):
+            yield InputRecord(text, fields=parsed) if format_ == JSON else _printed_record(parsed, text, name, number)
+        return
+    lines = chain.from_iterable(line_blocks(file, name))
     if format_ == CSV:
         for fields in rows_in(lines, name):
             yield InputRecord(json.dumps(fields, ensure_ascii=False).encode(), fields=fields, is_row=True)
-        return
-    if format_ in (JSON, RECORDS):
-        for number, text, said in values_in(lines, name):
-            yield InputRecord(text, fields=said) if format_ == JSON else _printed_record(said, name, number)
         return
     for number, line in enumerate(lines, 1):
         if not line.strip():
@@ -83,45 +91,46 @@ def records_in(file: BinaryIO, name: str, format_: str, key_delimiter: bytes | N
         if key_delimiter is not None:
             key, separator, value = line.partition(key_delimiter)
             if not separator:
-                raise mistake(name, number, f"has no {key_delimiter.decode()!r} between key and value", "write one, or leave -K out")
+                raise mistake(name, number, f"has no {os.fsdecode(key_delimiter)!r} between key and value", "add it, or omit -K")
             yield InputRecord(value, key)
         else:
             yield InputRecord(line)
 
 
-def _printed_record(printed: Any, name: str, number: int) -> InputRecord:
+def _printed_record(printed: Any, line: bytes, name: str, number: int) -> InputRecord:
     """A record as `consume -o json`, `consume -o kcat` or `kcat -J` prints it."""
+    help_line = "`odradek consume TOPIC -o json` prints such records; --format json sends objects unchanged"
     if not isinstance(printed, dict) or not {"value", "payload"} & set(printed):
-        raise mistake(
-            name, number, "is no printed record", "`odradek consume TOPIC -o json` prints such; --format json sends objects as they are"
-        )
-    headers = printed.get("headers") or {}
-    if isinstance(headers, list):
-        headers = dict(zip(headers[::2], headers[1::2], strict=False))
+        raise mistake(name, number, "is not a printed record", help_line)
     timestamp_ms = printed.get("timestamp", printed.get("ts"))
-    return InputRecord(
-        _bytes_of(printed.get("value", printed.get("payload"))),
-        _bytes_of(printed.get("key")),
-        printed.get("value"),
-        headers={str(key): _bytes_of(value) for key, value in headers.items()},
-        timestamp_ms=timestamp_ms if isinstance(timestamp_ms, int) else None,
-    )
+    try:
+        return InputRecord(
+            printed_value(printed, line),
+            printed_bytes(printed.get("key")),
+            printed.get("value"),
+            headers=printed_headers(printed),
+            timestamp_ms=timestamp_ms if isinstance(timestamp_ms, int) and timestamp_ms >= 0 else None,
+        )
+    except ValueError as error:
+        raise mistake(name, number, f"is not a valid printed record: {error}", help_line) from error
 
 
-def _bytes_of(printed: Any) -> bytes | None:
-    """The opposite of `record_output.decoded`."""
-    if printed is None or isinstance(printed, str):
-        return None if printed is None else printed.encode()
-    if isinstance(printed, dict) and list(printed) == ["base64"] and isinstance(printed["base64"], str):
-        return base64.b64decode(printed["base64"])
-    return json.dumps(printed, ensure_ascii=False, separators=(",", ":")).encode()
+def key_delimiter_of(text: str) -> bytes:
+    """An argparse type for `-K`: any text, with backslash escapes such as `\\t` and `\\x1f`."""
+    try:
+        delimiter = os.fsencode(_ESCAPE.sub(lambda found: found[0].encode().decode("unicode_escape"), text))
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(f"{text!r} is not a valid delimiter: {error}") from error
+    if not delimiter:
+        raise argparse.ArgumentTypeError("the delimiter is empty")
+    return delimiter
 
 
 def field_of(record: InputRecord, path: str) -> bytes:
-    """The text of a field of the value; `customer.id` is one inside another.
+    """The text of a field of the value. `customer.id` is the field of that name, or else the field `id` of `customer`.
 
     Raises:
-        CommandFailed: the value has none.
+        CommandFailed: the value has no such field.
     """
     found = record.fields
     if found is None and record.value is not None:
@@ -129,45 +138,71 @@ def field_of(record: InputRecord, path: str) -> bytes:
             found = json.loads(record.value)
         except ValueError:
             found = None
-    for name in path.split("."):
+    rest = path
+    while not (isinstance(found, dict) and rest in found):
+        name, _, rest = rest.partition(".")
         if not isinstance(found, dict) or name not in found:
-            known = f"it has {', '.join(list(found)[:8])}" if isinstance(found, dict) else "it is no JSON object"
+            known = f"it has {', '.join(list(found)[:8])}" if isinstance(found, dict) else "it is not a JSON object"
             raise CommandFailed(f"a value has no field {path}: {known}", code=ExitCode.WRONG_USAGE)
         found = found[name]
-    return (found if isinstance(found, str) else json.dumps(found)).encode()
+    return (found[rest] if isinstance(found[rest], str) else json.dumps(found[rest])).encode(errors="backslashreplace")
 
 
-def _lines(file: BinaryIO, name: str) -> Iterator[bytes]:
-    """Lines without their ends, in UTF-8 or in whatever bytes a file without a mark has."""
-    return chain.from_iterable(line_blocks(file, name))
+def _utf8_chunks(file: BinaryIO, name: str) -> Iterator[bytes]:
+    """The file in chunks as they arrive. A byte-order mark is removed, and the encoding that it names is converted to UTF-8.
+
+    Raises:
+        CommandFailed: the file is not text, or is not in the encoding of its byte-order mark.
+    """
+    # On a pipe, a buffered `read` would wait for a whole block.
+    read: Callable[[int], bytes] = getattr(file, "read1", file.read)
+    first = read(BLOCK_BYTES)
+    while first and any(len(first) < len(mark) and mark.startswith(first) for mark, _ in ENCODING_BY_MARK) and (more := read(BLOCK_BYTES)):
+        first += more
+    for mark, what, help_line in _PACKED:
+        if first.startswith(mark):
+            help_line += "; --format raw sends it unchanged"
+            raise CommandFailed(f"{name} is {what}, not text", help_line=help_line, code=ExitCode.WRONG_USAGE)
+    if not first:
+        return
+    mark, encoding = next((pair for pair in ENCODING_BY_MARK if first.startswith(pair[0])), (b"", "utf-8"))
+    chunks: Iterator[bytes] = chain([first[len(mark) :]], iter(lambda: read(BLOCK_BYTES), b""))
+    if encoding != "utf-8":
+        chunks = (text.encode() for text in codecs.iterdecode(chunks, encoding))
+    try:
+        yield from filter(None, chunks)
+    except UnicodeDecodeError as error:
+        raise CommandFailed(f"{name} is not {encoding.upper()} text", help_line="save it as UTF-8", code=ExitCode.WRONG_USAGE) from error
+
+
+@final
+class _ChunkStream(io.RawIOBase):
+    """Chunks as a raw stream."""
+
+    def __init__(self, chunks: Iterator[bytes]) -> None:
+        self._chunks = chunks
+        self._rest = memoryview(b"")
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any) -> int:
+        rest = self._rest or memoryview(next(self._chunks, b""))
+        count = min(len(buffer), len(rest))
+        buffer[:count], self._rest = rest[:count], rest[count:]
+        return count
 
 
 def line_blocks(file: BinaryIO, name: str, *, is_blank_kept: bool = True) -> Iterator[LineBlock]:
-    """The same, many at once: as many as there are when a block is asked for.
+    """The lines of a file without their line breaks, in blocks as they arrive.
 
     Raises:
-        CommandFailed: it is not the text that its byte-order mark promises.
+        CommandFailed: the file is not text, or is not in the encoding of its byte-order mark.
     """
-    # Of a pipe `read` would wait for a whole block; what is not buffered gives what is there by itself.
-    read: Callable[[int], bytes] = getattr(file, "read1", file.read)
-    rest = read(BLOCK_BYTES)
-    while rest and any(len(rest) < len(mark) and mark.startswith(rest) for mark, _ in ENCODING_BY_MARK) and (more := read(BLOCK_BYTES)):
-        rest += more
-    for mark, what, help_line in _PACKED:
-        if rest.startswith(mark):
-            help_line += "; --format raw sends it as it is"
-            raise CommandFailed(f"{name} is {what}, and no text", help_line=help_line, code=ExitCode.WRONG_USAGE)
-    for mark, encoding in ENCODING_BY_MARK:
-        if rest.startswith(mark):
-            rest = rest[len(mark) :]
-            if encoding != "utf-8":
-                yield _listed(_decoded(rest + file.read(), encoding, name), has_returns=True, is_blank_kept=is_blank_kept)
-                return
-            break
-    # A line that has begun, and may go on for many blocks.
+    # The start of a line, which can span many blocks.
     begun: list[bytes] = []
     has_returns: bool | None = None
-    while rest:
+    for rest in _utf8_chunks(file, name):
         first_end, last_end = rest.find(b"\n"), rest.rfind(b"\n")
         if first_end < 0:
             begun.append(rest)
@@ -182,7 +217,6 @@ def line_blocks(file: BinaryIO, name: str, *, is_blank_kept: bool = True) -> Ite
                 lines = rest[:last_end].split(b"\n")
                 lines[0] = first
                 yield _listed(lines, has_returns=has_returns, is_blank_kept=is_blank_kept)
-        rest = read(BLOCK_BYTES)
     last = b"".join(begun)
     if last:
         yield _listed([last], has_returns=has_returns or False, is_blank_kept=is_blank_kept)
@@ -190,12 +224,3 @@ def line_blocks(file: BinaryIO, name: str, *, is_blank_kept: bool = True) -> Ite
 
 def _listed(lines: list[bytes], *, has_returns: bool, is_blank_kept: bool) -> LineBlock:
     return LineBlock(lines, b"", 0, 0, has_returns=has_returns, is_blank_kept=is_blank_kept)
-
-
-def _decoded(data: bytes, encoding: str, name: str) -> list[bytes]:
-    try:
-        text = data.decode(encoding)
-    except UnicodeDecodeError as error:
-        raise CommandFailed(f"{name} is not text in {encoding.upper()}", help_line="save it as UTF-8", code=ExitCode.WRONG_USAGE) from error
-    lines = text.encode().split(b"\n")
-    return lines if lines[-1] else lines[:-1]

@@ -9,11 +9,12 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, final
 
 from odradek.cli.common.cluster_registry import registry_of
-from odradek.cli.common.offset_argument import Place
+from odradek.cli.common.offset_argument import OffsetArgument
 from odradek.cli.output.colours import is_coloured
 from odradek.cli.output.status_line import PlainLines, StatusLine
 from odradek.cli.records.message_pack import NoMessagePack, unpacked
-from odradek.cli.records.record_output import RAW, VALUE, envelope, printer, value_bytes
+from odradek.cli.records.record_json import envelope
+from odradek.cli.records.record_output import RAW, VALUE, printer, value_bytes
 from odradek.cli.records.shown_data import Decoded, plain
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
 
@@ -37,7 +38,7 @@ class RecordPrinting:
         is_terminal = sys.stdout.isatty()
         has_colour = is_coloured(options.color, sys.stdout)
         self._printed = printer(options.output, options.format, is_terminal=is_terminal, is_coloured=has_colour)
-        self._until: Place | None = options.until
+        self._until: OffsetArgument | None = options.until
         self._is_wanted = _wanted(options.grep, options.where)
         # The last record that was not wanted, and how many were not, as long as none was.
         self._unwanted: ConsumerRecord | None = None
@@ -111,7 +112,7 @@ def _without_message_pack(record: ConsumerRecord) -> ConsumerRecord:
     return ConsumerRecord(record.topic, record.partition, record.offset, record.timestamp_ms, record.key, value, record.headers)
 
 
-def _is_beyond(record: ConsumerRecord, until: Place | None) -> bool:
+def _is_beyond(record: ConsumerRecord, until: OffsetArgument | None) -> bool:
     """Whether a record came after the end that was asked for; of the end itself, new records are welcome."""
     if until is None:
         return False

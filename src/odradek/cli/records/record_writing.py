@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import io
+import os
 import sys
 from collections.abc import AsyncGenerator, Callable, Iterable, Iterator
 from contextlib import closing
@@ -47,7 +48,7 @@ class RecordWriting:
         self._began_s = now_s()
         self._tells_from_s = 0.0
         self._headers = parse_assignments(options.header, option="--header")
-        self._delimiter = None if options.key_delimiter is None else options.key_delimiter.encode().decode("unicode_escape").encode()
+        self._delimiter = options.key_delimiter
         self._line, self._source = status_line(), InputProgress()
         self._count = 0
         self._error: ClientError | None = None
@@ -130,12 +131,12 @@ class RecordWriting:
     def _send(self, record: InputRecord) -> Delivery | None:
         """None where there is no room for it."""
         options = self._options
-        key = record.key if options.key is None else options.key.encode()
+        key = record.key if options.key is None else os.fsencode(options.key)
         if options.key_from is not None:
             key = field_of(record, options.key_from)
-        headers = {**(record.headers or {}), **{name: value.encode() for name, value in self._headers.items()}}
         value = None if options.empty_is_null and not record.value else record.value
-        named = [Header(name, content) for name, content in headers.items()]
+        named = [header for header in record.headers if header.key not in self._headers]
+        named += [Header(name, os.fsencode(text)) for name, text in self._headers.items()]
         if self._encoder is not None and value is not None:
             try:
                 value = self._encoder.value(record, named)

@@ -60,7 +60,9 @@ def rows_in(lines: Iterable[bytes], name: str) -> Iterator[dict[str, str]]:
             if any(cell.strip() for cell in cells):
                 yield dict(zip(names, cells, strict=False))
     except csv.Error as error:
-        raise mistake(name, blank_count + rows.line_num, f"is no CSV: {error}", 'write a quote inside quotes twice: "5"" wide"') from error
+        raise mistake(
+            name, blank_count + rows.line_num, f"is not valid CSV: {error}", 'write a quote inside quotes twice: "5"" wide"'
+        ) from error
 
 
 def _texts(lines: Iterable[bytes], name: str) -> Iterator[str]:
@@ -68,7 +70,7 @@ def _texts(lines: Iterable[bytes], name: str) -> Iterator[str]:
         try:
             text = line.decode()
         except UnicodeDecodeError as error:
-            raise mistake(name, number, "is not text in UTF-8", 'save the file as "CSV UTF-8"') from error
+            raise mistake(name, number, "is not UTF-8 text", 'save the file as "CSV UTF-8"') from error
         if "\r" in text:
             # Of a Macintosh, or of several systems.
             yield from (part + "\n" for part in text.split("\r"))

@@ -17,7 +17,7 @@ from typing import Final
 from odradek.base.identifiers import TopicPartition
 from odradek.cli.common.chosen_cluster import BOOTSTRAP_SERVERS, add_bootstrap_arguments, settings_for, settings_of_context
 from odradek.cli.common.cluster_command import CLIENT_ID
-from odradek.cli.common.offset_argument import BEGINNING, END, place
+from odradek.cli.common.offset_argument import BEGINNING, END, offset_argument, print_zone_notes
 from odradek.cli.common.offset_lookup import offsets_of
 from odradek.cli.output.status_line import status_line
 from odradek.cli.problems import CommandFailed, ExitCode
@@ -38,7 +38,9 @@ LOOK_S: Final = 0.2
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("source", metavar="TOPIC")
     parser.add_argument("target", metavar="TARGET", help="it is created like the source where it does not exist")
-    parser.add_argument("--from", dest="begin", type=place, default=BEGINNING, metavar="WHEN", help="an offset, -10, 2h, 'yesterday 14:00'")
+    parser.add_argument(
+        "--from", dest="begin", type=offset_argument, default=BEGINNING, metavar="WHEN", help="an offset, -10, 2h, 'yesterday 14:00'"
+    )
     parser.add_argument("--to-context", metavar="CONTEXT", help="the cluster of the target; default: the same")
     parser.add_argument("--dry-run", action="store_true", help="only say how much there is to copy")
     add_bootstrap_arguments(parser)
@@ -47,6 +49,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(options: argparse.Namespace) -> int:
     if options.source == options.target and options.to_context is None:
         raise CommandFailed("source and target are the same topic", code=ExitCode.WRONG_USAGE)
+    print_zone_notes(options.begin)
     there = {BOOTSTRAP_SERVERS: options.bootstrap, **options.client_settings}
     if options.to_context is not None:
         there = settings_of_context(options.to_context, os.environ)

@@ -6,15 +6,13 @@ Here are the options; `odradek.cli.topic.export_run` does the work, and is only 
 from __future__ import annotations
 
 import argparse
-import time
 from importlib.util import find_spec
 from typing import Final
 
 from odradek.cli.common.chosen_registry import add_registry_arguments
 from odradek.cli.common.cluster_command import add_cluster_arguments
-from odradek.cli.common.durations import span_type, timestamp_ms
+from odradek.cli.common.offset_argument import BEGINNING, END, print_zone_notes, utc_offset_argument
 from odradek.cli.problems import CommandFailed
-from odradek.client.admin.core.offset_plan import ResetTarget, ToEarliest, ToLatest, ToOffset, ToTimestamp
 
 LIBRARY: Final = "pyarrow"
 ISOLATION_LEVELS: Final = ("read_committed", "read_uncommitted")
@@ -33,10 +31,15 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     which = parser.add_argument_group("which records")
     which.add_argument("--partition", type=_partitions, metavar="N,...", help="only these partitions")
     which.add_argument(
-        "--from", dest="begin", type=_moment, default=ToEarliest(), metavar="WHEN", help="offset, 2026-01-31T12:00 or 2h (ago)"
+        "--from",
+        dest="begin",
+        type=utc_offset_argument,
+        default=BEGINNING,
+        metavar="WHEN",
+        help="an offset, -10, 2h (ago) or 2026-01-31T12:00 (UTC)",
     )
     which.add_argument(
-        "--until", dest="end", type=_moment, default=ToLatest(), metavar="WHEN", help="the same; what is there is not included"
+        "--until", dest="end", type=utc_offset_argument, default=END, metavar="WHEN", help="the same; what is there is not included"
     )
     which.add_argument("--isolation-level", choices=ISOLATION_LEVELS, default=ISOLATION_LEVELS[0], help=f"default: {ISOLATION_LEVELS[0]}")
     columns = parser.add_argument_group("columns")
@@ -51,6 +54,7 @@ def run(options: argparse.Namespace) -> int:
         raise CommandFailed(f"this command needs {LIBRARY}, which is not installed", help_line="pip install 'odradek[tables]'")
     from odradek.cli.topic.export_run import export_topic
 
+    print_zone_notes(options.begin, options.end)
     return export_topic(options)
 
 
@@ -68,17 +72,3 @@ def _partitions(text: str) -> tuple[int, ...]:
     if not all(part.isascii() and part.isdigit() for part in parts):
         raise argparse.ArgumentTypeError(f"{text!r} is no list of partitions; write 0,1")
     return tuple(dict.fromkeys(map(int, parts)))
-
-
-def _moment(text: str) -> ResetTarget:
-    """An offset, a time, or a span before now."""
-    if text.isascii() and text.isdigit():
-        return ToOffset(int(text))
-    try:
-        return ToTimestamp(max(0, time.time_ns() // 1_000_000 - span_type(unit=None)(text)))
-    except argparse.ArgumentTypeError:
-        pass
-    try:
-        return ToTimestamp(max(0, timestamp_ms(text)))
-    except argparse.ArgumentTypeError:
-        raise argparse.ArgumentTypeError(f"{text!r} is no offset, no time like 2026-01-31T12:00 and no span like 2h or 7d") from None

@@ -19,13 +19,13 @@ from odradek.base.errors import CorruptRecords
 from odradek.base.identifiers import TopicPartition
 from odradek.cli.common.chosen_registry import chosen_registry
 from odradek.cli.common.cluster_command import Report, on_cluster
+from odradek.cli.common.offset_argument import BEGINNING, OffsetArgument
 from odradek.cli.common.partition_arguments import PartitionSelection, refuse_unusable, selected
 from odradek.cli.output.recovery_line import SHOWN_AFTER_MS, bytes_text, duration_text
 from odradek.cli.output.status_line import status_line
 from odradek.cli.output.table import JSON, lines_of
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.admin.core.offset_plan import ResetTarget, ToTimestamp
 from odradek.client.consumer.arrow_batches import as_table
 from odradek.client.consumer.core.fetch_calls import IsolationLevel
 from odradek.client.consumer.core.reading_plan import OffsetRange, ReadingPlan
@@ -161,9 +161,12 @@ async def _ranges(admin: AdminClient, options: argparse.Namespace, reader: Parti
     return {one: OffsetRange(begin[one], min(end[one], readable[one])) for one in partitions}
 
 
-async def _offsets(admin: AdminClient, target: ResetTarget, partitions: Sequence[TopicPartition]) -> dict[TopicPartition, int]:
-    plan = await admin.plan_offsets(target, partitions, {})
-    if not isinstance(target, ToTimestamp):
+async def _offsets(admin: AdminClient, where: OffsetArgument, partitions: Sequence[TopicPartition]) -> dict[TopicPartition, int]:
+    plan = await admin.plan_offsets(where.reset_target(), partitions, {})
+    if where.count_from_end:
+        starts = await _offsets(admin, BEGINNING, partitions)
+        return {partition: max(starts[partition], end - where.count_from_end) for partition, end in plan.offsets.items()}
+    if where.timestamp_ms is None:
         for warning in plan.warnings:
             print(f"warning: {warning}", file=sys.stderr)
     return plan.offsets

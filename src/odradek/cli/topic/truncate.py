@@ -5,11 +5,11 @@ from __future__ import annotations
 import argparse
 
 from odradek.cli.common.cluster_command import Report, add_change_arguments, add_cluster_arguments, change, is_wanted, not_wanted
-from odradek.cli.common.offset_argument import END, Place, place
+from odradek.cli.common.offset_argument import END, offset_argument, print_zone_notes
 from odradek.cli.common.partition_arguments import partition_selection, refuse_unusable, selected
 from odradek.cli.topic.arguments import refused, results
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.admin.core.offset_plan import ResetTarget, ToEarliest, ToLatest, ToOffset, ToTimestamp
+from odradek.client.admin.core.offset_plan import ToEarliest
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -17,16 +17,21 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "topics", metavar="TOPIC[:P,...]", nargs="+", type=partition_selection, help="one or more topics, or some partitions"
     )
     parser.add_argument(
-        "--before", type=place, default=END, metavar="WHEN", help="keep what came then or later: an offset, -10, 7d; default: delete all"
+        "--before",
+        type=offset_argument,
+        default=END,
+        metavar="WHEN",
+        help="keep what came then or later: an offset, -10, 7d; default: delete all",
     )
     add_cluster_arguments(parser)
     add_change_arguments(parser)
 
 
 def run(options: argparse.Namespace) -> int:
-    target = _target(options.before)
+    print_zone_notes(options.before)
+    target = options.before.reset_target()
     # As with `consume --from -10`, the last ten of each partition stay.
-    kept = max(0, -(options.before.offset or 0))
+    kept = options.before.count_from_end
 
     async def effect(admin: AdminClient) -> Report:
         cluster = await admin.describe_topics({one.topic for one in options.topics})
@@ -53,12 +58,3 @@ def run(options: argparse.Namespace) -> int:
         return results(options.output, rows, [refused(str(one), "is not truncated", error) for one, error in refusals.items()])
 
     return change(options, effect)
-
-
-def _target(before: Place) -> ResetTarget:
-    """The first offset that stays, but for those that are counted from the end."""
-    if before.timestamp_ms is not None:
-        return ToTimestamp(before.timestamp_ms)
-    if before.is_end or (before.offset is not None and before.offset < 0):
-        return ToLatest()
-    return ToEarliest() if before.offset is None else ToOffset(before.offset)
