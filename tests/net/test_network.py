@@ -8,7 +8,7 @@ import socket
 
 import pytest
 
-from odradek.net.network import UNPACED_CONTROL, SystemNetwork
+from odradek.net.network import SystemNetwork
 
 
 def test_connection_is_there_when_connect_returns() -> None:
@@ -23,7 +23,9 @@ def test_connection_is_there_when_connect_returns() -> None:
 
 
 @pytest.mark.skipif(not hasattr(socket, "TCP_CONGESTION"), reason="the system has no choice of congestion control")
-def test_neither_side_of_a_connection_on_loopback_is_paced() -> None:
+def test_loopback_connections_keep_the_default_congestion_control() -> None:
+    with socket.socket() as plain:
+        default = plain.getsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, 16).rstrip(b"\0")
     with (
         SystemNetwork().listen("127.0.0.1", 0, backlog=1) as listening,
         asyncio.run(SystemNetwork().connect(*listening.getsockname())) as connected,
@@ -31,7 +33,7 @@ def test_neither_side_of_a_connection_on_loopback_is_paced() -> None:
     ):
         controls = [side.getsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, 16).rstrip(b"\0") for side in (connected, accepted)]
 
-    assert controls == [UNPACED_CONTROL] * 2
+    assert controls == [default] * 2
 
 
 def test_connection_that_nobody_takes_is_refused_with_its_address() -> None:

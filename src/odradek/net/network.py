@@ -10,16 +10,11 @@ import asyncio
 import errno
 import os
 import socket
-from contextlib import suppress
-from ipaddress import ip_address
-from typing import Any, Final, Protocol
+from typing import Any, Protocol
 
 from odradek.net.addresses import addresses_of, family_of, number_of
 from odradek.net.readiness import Readiness, readiness_of
 from odradek.net.turn import Turn
-
-# The congestion control that every Linux has, and lets everybody choose.
-UNPACED_CONTROL: Final = b"reno"
 
 
 class Socket(Protocol):
@@ -86,11 +81,7 @@ class SystemNetwork:
         if not host and socket.has_dualstack_ipv6():
             return socket.create_server(("", port), family=socket.AF_INET6, backlog=backlog, dualstack_ipv6=True)
         address = addresses_of(host)[0] if host else ""
-        listening = socket.create_server((address, port), family=family_of(address), backlog=backlog)
-        if address:
-            # Connections have it from the socket that accepts them.
-            _leave_unpaced_on_loopback(listening, address)
-        return listening
+        return socket.create_server((address, port), family=family_of(address), backlog=backlog)
 
     def addresses_of(self, host: str) -> list[str]:
         return addresses_of(host)
@@ -104,7 +95,6 @@ class SystemNetwork:
         try:
             connected.setblocking(False)
             connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            _leave_unpaced_on_loopback(connected, address)
             await _connect(connected, (address, port))
         except BaseException:
             connected.close()
@@ -113,16 +103,6 @@ class SystemNetwork:
 
     def readiness(self, loop: asyncio.AbstractEventLoop, turn: Turn) -> Readiness:
         return readiness_of(loop, turn)
-
-
-def _leave_unpaced_on_loopback(unconnected: socket.socket, address: str) -> None:
-    """Within one machine there is no network to be careful of.
-
-    Where BBR is the system's congestion control, it spaces packets with timers all the same: a fifth of the cost of a large fetch.
-    """
-    if hasattr(socket, "TCP_CONGESTION") and ip_address(address).is_loopback:
-        with suppress(OSError):
-            unconnected.setsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, UNPACED_CONTROL)
 
 
 async def _connect(connecting: socket.socket, address: tuple[str, int]) -> None:
