@@ -14,18 +14,20 @@ class TopicDefaults:
 
     partition_count: int = 1
     replication_factor: int = 1
+    # Whether the default is one replica per registered broker, up to three, instead of `replication_factor`.
+    is_replication_factor_automatic: bool = False
     static_min_insync_replicas: int = 1
     static_unclean_leader_election_enable: bool = False
 
     def min_insync_replicas(self, image: MetadataImage, topic: str) -> int:
         """How many replicas must be in sync before a record is acknowledged."""
         value = _resolved(image, topic, MIN_INSYNC_REPLICAS)
-        return self.static_min_insync_replicas if value is None else int(value)
+        return self.static_min_insync_replicas if value is None else MIN_INSYNC_REPLICAS.parse(value)
 
     def is_unclean_election_enabled(self, image: MetadataImage, topic: str) -> bool:
         """Whether a replica that is not complete may lead when no other is left."""
         value = _resolved(image, topic, UNCLEAN_LEADER_ELECTION_ENABLE)
-        return self.static_unclean_leader_election_enable if value is None else value.lower() == "true"
+        return self.static_unclean_leader_election_enable if value is None else UNCLEAN_LEADER_ELECTION_ENABLE.parse(value)
 
 
 def _resolved(image: MetadataImage, topic: str, setting: Setting[object]) -> str | None:

@@ -83,7 +83,7 @@ def controller_host(host: str | None) -> str:
 
 def with_remote_metadata(properties: Mapping[str, str], *, replicas: str = "1", min_in_sync: str = "1") -> dict[str, str]:
     """`properties` with so many replicas for `__remote_log_metadata`, where tiered storage is enabled and they say nothing else."""
-    if properties.get(REMOTE_LOG_STORAGE_SYSTEM_ENABLE.name, "").strip().lower() != "true":
+    if not REMOTE_LOG_STORAGE_SYSTEM_ENABLE.parse(properties.get(REMOTE_LOG_STORAGE_SYSTEM_ENABLE.name, "false")):
         return dict(properties)
     return {REMOTE_METADATA_REPLICAS: replicas, REMOTE_METADATA_MIN_IN_SYNC: min_in_sync, **properties}
 

@@ -15,6 +15,7 @@ from odradek.cli.output.table import JSON, Row
 from odradek.cli.tier.metadata import read_remote_logs
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.topic_calls import TopicSetting
+from odradek.config.setting import Setting
 from odradek.config.topic.settings import REMOTE_LOG_COPY_DISABLE, REMOTE_STORAGE_ENABLE
 from odradek.storage.tiered.remote_log import RemoteLog
 from odradek.storage.tiered.remote_segment import RemoteSegment, SegmentState
@@ -48,9 +49,9 @@ async def _rows(admin: AdminClient, options: argparse.Namespace) -> list[Row]:
     cluster = await admin.describe_topics(options.topics or None)
     names = [name for name, topic in cluster.topics.items() if topic.error_code == ErrorCode.NONE]
     settings = (await admin.topic_settings(names, (REMOTE_STORAGE_ENABLE.name, REMOTE_LOG_COPY_DISABLE.name))).done
-    stopped = {topic for topic, values in settings.items() if _is_true(values, REMOTE_LOG_COPY_DISABLE.name)}
+    stopped = {topic for topic, values in settings.items() if _is_true(values, REMOTE_LOG_COPY_DISABLE)}
     for topic, values in settings.items():
-        if _is_true(values, REMOTE_STORAGE_ENABLE.name):
+        if _is_true(values, REMOTE_STORAGE_ENABLE):
             # Of one that was created a moment ago nothing is remote, and people want to know why.
             for index in cluster.topics[topic].partitions:
                 logs.setdefault(TopicPartition(topic, index), RemoteLog())
@@ -65,8 +66,9 @@ async def _rows(admin: AdminClient, options: argparse.Namespace) -> list[Row]:
     ]
 
 
-def _is_true(settings: Mapping[str, TopicSetting], name: str) -> bool:
-    return name in settings and settings[name].value == "true"
+def _is_true(settings: Mapping[str, TopicSetting], flag: Setting[bool]) -> bool:
+    text = settings[flag.name].value if flag.name in settings else None
+    return text is not None and flag.parse(text)
 
 
 def _last_event_ms(log: RemoteLog) -> int:

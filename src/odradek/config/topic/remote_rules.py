@@ -26,8 +26,18 @@ _LIMITS = ((LOCAL_RETENTION_BYTES, RETENTION_BYTES), (LOCAL_RETENTION_MS, RETENT
 
 
 def has_remote_storage(own: Mapping[str, str]) -> bool:
-    """Whether a topic with these settings of its own is meant to be in the remote store."""
-    return own.get(REMOTE_STORAGE_ENABLE.name, "").lower() == "true"
+    """Whether a topic with the overrides `own` uses the remote store."""
+    return _flag(own, REMOTE_STORAGE_ENABLE)
+
+
+def is_remote_deletion_requested(own: Mapping[str, str]) -> bool:
+    """Whether a topic with the overrides `own` has disabled remote storage and wants its remote segments deleted (KIP-950)."""
+    return not _flag(own, REMOTE_STORAGE_ENABLE) and _flag(own, REMOTE_LOG_DELETE_ON_DISABLE)
+
+
+def _flag(own: Mapping[str, str], setting: Setting[bool]) -> bool:
+    text = own.get(setting.name)
+    return setting.default if text is None else setting.parse(text)
 
 
 def refuse_remote_storage(values: Settings, *, was_remote: bool, is_system_enabled: bool) -> None:
