@@ -5,28 +5,19 @@ from __future__ import annotations
 import errno
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING
 
 from odradek.base.errors import OdradekError, StorageFailure
-
-if TYPE_CHECKING:
-    from odradek.storage.files.page_cache import ColdPages
+from odradek.storage.files.descriptors import is_descriptor_shortage
+from odradek.storage.files.page_cache import ColdPages
 
 # The machine has no more of something that comes back when others let go of it: room, quota, descriptors, memory. What was asked for
 # was not done, or done in part, but nothing is broken.
 SHORTAGE_ERRNOS = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EMFILE, errno.ENFILE, errno.ENOMEM})
-# The process, or the machine, has as many files and sockets open as it may. Only opening fails so, never reading, writing or an fsync.
-DESCRIPTOR_ERRNOS = frozenset({errno.EMFILE, errno.ENFILE})
 
 
 def is_shortage(error: OSError) -> bool:
     """Whether `error` is the want of something that may be there again later. Of an fsync it never is: what was written may be lost."""
     return error.errno in SHORTAGE_ERRNOS
-
-
-def is_descriptor_shortage(error: OSError) -> bool:
-    """Whether a file could not be opened because too many are open. Nothing was asked of the disk."""
-    return error.errno in DESCRIPTOR_ERRNOS
 
 
 @contextmanager

@@ -14,7 +14,6 @@ from collections.abc import Callable, Sequence
 from functools import lru_cache
 from zlib import crc32
 
-from odradek.storage.directories.checked_boot import BOOT_ID
 from odradek.storage.files.filesystem import TEMPORARY_SUFFIX
 from tests.simulator.machine.disk_contents import Stored, StoredDirectory, StoredFile
 from tests.simulator.machine.disk_operations import CHANGES, Faults, MachineCrashed, Operation, Step
@@ -204,8 +203,6 @@ class SimulatedFileSystem:
             above = stored
 
     def read_bytes(self, path: str) -> bytes:
-        if path == BOOT_ID:
-            return f"{self.volume.boots_count}".encode()
         self.begin(Operation.OPEN, path)
         stored = self._file(path)
         self.begin(Operation.READ, path, len(stored.content))

@@ -5,7 +5,6 @@ from __future__ import annotations
 import random
 from pathlib import Path
 
-from odradek.storage.directories.checked_boot import CHECKED_BOOT
 from tests.support.odradek_node import OdradekNode
 from tests.system.conformance.clients.client import Message, Writing
 from tests.system.conformance.clients.librdkafka import Librdkafka
@@ -44,8 +43,6 @@ def test_a_start_scans_nothing_after_a_clean_stop_and_what_was_written_since_aft
     after_stop = bytes_read(node)
     write(node, seed=2)
     node.kill()
-    # As after a start of the machine: until then headers are enough.
-    (node.data_directory / CHECKED_BOOT).unlink()
     node.start()
     after_kill = bytes_read(node)
     first, end = Librdkafka(node.bootstrap).offsets(TOPIC, 0)

@@ -79,9 +79,6 @@ class LogOpener:
             finally:
                 for task in background:
                     task.cancel()
-        if not self._is_interrupted:
-            for opening in self._openings:
-                self._logs.end_opening(opening)
         self._report_end()
         return not self._is_interrupted
 

@@ -10,8 +10,7 @@ from odradek.base.identifiers import Uuid
 from odradek.storage.directories.clean_shutdown import NO_BROKER_EPOCH
 from odradek.storage.directories.log_directory import LogDirectory
 from odradek.storage.directories.opening import OpenedDirectories
-from odradek.storage.errors import is_descriptor_shortage
-from odradek.storage.files.descriptors import DESCRIPTORS_MAX_DEFAULT, DescriptorShortage
+from odradek.storage.files.descriptors import DESCRIPTORS_MAX_DEFAULT, DescriptorShortage, is_descriptor_shortage
 
 
 @final

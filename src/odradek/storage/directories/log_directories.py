@@ -19,7 +19,6 @@ from odradek.base.clock import Clock
 from odradek.base.errors import StorageFailure
 from odradek.base.identifiers import TopicPartition, Uuid
 from odradek.config.topic.log_configuration import LogConfiguration
-from odradek.storage.directories.checked_boot import forget_checked, is_checked, note_checked
 from odradek.storage.directories.checkpoints import Checkpoint, Checkpoints
 from odradek.storage.directories.clean_shutdown import NO_BROKER_EPOCH
 from odradek.storage.directories.directory_set import DirectorySet
@@ -170,7 +169,6 @@ class LogDirectories:
             except OSError as error:
                 self.opening_failed(opening, error)
             self.take_in(opening, opening.logs)
-            self.end_opening(opening)
 
     def begin_opening(self, configuration_of: Callable[[str], LogConfiguration]) -> list[DirectoryOpening]:
         """What is to be opened, by directory; what waits for its removal goes on waiting. `take_in` is due for what was opened then.
@@ -224,14 +222,6 @@ class LogDirectories:
                 continue
             settled_count += 1
         return settled_count
-
-    def end_opening(self, opening: DirectoryOpening) -> None:
-        """Everything was tried: note whether all logs of the directory have been checked."""
-        if opening.directory.is_online:
-            try:
-                (note_checked if opening.is_done else forget_checked)(self._filesystem, opening.directory.path)
-            except OSError as error:
-                self._fail(opening.directory, error)
 
     def _adopt(self, directory: LogDirectory, held: Log) -> None:
         held.settle_in(self._open_files, self._rng, self.deletions)
@@ -461,8 +451,6 @@ class LogDirectories:
         high_watermarks = directory.high_watermarks()
         first_dirty_offsets = directory.first_dirty_offsets()
         closed = read_closed_logs(self._filesystem, directory.path)
-        # After a clean stop only what looks damaged is read.
-        is_whole = not directory.was_clean and is_checked(self._filesystem, directory.path)
         configuration_by_topic: dict[str, LogConfiguration] = {}
         found: set[TopicPartition] = set()
         for name, partition in directory.log_names():
@@ -479,7 +467,6 @@ class LogDirectories:
                     high_watermark=high_watermarks.get(partition, 0),
                     first_dirty_offset=first_dirty_offsets.get(partition),
                     was_clean=directory.was_clean,
-                    is_whole=is_whole,
                     rng_seed=self._rng.getrandbits(32) if configuration.segment_jitter_ms > 0 else 0,
                     closed=closed.get(name),
                 )

@@ -30,6 +30,8 @@ from odradek.storage.files.filesystem import FileLock, FileSystem
 from odradek.storage.files.names import parse_log_directory_name
 
 LOCK_FILE = ".lock"
+# Earlier releases left this marker to skip checksums during recovery. It is ignored and removed.
+OBSOLETE_BOOT_MARKER = "odradek-checked-boot"
 # A disk that has taken writes for so long without refusing one is not full any more. While it is, small writes fit and large ones do not.
 SHORTAGE_OVER_AFTER_MS = 5_000
 
@@ -127,6 +129,9 @@ class LogDirectory:
     def take_into_use(self) -> None:
         """From now on a stop without `close` is a crash."""
         remove_clean_shutdown(self._filesystem, self.path)
+        marker = f"{self.path}/{OBSOLETE_BOOT_MARKER}"
+        if self._filesystem.exists(marker):
+            self._filesystem.unlink(marker)
 
     def note_use(self) -> None:
         """Leave a checkpoint where there is none yet, as Apache Kafka does.

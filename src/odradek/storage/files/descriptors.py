@@ -7,14 +7,13 @@ for nothing else.
 
 from __future__ import annotations
 
+import errno
 import logging
 import os
 import resource
 import sys
 from collections.abc import Callable
 from typing import TypeVar
-
-from odradek.storage.errors import is_descriptor_shortage
 
 Outcome = TypeVar("Outcome")
 
@@ -29,8 +28,15 @@ DESCRIPTORS_MAX_DEFAULT = 2_048
 OVER_AFTER_MS = 5_000
 # As many threads as wait for disks at the same time, and as many again, since a client may take what was just let go.
 RESERVE_SIZE = 8
+# The process, or the machine, has as many files and sockets open as it may. Only opening fails so, never reading, writing or an fsync.
+DESCRIPTOR_ERRNOS = frozenset({errno.EMFILE, errno.ENFILE})
 
 log = logging.getLogger("odradek.storage.descriptors")
+
+
+def is_descriptor_shortage(error: OSError) -> bool:
+    """Whether a file could not be opened because too many are open. Nothing was asked of the disk."""
+    return error.errno in DESCRIPTOR_ERRNOS
 
 
 def raise_descriptor_limit() -> int:

@@ -270,13 +270,6 @@ class RealFile:
         self._calls.sync(self._descriptor)
 
 
-def has_hole(file: File) -> bool:
-    """Whether a part of the file was never written, as after a power cut. A file that is not on a disk has none."""
-    descriptor, size = file.fileno(), file.size()
-    # In an empty file there is nowhere to begin: the system says ENXIO.
-    return descriptor is not None and size > 0 and os.lseek(descriptor, 0, os.SEEK_HOLE) < size
-
-
 class RealLock:
     """`flock` on a file, as Kafka's `.lock` (Java's `FileChannel.tryLock` is POSIX, see `RealFileSystem.lock`)."""
 

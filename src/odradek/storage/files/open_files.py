@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections import deque
 
-from odradek.storage.errors import is_descriptor_shortage
+from odradek.storage.files.descriptors import is_descriptor_shortage
 from odradek.storage.files.filesystem import File, FileSystem
 
 # A quarter of the usual hard limit of 4,096 descriptors; sockets need the rest.

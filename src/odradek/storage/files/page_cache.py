@@ -1,6 +1,6 @@
-"""The page cache of the kernel: reading what is in it without waiting for the disk, and bringing in what is not.
+"""Loads a range of a file into the kernel's page cache. This waits for the disk, so it runs in a thread.
 
-The event loop uses the first, threads the second.
+The event loop reads only what is already cached (`cached_reads`).
 """
 
 from __future__ import annotations
@@ -9,7 +9,6 @@ import errno
 import os
 from typing import Final, final
 
-from odradek.storage.errors import NotInMemory
 from odradek.storage.files.filesystem import File
 
 # What is copied at a time only to have it in the page cache, where the kernel cannot do without the copy.
@@ -45,26 +44,6 @@ class ColdPages:
             position = _send_nowhere(descriptor, position, end)
         for start in range(position, end, COPIED_BYTES_MAX):
             self.file.pread(min(COPIED_BYTES_MAX, end - start), start)
-
-
-def read_part(file: File, size: int, position: int, never_waits: bool) -> bytes:
-    """As `file.pread`.
-
-    Raises:
-        NotInMemory: only with `never_waits`, where the disk would have to be waited for.
-    """
-    if not never_waits:
-        return file.pread(size, position)
-    data = file.pread_cached(size, position)
-    while data is not None and len(data) < size:
-        # The file ends here, or what is in memory of it.
-        more = file.pread_cached(size - len(data), position + len(data))
-        if more == b"":
-            return data
-        data = None if more is None else data + more
-    if data is None:
-        raise NotInMemory(ColdPages(file, position, size))
-    return data
 
 
 def _send_nowhere(descriptor: int, position: int, end: int) -> int:

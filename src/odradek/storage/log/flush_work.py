@@ -8,7 +8,8 @@ from __future__ import annotations
 
 from odradek.base.errors import StorageFailure
 from odradek.base.quick_dataclass import dataclass
-from odradek.storage.errors import NoDescriptors, is_descriptor_shortage
+from odradek.storage.errors import NoDescriptors
+from odradek.storage.files.descriptors import is_descriptor_shortage
 from odradek.storage.files.filesystem import File, FileSystem
 
 

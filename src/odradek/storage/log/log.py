@@ -133,7 +133,6 @@ class Log:
         recovery_point: int = 0,
         log_start_offset: int = 0,
         was_clean: bool = False,
-        is_whole: bool = False,
         names: list[str] | None = None,
         on_scanned: ScanListener = nobody_listens,
     ) -> Log:
@@ -145,7 +144,6 @@ class Log:
             recovery_point=recovery_point,
             log_start_offset=log_start_offset,
             was_clean=was_clean,
-            is_whole=is_whole,
             names=names,
             on_scanned=on_scanned,
         )

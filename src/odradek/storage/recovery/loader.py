@@ -7,6 +7,7 @@ deletion are completed or removed first, so that no offset is in two segments.
 
 from __future__ import annotations
 
+import logging
 from contextlib import suppress
 
 from odradek.base.errors import CorruptRecords
@@ -37,6 +38,8 @@ from odradek.storage.recovery.topic_identity import agreed_topic_id
 from odradek.storage.segment.segment import Segment
 from odradek.storage.segment.segments import Segments
 
+log = logging.getLogger("odradek.storage.recovery")
+
 
 @dataclass(slots=True, kw_only=True)
 class LoadedLog:
@@ -65,13 +68,12 @@ def load_log(
     recovery_point: int = 0,
     log_start_offset: int = 0,
     was_clean: bool = False,
-    is_whole: bool = False,
     names: list[str] | None = None,
     on_scanned: ScanListener = nobody_listens,
 ) -> LoadedLog:
     """The log in `location`, made if there is none. The offsets are those of the checkpoints, 0 where these know nothing.
 
-    `names` is what is in the directory, if somebody has just looked; `is_whole` says that all that was written is there (`checked_boot`).
+    `names` is what is in the directory, if the caller has just listed it.
 
     Raises:
         OSError: the disk failed.
@@ -90,7 +92,7 @@ def load_log(
         filesystem.make_directories(location.directory)
         if topic_id is not None:
             write_partition_metadata(filesystem, location.directory, topic_id)
-    loading = _Loading(location, configuration, names, repairs, on_scanned, is_whole=is_whole)
+    loading = _Loading(location, configuration, names, repairs, on_scanned)
     if was_clean:
         loading.repair_broken_segments()
     else:
@@ -106,11 +108,10 @@ class _Loading:
         "_configuration",
         "_empty",
         "_epochs",
-        "_had_no_epochs",
         "_had_snapshots",
         "_hole_offset",
         "_incomplete",
-        "_is_whole",
+        "_loaded_epochs",
         "_location",
         "_on_scanned",
         "_producers",
@@ -126,14 +127,11 @@ class _Loading:
         names: list[str],
         repairs: Repairs,
         on_scanned: ScanListener,
-        *,
-        is_whole: bool,
     ) -> None:
         self._location = location
         self._configuration = configuration
         self._repairs = repairs
         self._on_scanned = on_scanned
-        self._is_whole = is_whole
         self._segments = Segments()
         # Segments that lack an index or may lack one, and segments that have nothing in any of their files.
         self._incomplete = set(repairs.due)
@@ -148,8 +146,8 @@ class _Loading:
         snapshots = [offset for name in names if name.endswith(PRODUCER_SNAPSHOT_SUFFIX) and (offset := offset_of(name)) is not None]
         self._had_snapshots = bool(snapshots)
         self._epochs = LeaderEpochs(location.filesystem, location.directory, None if LEADER_EPOCH_CHECKPOINT in known else ())
-        # Those of single segments that are scanned come in then, but no others.
-        self._had_no_epochs = not self._epochs.entries
+        # If the checkpoint is empty, scans add the epochs of single segments, which must not be mistaken for the whole history.
+        self._loaded_epochs = frozenset(self._epochs.entries)
         self._producers = ProducerStates(location.filesystem, location.directory, snapshots, location.producer_id_expiration_ms)
 
     def _add_segment(self, base_offset: int, known: set[str]) -> None:
@@ -222,6 +220,10 @@ class _Loading:
             hole_offset = log_start_offset
         log_start_offset = max(log_start_offset, self._lowest_log_start())
         self._fill_in_epochs(log_start_offset, log_end_offset)
+        if not self._loaded_epochs.issuperset(self._epochs.entries):
+            # The checkpoint is written only now that it is complete: the next start trusts any checkpoint that has entries.
+            with room_can_wait():
+                self._epochs.write_changes()
         self._producers.remove_snapshots_beyond(log_end_offset)
         self._producers.remove_stray_snapshots(segments.base_offsets)
         now_ms = self._location.clock.now_ms()
@@ -260,7 +262,7 @@ class _Loading:
         if not self._configuration.remote_storage_enable:
             return first
         earliest = self._epochs.earliest
-        return 0 if earliest is None or self._had_no_epochs else min(first, earliest.start_offset)
+        return 0 if earliest is None or not self._loaded_epochs else min(first, earliest.start_offset)
 
     def _has_hole_behind(self, segment: Segment, log_start_offset: int) -> bool:
         """Whether a power cut has taken the end of a segment of the quorum's log, and left the next one.
@@ -288,7 +290,7 @@ class _Loading:
         disk. A log whose batches have no epochs is left alone.
         """
         earliest = self._epochs.earliest
-        known_from = log_end_offset if earliest is None or self._had_no_epochs else earliest.start_offset
+        known_from = log_end_offset if earliest is None or not self._loaded_epochs else earliest.start_offset
         found: list[EpochStart] = []
         if log_start_offset >= known_from:
             return
@@ -315,7 +317,12 @@ class _Loading:
             self._producers.renew_snapshot()
         else:
             self._bring_producers_to(segment.base_offset)
-        truncated = recover_segment(segment, self._configuration, self._producers, self._epochs, self._on_scanned, is_whole=self._is_whole)
+        truncated = recover_segment(segment, self._configuration, self._producers, self._epochs, self._on_scanned)
+        if truncated:
+            log.warning(
+                "truncated a segment at an incomplete or corrupt batch",
+                extra={"path": segment.log.path, "end_offset": self._producers.end_offset, "truncated_bytes": truncated},
+            )
         if segment is self._segments.active:
             # This one goes on growing, and until it is flushed its indexes would be made anew after the next crash in any case.
             segment.give_back_room()
@@ -360,6 +367,9 @@ class _Loading:
             snapshot = self._producers.mark_snapshot_deleted(segment.base_offset)
             if snapshot is not None:
                 self._location.delete_later(snapshot, self._configuration)
+        if segments:
+            # New records are about to reuse these offsets. A power loss must not bring the old segments back next to them.
+            self._location.filesystem.fsync_directory(self._location.directory)
 
 
 def _is_readable(segment: Segment | None) -> bool:

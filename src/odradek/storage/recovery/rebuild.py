@@ -17,7 +17,7 @@ from odradek.records.batch import decode_records
 from odradek.records.control import ControlType, EndMarker, control_type_of, end_marker_of
 from odradek.records.header import HEADER_SIZE, BatchHeader, parse_header
 from odradek.storage.errors import LegacyBatches, room_can_wait
-from odradek.storage.files.filesystem import File, has_hole
+from odradek.storage.files.filesystem import File
 from odradek.storage.log.leader_epochs import LeaderEpochs
 from odradek.storage.producers.states import CompletedTransaction, ProducerStates
 from odradek.storage.segment.scan import SegmentScan, size_announced
@@ -27,9 +27,6 @@ from odradek.storage.segment.transaction_index import AbortedTransaction
 
 # Read at a time. Large enough that batches of a megabyte are not read twice, small enough that the checksum finds it in a near cache.
 RECOVERY_BLOCK_BYTES = 2 << 20
-# The same where headers are enough: many batches at once, and of one that is larger than that a page.
-HEADERS_BLOCK_BYTES = 256 << 10
-HEADER_BYTES = 4 << 10
 
 _LEGACY_HEADER = Struct(">qiIB")
 # What the checksum covers begins here; the size counts the checksum and all behind it: magic, attributes, and two lengths at least.
@@ -50,15 +47,12 @@ def recover_segment(
     producers: ProducerStates,
     leader_epochs: LeaderEpochs,
     on_scanned: ScanListener = nobody_listens,
-    *,
-    is_whole: bool = False,
 ) -> int:
     """Scan a segment, make its indexes anew, replay its producers and epochs, and cut off what is bad; how many bytes went.
 
-    Of one that `is_whole`, up to a batch that was being written, only the headers are read, unless a part of the file was never written.
-
     `producers` has to stand at the segment's beginning, and stands at its end afterwards. The entries of the indexes wait in memory, as
-    after appending: they are written when the segment is left, or flushed.
+    after appending: they are written when the segment is left, or flushed. The leader epochs change only in memory, because one segment
+    does not hold the whole history.
 
     Raises:
         LegacyBatches: what would have to be cut off is whole, in a format that this release does not know.
@@ -68,16 +62,12 @@ def recover_segment(
     segment.apply_configuration(configuration)
     owner = _SegmentProducers(segment, producers)
     scan = SegmentScan(owner, segment.base_offset, end, producers.entries, leader_epochs.latest_epoch)
-    file = segment.log.file()
-    (_scan_headers if is_whole and not has_hole(file) else _scan_file)(file, scan, on_scanned)
+    _scan_file(segment.log.file(), scan, on_scanned)
     if is_legacy_batch_at(segment.log.file(), int(end.size)):
         raise LegacyBatches(f"{segment.log.path} has batches of a format before magic 2 at {int(end.size)}: let Kafka write them anew")
     for epoch, start_offset in scan.epoch_starts:
         leader_epochs.assign(epoch, start_offset)
-    # A full disk keeps nobody from reading: what is written anew here waits for the first flush, and until then the recovery point stays.
-    if scan.epoch_starts:
-        with room_can_wait():
-            leader_epochs.write_changes()
+    # A full disk must not prevent reading. The index is then written by the first flush, and the recovery point stays until then.
     with room_can_wait():
         owner.complete_all()
     end.mark_written()
@@ -110,25 +100,6 @@ def _scan_file(file: File, scan: SegmentScan, on_scanned: ScanListener) -> None:
             # Torn: the rest of this batch never reached the disk.
             return
         wanted = max(RECOVERY_BLOCK_BYTES, announced)
-
-
-def _scan_headers(file: File, scan: SegmentScan, on_scanned: ScanListener) -> None:
-    """As `_scan_file` where all batches are whole: of large ones little more than the headers is read."""
-    position, size = 0, file.size()
-    wanted = HEADERS_BLOCK_BYTES
-    while position < size and not scan.is_over:
-        block = file.pread(min(wanted, size - position), position)
-        taken = int(scan.take_headers(block, size - position))
-        on_scanned(taken)
-        position += taken
-        if taken:
-            wanted = HEADER_BYTES if taken > 2 * len(block) else HEADERS_BLOCK_BYTES
-            continue
-        announced = int(size_announced(block[:HEADER_SIZE]))
-        if announced > size - position or announced <= len(block):
-            # Torn: the rest of this batch was never written.
-            return
-        wanted = announced
 
 
 class _SegmentProducers:

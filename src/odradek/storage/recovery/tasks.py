@@ -67,7 +67,6 @@ class LogToOpen:
     log_start_offset: int
     high_watermark: int
     was_clean: bool
-    is_whole: bool
     rng_seed: int
     first_dirty_offset: int | None = None
     bytes_to_scan: int = 0
@@ -136,7 +135,6 @@ class LogToOpen:
             recovery_point=self.recovery_point,
             log_start_offset=self.log_start_offset,
             was_clean=self.was_clean,
-            is_whole=self.is_whole,
             names=names,
             on_scanned=lambda scanned_bytes: self._note_scanned(scanned_bytes, control),
         )
@@ -185,11 +183,6 @@ class DirectoryOpening:
     def portions(self) -> Iterator[Sequence[LogToOpen]]:
         """Those that are not open, in portions to be looked at."""
         return _portions([log for log in self.logs if log.log is None])
-
-    @property
-    def is_done(self) -> bool:
-        """Whether every log is open."""
-        return all(log.log is not None or log.is_foreign for log in self.logs)
 
     def plan(self) -> list[LogToOpen]:
         """Those that were looked at and are not open yet, in the order in which to open them."""

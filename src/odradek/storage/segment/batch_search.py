@@ -12,8 +12,8 @@ from mypy_extensions import i64
 
 from odradek.base.errors import CorruptRecords
 from odradek.records.header import CURRENT_MAGIC, HEADER_SIZE, LENGTH_END, MAGIC_POSITION
+from odradek.storage.files.cached_reads import read_part
 from odradek.storage.files.filesystem import File
-from odradek.storage.files.page_cache import read_part
 
 # Read at a time: a little more than what lies between two entries of the index.
 HEADER_BLOCK_BYTES: Final[i64] = 8192

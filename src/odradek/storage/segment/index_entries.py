@@ -17,8 +17,9 @@ from typing import Final
 from librt.strings import read_i32_be, read_i64_be
 
 from odradek.storage.errors import NotInMemory
+from odradek.storage.files.cached_reads import read_part
 from odradek.storage.files.open_files import FileHandle
-from odradek.storage.files.page_cache import ColdPages, read_part
+from odradek.storage.files.page_cache import ColdPages
 
 # The last step of a search reads so many entries at once; as a rule that is one mebibyte of log.
 SEARCH_BLOCK_ENTRIES: Final = 256

@@ -6,7 +6,7 @@ and indexes goes straight to `SegmentEnd`, what it means for an ordinary produce
 gathered, and transactions are the owner's.
 
 A batch is good if its size, magic and checksum are right and its offsets go on where the last one's ended. The scan is over with the
-first that is not (`LogSegment.recover`). Where batches are known to be whole their headers are enough.
+first that is not (`LogSegment.recover`).
 """
 
 from __future__ import annotations
@@ -83,26 +83,6 @@ class SegmentScan:
             if not self._note(block, index, size):
                 return index
             index += size
-
-    def take_headers(self, block: bytes, available: i64) -> i64:
-        """As `take`, for batches that are known to be whole: only their headers have to be in `block`, and control batches.
-
-        `available` counts the bytes of the file from the beginning of `block` on; what is returned may be more than `block` has.
-        """
-        index: i64 = 0
-        limit: i64 = len(block)
-        while limit - index >= HEADER_SIZE:
-            size = batch_size_at(block, index, available)
-            if size == 0:
-                return index
-            if size < HEADER_SIZE or i64(block[index + MAGIC_POSITION]) != CURRENT_MAGIC:
-                self.is_over = True
-                return index
-            is_control = i64(read_i16_be(block, index + ATTRIBUTES_POSITION)) & CONTROL_FLAG != 0
-            if (is_control and index + size > limit) or not self._note(block, index, size):
-                return index
-            index += size
-        return index
 
     def _note(self, block: bytes, index: i64, size: i64) -> bool:
         """Account for the batch at `index`; False if its offsets do not go on where the last one's ended, which ends the scan."""

@@ -22,10 +22,11 @@ from odradek.records.batch import decode_records
 from odradek.records.header import CURRENT_MAGIC, HEADER_SIZE, parse_header
 from odradek.records.record import Record
 from odradek.storage.errors import CorruptIndex, NotInMemory
+from odradek.storage.files.cached_reads import read_part
 from odradek.storage.files.filesystem import File
 from odradek.storage.files.names import LOG_SUFFIX, TIME_INDEX_SUFFIX, offset_name
 from odradek.storage.files.open_files import FileHandle, OpenFiles
-from odradek.storage.files.page_cache import ColdPages, read_part
+from odradek.storage.files.page_cache import ColdPages
 from odradek.storage.segment.batch_headers import BatchInFile, scan_headers
 from odradek.storage.segment.batch_search import HEADER_BLOCK_BYTES, boundary_at_most, position_of_offset
 from odradek.storage.segment.log_slice import EMPTY_FILE, LogSlice

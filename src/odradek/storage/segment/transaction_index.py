@@ -13,9 +13,9 @@ from struct import Struct
 
 from odradek.base.quick_dataclass import dataclass
 from odradek.storage.errors import CorruptIndex
+from odradek.storage.files.cached_reads import read_part
 from odradek.storage.files.filesystem import File
 from odradek.storage.files.open_files import FileHandle
-from odradek.storage.files.page_cache import read_part
 
 ENTRY_SIZE = 34
 ENTRY_VERSION = 0
