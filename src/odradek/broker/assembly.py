@@ -1,8 +1,8 @@
-"""Where the node's objects meet: made here in the order in which they need one another, run, and taken apart in the reverse order.
+"""Assembles a node: creates its parts in dependency order, runs them, and closes them in reverse order.
 
-Clock, random numbers, disk and sockets are arguments, so that a test can assemble the same node over others. The order of a start: sockets
-are bound (a port in use is reported before a file is touched), the directories are locked, the quorum elects this node and replays the
-metadata, the logs are opened with the settings that the metadata holds, the broker registers, and only then connections are accepted.
+The clock, random numbers, disk and sockets are arguments, so that a test can assemble the same node over simulated ones. A start reserves
+the ports (a port in use is reported before any file is touched), locks the log directories, replays the metadata log, opens the logs with
+the settings stored in the metadata, and registers the broker. The client ports refuse connections until the broker has caught up.
 """
 
 from __future__ import annotations
@@ -65,9 +65,10 @@ from odradek.config.broker.roles import is_broker
 from odradek.config.settings import Settings
 from odradek.net.dialler import Dialler
 from odradek.net.listener import FrameDispatcher
-from odradek.net.network import Network, SystemNetwork
+from odradek.net.network import Network
 from odradek.net.peer_client import PeerClient
 from odradek.net.readiness import EpollReadiness, Readiness
+from odradek.net.server_network import ServerNetwork, SystemServerNetwork
 from odradek.net.turn import Turn
 from odradek.records.validation import do_not_pause
 from odradek.storage.directories.log_directories import LogDirectories
@@ -95,7 +96,7 @@ class NodeRun:
         rng: random.Random,
         *,
         pool: Executor | None = None,
-        network: Network | None = None,
+        network: ServerNetwork | None = None,
         metrics: MetricsAddress | None = None,
         descriptors_max: int = DESCRIPTORS_MAX_DEFAULT,
         on_loaded: Callable[[], None] | None = None,
@@ -135,7 +136,7 @@ class NodeRun:
         self._log_threads = LogThreads(self._configuration, clock, pool)
         self._store = store
         self._store_pool = store_pool or pool
-        network = network or SystemNetwork()
+        network = network or SystemServerNetwork()
         self._readiness: Readiness = network.readiness(self._loop, self._turn)
         self._entrance = self._secured_entrance(network)
         entrance = self._entrance
@@ -183,6 +184,7 @@ class NodeRun:
             )
             logs.directories.descriptor_shortage.limit = self._descriptors_max
             try:
+                self._server.listen(for_controllers=True)
                 await self._run_with(logs, ports, stop, ready, on_recovery)
             finally:
                 # After a clean stop everything is closed already, and this does nothing more.
@@ -300,7 +302,8 @@ class NodeRun:
         upkeep = Upkeep(foundation, self._brokers, self._dialler, tasks, self._large_writes, cleaner_pool=self._given_pool)
         upkeep.begin()
         self._control.begin(foundation, tasks)
-        if not await self._until(stop, foundation.lifecycle.start()):
+        # The port opens just before the broker is unfenced: other nodes and clients connect as soon as they see that in the metadata.
+        if not await self._until(stop, foundation.lifecycle.start(partial(self._server.listen, for_controllers=False))):
             await self._leave_quorum(foundation)
             await upkeep.close()
             return

@@ -35,9 +35,9 @@ from odradek.config.settings import Settings
 from odradek.net.addresses import number_of
 from odradek.net.connection_limits import UNLIMITED, ConnectionCounter, ConnectionLimits, ListenerLimits
 from odradek.net.listener import FrameDispatcher, Listener, ListenerOptions, TlsTerms
-from odradek.net.network import Network
 from odradek.net.readiness import Readiness
 from odradek.net.receive_budget import ReceiveBudget
+from odradek.net.server_network import ServerNetwork
 from odradek.net.socket_transport import RECEIVE_SIZE
 from odradek.net.turn import Turn
 from odradek.net.unsent_responses import UnsentResponses
@@ -57,7 +57,7 @@ GOODBYE_S_MAX = 10.0
 
 
 class Server:
-    """Binds, accepts and closes. Frames that come before `open` gave it a handler cannot exist: nothing is accepted until then."""
+    """Reserves the ports, accepts connections and closes them. A port refuses connections until `listen`."""
 
     def __init__(
         self,
@@ -65,7 +65,7 @@ class Server:
         loop: asyncio.AbstractEventLoop,
         turn: Turn,
         clock: Clock,
-        network: Network,
+        network: ServerNetwork,
         readiness: Readiness,
         tls_of: Callable[[Endpoint], TlsTerms | None] | None = None,
         *,
@@ -137,6 +137,15 @@ class Server:
             if is_port_chosen and isinstance(refusal.__cause__, OSError) and refusal.__cause__.errno == errno.EADDRINUSE:
                 raise
             self._listeners.remove(listener)
+
+    def listen(self, *, for_controllers: bool) -> None:
+        """Stop refusing connections on the listeners of the controller or on those of the broker.
+
+        Raises:
+            StartRefused: another process has taken a port.
+        """
+        for listener in self._of(for_controllers=for_controllers):
+            listener.listen()
 
     def open(self, dispatcher: FrameDispatcher, *, for_controllers: bool) -> None:
         """Begin to accept, on the listeners of the controller or on those of the broker; frames go to `dispatcher`."""

@@ -22,9 +22,10 @@ from odradek.base.quick_dataclass import dataclass
 from odradek.config.broker.listeners import SecurityProtocol
 from odradek.net.connection_limits import ConnectionCounter
 from odradek.net.frame_connection import FrameConnection, FrameHandler
-from odradek.net.network import Network, Socket
+from odradek.net.network import Socket
 from odradek.net.readiness import Readiness
 from odradek.net.receive_budget import ReceiveBudget
+from odradek.net.server_network import ReservedPort, ServerNetwork
 from odradek.net.socket_transport import SocketTransport
 from odradek.net.tls_stream import TlsStream
 from odradek.net.turn import Turn
@@ -108,7 +109,7 @@ class Listener:
         turn: Turn,
         clock: Clock,
         counter: ConnectionCounter,
-        network: Network,
+        network: ServerNetwork,
         readiness: Readiness,
         receive_buffer: bytearray,
         budget: ReceiveBudget | None = None,
@@ -131,6 +132,7 @@ class Listener:
         self._tls = tls
         self._connection_ids = connection_ids or itertools.count(1)
         self._transports: dict[SocketTransport, _Observed] = {}
+        self._reserved: ReservedPort | None = None
         self._socket: Socket | None = None
         self._sweep_timer: asyncio.TimerHandle | None = None
         self._full_logged_ms: int | None = None
@@ -138,29 +140,50 @@ class Listener:
         self._turned_away_count = 0
 
     def bind(self) -> int:
-        """Bind and listen; returns the port (the one chosen by the system for port 0).
+        """Reserve the port and return its number, which the system chooses for port 0. Connections are refused until `listen`.
 
         Raises:
-            StartRefused: the address is in use or is not one of this machine's.
+            StartRefused: the address is in use or does not belong to this machine.
         """
-        host, port = self.options.host, self.options.port
         try:
-            bound = self._network.listen(host, port, backlog=self.options.backlog)
+            self._reserved = self._network.reserve(self.options.host, self.options.port)
         except OSError as error:
-            raise StartRefused(f"cannot listen on {host or '*'}:{port} for listener {self.options.name}: {_reason(error)}") from error
-        bound.setblocking(False)
-        self._socket = bound
-        return int(bound.getsockname()[1])
+            raise self._cannot_listen(self.options.port, error) from error
+        return int(self._reserved.getsockname()[1])
+
+    def listen(self) -> None:
+        """Stop refusing connections. They wait in the backlog until `open`.
+
+        Raises:
+            StartRefused: another process has taken the port.
+        """
+        assert self._reserved is not None
+        port = int(self._reserved.getsockname()[1])
+        self._release_port()
+        try:
+            self._socket = self._network.listen(self.options.host, port, backlog=self.options.backlog)
+        except OSError as error:
+            raise self._cannot_listen(port, error) from error
+        self._socket.setblocking(False)
 
     def open(self, handler: FrameHandler) -> None:
-        """Begin to accept; frames go to `handler`."""
+        """Accept connections, after `listen`, and pass their frames to `handler`."""
         assert self._socket is not None
         self._handler = handler
         self._loop.add_reader(self._socket.fileno(), self._on_acceptable)
         self._arm_sweep()
 
+    def _cannot_listen(self, port: int, error: OSError) -> StartRefused:
+        return StartRefused(f"cannot listen on {self.options.host or '*'}:{port} for listener {self.options.name}: {_reason(error)}")
+
+    def _release_port(self) -> None:
+        if self._reserved is not None:
+            self._reserved.close()
+            self._reserved = None
+
     def stop_accepting(self) -> None:
         """Close the listening socket; open connections stay."""
+        self._release_port()
         if self._socket is not None:
             self._loop.remove_reader(self._socket.fileno())
             self._socket.close()

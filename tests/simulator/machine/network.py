@@ -47,6 +47,19 @@ class SimulatedNetwork:
         return self._next_port
 
 
+class SimulatedReservation:
+    """A port that is bound but not listening."""
+
+    def __init__(self, address: tuple[str, int]) -> None:
+        self._address = address
+
+    def getsockname(self) -> tuple[str, int]:
+        return self._address
+
+    def close(self) -> None:
+        """There is nothing to release."""
+
+
 class SimulatedHost:
     """One machine on the network. Its sockets are those of its present life."""
 
@@ -58,17 +71,21 @@ class SimulatedHost:
         # Whether the process may have one more; without, nobody is accepted.
         self.has_descriptors = True
 
-    def listen(self, host: str, port: int, *, backlog: int) -> Socket:
-        """As `Network.listen`. The address is this machine's whatever `host` says, which must be its name or empty."""
-        listeners = self._network.listeners
+    def reserve(self, host: str, port: int) -> SimulatedReservation:
+        """As `ServerNetwork.reserve`. A machine runs one node, so no other process can take the port."""
         if host not in ("", self.name):
             raise OSError(errno.EADDRNOTAVAIL, os.strerror(errno.EADDRNOTAVAIL))
         address = (self.name, port or self._network.free_port())
-        if address in listeners:
+        if address in self._network.listeners:
             raise OSError(errno.EADDRINUSE, os.strerror(errno.EADDRINUSE))
+        return SimulatedReservation(address)
+
+    def listen(self, host: str, port: int, *, backlog: int) -> Socket:
+        """As `Network.listen`. The address is this machine's whatever `host` says, which must be its name or empty."""
+        address = self.reserve(host, port).getsockname()
         listening = ListeningSocket(self._network.wire, address, backlog, lambda: self.has_descriptors)
         listening.on_closed = self._on_listening_closed
-        listeners[address] = listening
+        self._network.listeners[address] = listening
         self._listening[listening] = None
         return listening
 

@@ -77,8 +77,8 @@ class BrokerLifecycle:
         self._is_leaving = False
         self.epoch = -1
 
-    async def start(self) -> None:
-        """Register, and be unfenced: when this returns, the broker may serve.
+    async def start(self, before_unfencing: Callable[[], None] = lambda: None) -> None:
+        """Register, catch up with the metadata, call `before_unfencing`, and wait until the controller has unfenced this broker.
 
         Raises:
             RequestRefused: the controller does not take this broker.
@@ -87,6 +87,9 @@ class BrokerLifecycle:
         try:
             async with asyncio.timeout(self._registration_timeout_ms / 1000):
                 self.epoch = await self._register()
+                while self._publisher.image.offset < self.epoch:
+                    await asyncio.sleep(CATCH_UP_PAUSE_S)
+                before_unfencing()
                 while not await self._is_unfenced():
                     await asyncio.sleep(CATCH_UP_PAUSE_S)
         except TimeoutError as timeout:
@@ -100,8 +103,6 @@ class BrokerLifecycle:
         Records that clean up after the broker's last run stand before that one, so its offset can be above the epoch. Only the controller
         knows it.
         """
-        if self._publisher.image.offset < self.epoch:
-            return False
         heartbeat = await self._try_heartbeat(want_shut_down=False)
         if heartbeat is None or heartbeat.is_fenced:
             return False
