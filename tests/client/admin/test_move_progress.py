@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
+from odradek.balancer.moves import Move
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.core.move_progress import AT_ONCE_MAX, LOOKS_UNTIL_TAKEN_BACK, MoveProgress, MovesUnderWay
 from odradek.client.admin.core.replica_calls import Replica
-from odradek.client.admin.core.replica_moves import Move
-from odradek.client.admin.core.replication_throttle import limited_replicas, limited_topics
-from odradek.client.admin.core.topic_calls import TopicSetting
+from odradek.client.admin.core.replication_throttle import RATE_NAMES, REPLICAS_NAMES, ThrottleChanges, limited_replicas
 from odradek.client.connection.core.cluster import Cluster, PartitionDescription, TopicDescription
 from odradek.client.errors import Refused
 
@@ -102,12 +101,23 @@ def test_limit_names_who_is_copied_from_and_who_copies() -> None:
     }
 
 
-def test_limit_that_somebody_has_set_for_good_is_none_of_a_move() -> None:
-    name = "leader.replication.throttled.replicas"
-    settings = {
-        "moved": {name: TopicSetting("0:1", is_own=True)},
-        "slow": {name: TopicSetting("*", is_own=True)},
-        "free": {name: TopicSetting("", is_own=False)},
-    }
+LEADER_RATE, FOLLOWER_RATE = RATE_NAMES
+LEADER_REPLICAS, FOLLOWER_REPLICAS = REPLICAS_NAMES
 
-    assert limited_topics(settings) == ["moved"]
+
+def test_throttle_adds_to_the_replicas_of_the_operator_and_removes_only_its_own():
+    changes = ThrottleChanges()
+
+    added = changes.add_replicas({"orders": {LEADER_REPLICAS: "0:1,7:1", FOLLOWER_REPLICAS: "*"}}, [move()])
+
+    assert added == {"orders": {LEADER_REPLICAS: "0:1,7:1,0:2"}}
+    assert changes.restored_replicas({"orders": {LEADER_REPLICAS: "0:1,7:1,0:2,8:1"}}) == {"orders": {LEADER_REPLICAS: "0:1,7:1,8:1"}}
+
+
+def test_throttle_restores_the_rates_of_the_operator_even_after_a_second_command():
+    changes = ThrottleChanges()
+    first = changes.set_rates({"1": {LEADER_RATE: "500", FOLLOWER_RATE: None}}, 10)
+    second = changes.set_rates(first, 20)
+
+    assert changes.restored_rates(second) == {"1": {LEADER_RATE: "500", FOLLOWER_RATE: None}}
+    assert changes.restored_rates({"1": {LEADER_RATE: "777", FOLLOWER_RATE: "20"}}) == {"1": {FOLLOWER_RATE: None}}

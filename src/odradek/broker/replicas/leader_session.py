@@ -165,7 +165,7 @@ class LeaderSession:
         if followed in self._delayed:
             return
         followed.due_ms = now_ms + min(followed.delay_ms, self._limits.backoff_ms)
-        followed.delay_ms *= 2
+        followed.delay_ms = min(2 * followed.delay_ms, self._limits.backoff_ms)
         self._delayed[followed] = None
         self._take_out(followed)
 

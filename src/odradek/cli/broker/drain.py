@@ -1,23 +1,30 @@
-"""`odradek broker drain`: moves every replica away from brokers that shall go, or that are gone for good (`kafka-reassign-partitions`).
+"""`odradek broker drain`: moves every replica off brokers that will be removed or were lost (`kafka-reassign-partitions`).
 
-A partition that has only the lost brokers cannot be copied from anywhere; it is named, and the others are moved.
+The controller can place new topics on a broker while it is drained, so the command plans again until the broker is empty. A partition
+without a leader cannot be copied: the command reports it and moves the others.
 """
 
 from __future__ import annotations
 
 import argparse
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Sequence
+from typing import Final
 
+from odradek.balancer.brokers import Brokers
+from odradek.balancer.drain import plan_drain, unplaceable
+from odradek.balancer.moves import Move, ReplicaIds
 from odradek.base.identifiers import TopicPartition
-from odradek.cli.cluster.replica_moves import add_move_arguments, carried_out, serving_brokers
+from odradek.cli.cluster.replica_moves import add_move_arguments, carried_out
+from odradek.cli.cluster.throttle import CommandThrottle
 from odradek.cli.common.cluster_command import Report, change
 from odradek.cli.problems import CommandFailed
 from odradek.cli.quorum.voters import node_number
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.admin.consistent_view import agreeing_view
-from odradek.client.admin.core.replica_moves import ReplicaIds, moves_under_way, plan_drain, planned_replicas
-from odradek.client.admin.replica_mover import lift_limits
+from odradek.client.admin.replica_layout import ReplicaLayout, replica_layout
 from odradek.client.connection.core.cluster import NO_LEADER, Cluster
+
+# If partitions keep arriving for this many rounds, the broker has to be cordoned.
+ROUNDS_MAX: Final = 10
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -29,32 +36,64 @@ def run(options: argparse.Namespace) -> int:
     leaving = sorted(set(options.brokers))
 
     async def effect(admin: AdminClient) -> Report:
-        listing, cluster = await agreeing_view(admin, None)
-        begun = [
-            move for move in moves_under_way(cluster, await admin.reassignments()) if set(leaving) & (set(move.before) - set(move.after))
-        ]
-        replicas = planned_replicas(cluster, begun)
-        serving = serving_brokers(listing)
-        known = {*listing.brokers, *(broker_id for found in replicas.values() for broker_id in found)}
-        refuse_unknown(leaving, known)
-        taking = {broker_id: rack for broker_id, rack in serving.items() if broker_id not in leaving}
-        held = {partition: found for partition, found in replicas.items() if set(leaving) & set(found)}
-        lost = _leaderless(cluster, held)
-        refuse_too_few(leaving, {partition: found for partition, found in held.items() if partition not in lost}, taking)
-        planned = plan_drain({partition: found for partition, found in replicas.items() if partition not in lost}, taking, leaving)
-        moves = list({move.partition: move for move in [*begun, *planned]}.values())
-        if moves:
-            report = await carried_out(admin, options, cluster, moves, serving)
-        else:
-            report = Report(notes=["none: there is nothing to move"])
-        report.failures += [_lost(partition, held[partition]) for partition in lost]
-        if not report.failures and not options.dry_run:
-            await lift_limits(admin, serving)
-            stop = "stop what still runs, then " if serving.keys() & set(leaving) else ""
+        layout = await replica_layout(admin)
+        refuse_unknown(leaving, {*layout.brokers.racks, *(one for broker_ids in layout.replicas.values() for one in broker_ids)})
+        throttle = CommandThrottle(admin, layout.listing.cluster_id)
+        report = await _drain(admin, options, layout, leaving, throttle)
+        if options.dry_run:
+            return report
+        report.notes += await throttle.remove()
+        if not report.failures:
+            stop = "stop what still runs, then " if layout.brokers.live.intersection(leaving) else ""
             report.notes.append(f"{_named(leaving)} no replica any more: {stop}`odradek broker remove {' '.join(map(str, leaving))}`")
         return report
 
     return change(options, effect)
+
+
+async def _drain(
+    admin: AdminClient, options: argparse.Namespace, layout: ReplicaLayout, leaving: Sequence[int], throttle: CommandThrottle
+) -> Report:
+    moves, lost = _plan(layout, leaving)
+    report = Report() if moves else Report(notes=["none: there is nothing to move"])
+    for _ in range(ROUNDS_MAX):
+        if not moves:
+            break
+        done = await carried_out(admin, options, layout, moves, throttle)
+        report = Report(report.lines + done.lines, done.failures, report.done_count + done.done_count, report.notes + done.notes)
+        if report.failures or options.dry_run:
+            break
+        # The confirmation covers the whole drain.
+        options = argparse.Namespace(**{**vars(options), "yes": True})
+        layout = await replica_layout(admin)
+        try:
+            moves, lost = _plan(layout, leaving)
+        except CommandFailed as failure:
+            report.failures.append(failure)
+            break
+    else:
+        if moves:
+            report.failures.append(
+                CommandFailed(
+                    f"{_named(leaving)} replicas again: new partitions keep being placed there",
+                    help_line="set cordoned.log.dirs=* on the broker, then drain it again",
+                )
+            )
+    report.failures += [_lost(partition, broker_ids) for partition, broker_ids in lost.items()]
+    return report
+
+
+def _plan(layout: ReplicaLayout, leaving: Sequence[int]) -> tuple[list[Move], ReplicaIds]:
+    """The moves that empty the brokers, and the partitions that cannot move because they have no leader.
+
+    Raises:
+        CommandFailed: too few brokers remain.
+    """
+    held = {partition: broker_ids for partition, broker_ids in layout.replicas.items() if any(one in leaving for one in broker_ids)}
+    lost = {partition: held[partition] for partition in _leaderless(layout.cluster, held)}
+    movable = {partition: broker_ids for partition, broker_ids in layout.replicas.items() if partition not in lost}
+    refuse_too_few(leaving, movable, layout.brokers)
+    return plan_drain(movable, layout.brokers, leaving, layout.ongoing), lost
 
 
 def refuse_unknown(broker_ids: Collection[int], known: Collection[int]) -> None:
@@ -68,22 +107,26 @@ def refuse_unknown(broker_ids: Collection[int], known: Collection[int]) -> None:
             raise CommandFailed(f"there is no broker {broker_id}; there are {', '.join(map(str, sorted(known)))}")
 
 
-def refuse_too_few(leaving: Sequence[int], held: ReplicaIds, taking: Mapping[int, str | None]) -> None:
-    """Refuse where a partition has more replicas than brokers are left.
+def refuse_too_few(leaving: Sequence[int], replicas: ReplicaIds, brokers: Brokers) -> None:
+    """Fail if too few brokers remain to replace the replicas of a partition.
 
     Raises:
         CommandFailed: there is one; the message says what can be done.
     """
-    topics = sorted({partition.topic for partition, found in held.items() if len(found) > len(taking)})
+    held = unplaceable(replicas, brokers, leaving)
+    topics = sorted({partition.topic for partition in held})
     if not topics:
         return
-    replicas = max(len(found) for found in held.values())
+    factor = max(len(found) for found in held.values())
+    taking = brokers.targets.difference(leaving)
+    cordoned = ", ".join(map(str, sorted(brokers.cordoned.difference(leaving))))
     further = f" and {len(topics) - 1} more topic{'' if len(topics) == 2 else 's'}" if len(topics) > 1 else ""
     left = "1 broker is" if len(taking) == 1 else f"{len(taking)} brokers are"
     fewer = f"odradek topic alter {' '.join(topics)} --replication-factor {len(taking)}"
     named = ", ".join(f"broker {one}" for one in leaving)
     raise CommandFailed(
-        f"{named} cannot be drained: {topics[0]}{further} has up to {replicas} replicas, and {left} left",
+        f"{named} cannot be drained: {topics[0]}{further} has up to {factor} replicas, and {left} left",
+        why=f"cordoned brokers take no new replicas: {cordoned}" if cordoned else None,
         help_line="start another node first (`odradek up --join HOST:PORT`)" + (f", or keep fewer: `{fewer}`" if taking else ""),
     )
 

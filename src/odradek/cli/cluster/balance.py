@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import argparse
 
-from odradek.cli.cluster.replica_moves import add_move_arguments, carried_out, serving_brokers
+from odradek.balancer.balance import plan_balance
+from odradek.balancer.moves import Move
+from odradek.cli.cluster.replica_moves import add_move_arguments, carried_out
+from odradek.cli.cluster.throttle import CommandThrottle
 from odradek.cli.common.cluster_command import Report, change
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.admin.consistent_view import agreeing_view
-from odradek.client.admin.core.replica_moves import moves_under_way, plan_balance, planned_replicas
-from odradek.client.admin.replica_mover import lift_limits
+from odradek.client.admin.replica_layout import replica_layout
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -18,17 +19,17 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(options: argparse.Namespace) -> int:
     async def effect(admin: AdminClient) -> Report:
-        listing, cluster = await agreeing_view(admin, None)
-        begun = moves_under_way(cluster, await admin.reassignments())
-        serving = serving_brokers(listing)
-        planned = plan_balance(planned_replicas(cluster, begun), serving)
-        moves = list({move.partition: move for move in [*begun, *planned]}.values())
-        if moves:
-            report = await carried_out(admin, options, cluster, moves, serving)
+        layout = await replica_layout(admin)
+        throttle = CommandThrottle(admin, layout.listing.cluster_id)
+        by_partition = {move.partition: move for move in layout.ongoing}
+        for move in plan_balance(layout.replicas, layout.brokers):
+            by_partition[move.partition] = Move(move.partition, by_partition.get(move.partition, move).before, move.after)
+        if by_partition:
+            report = await carried_out(admin, options, layout, list(by_partition.values()), throttle)
         else:
             report = Report(notes=["none: the brokers have equally many replicas, and lead equally many partitions, as far as racks allow"])
-        if not report.failures and not options.dry_run:
-            await lift_limits(admin, serving)
+        if not options.dry_run:
+            report.notes += await throttle.remove()
         return report
 
     return change(options, effect)

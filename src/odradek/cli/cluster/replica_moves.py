@@ -1,4 +1,4 @@
-"""What `odradek broker drain` and `odradek cluster balance` share: the plan that is shown first, the limit on copying, and the progress."""
+"""What `odradek broker drain` and `odradek cluster balance` share: showing the plan, throttling it, and reporting its progress."""
 
 from __future__ import annotations
 
@@ -6,20 +6,20 @@ import argparse
 import asyncio
 import re
 import sys
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Final
 
+from odradek.balancer.moves import Move
 from odradek.base.identifiers import TopicPartition
+from odradek.cli.cluster.throttle import CommandThrottle
 from odradek.cli.common.cluster_command import Report, add_change_arguments, add_cluster_arguments, failed, is_wanted, not_wanted
 from odradek.cli.output.recovery_line import bytes_text, duration_text
 from odradek.cli.output.status_line import status_line
 from odradek.cli.output.table import JSON, Row, json_lines, table_lines, terminal_width
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.admin.core.cluster_calls import ClusterListing
 from odradek.client.admin.core.move_progress import MoveProgress
-from odradek.client.admin.core.replica_moves import Move
-from odradek.client.admin.replica_mover import leader_sizes, limit_copying, move_replicas
-from odradek.client.connection.core.cluster import Cluster
+from odradek.client.admin.replica_layout import ReplicaLayout
+from odradek.client.admin.replica_mover import leader_sizes, move_replicas
 
 # So that a plan fits on a screen; `-o json` has all.
 MOVES_SHOWN_MAX: Final = 20
@@ -49,16 +49,11 @@ def byte_rate(text: str) -> int:
     return rate
 
 
-def serving_brokers(listing: ClusterListing) -> dict[int, str | None]:
-    """The racks of the brokers that are up."""
-    return {broker.node_id: broker.rack for broker in listing.brokers.values() if not broker.is_fenced}
-
-
 async def carried_out(
-    admin: AdminClient, options: argparse.Namespace, cluster: Cluster, moves: Sequence[Move], serving: Collection[int]
+    admin: AdminClient, options: argparse.Namespace, layout: ReplicaLayout, moves: Sequence[Move], throttle: CommandThrottle
 ) -> Report:
-    """Show the moves, and unless it is a dry run or the user disagrees, carry them out and wait until they are over."""
-    sizes = await leader_sizes(admin, cluster, [move.partition for move in moves])
+    """Show the moves. Unless this is a dry run or the user declines, run them and wait until they have finished."""
+    sizes = await leader_sizes(admin, layout.cluster, [move.partition for move in moves])
     if options.dry_run:
         return Report(_plan_lines(options.output, moves, sizes), done_count=len(moves))
     if not options.yes:
@@ -66,7 +61,7 @@ async def carried_out(
     if not is_wanted(options, "Move them?"):
         return not_wanted()
     if options.throttle is not None:
-        await limit_copying(admin, moves, serving, options.throttle)
+        await throttle.apply(moves, layout.brokers.live, options.throttle)
     line = status_line()
     try:
         refused = await move_replicas(admin, moves, sizes, lambda progress: line.show(progress_text(progress)))

@@ -11,6 +11,7 @@ import argparse
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
+from odradek.balancer.replication_factor import highest_replication_factor, place_replicas
 from odradek.base.identifiers import TopicPartition
 from odradek.cli.common.assignments import parse_assignments
 from odradek.cli.common.cluster_command import Report, add_change_arguments, add_cluster_arguments, change, is_wanted, not_wanted
@@ -18,7 +19,7 @@ from odradek.cli.problems import CommandFailed
 from odradek.cli.topic.arguments import add_topic_arguments, described_topics, nothing_asked, refused, results, unset_names
 from odradek.cli.topic.create import count
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.admin.core.replica_placement import place_replicas
+from odradek.client.admin.replica_layout import described_brokers
 from odradek.client.connection.core.cluster import TopicDescription
 from odradek.client.errors import ClientError
 
@@ -95,15 +96,16 @@ async def _change_replicas(
     admin: AdminClient, topics: Mapping[str, TopicDescription], options: argparse.Namespace, outcome: _Outcome
 ) -> None:
     factor: int = options.replication_factor
-    racks = {broker.node_id: broker.rack for broker in (await admin.describe_cluster()).brokers.values() if not broker.is_fenced}
-    if factor > len(racks):
-        brokers = f"{len(racks)} broker{' that is' if len(racks) == 1 else 's that are'} up"
+    available = await described_brokers(admin, await admin.describe_cluster())
+    partitions = {TopicPartition(name, index): found for name, topic in topics.items() for index, found in topic.partitions.items()}
+    highest = highest_replication_factor(partitions, available)
+    if factor > highest:
+        usable = f"{highest} broker{' that is' if highest == 1 else 's that are'} up{' and not cordoned' if available.cordoned else ''}"
         raise CommandFailed(
-            f"{', '.join(topics)}: replication factor {factor} is more than the {brokers}",
+            f"{', '.join(topics)}: replication factor {factor} is more than the {usable}",
             help_line="start more nodes first; `odradek cluster status` shows those that are there",
         )
-    partitions = {TopicPartition(name, index): found for name, topic in topics.items() for index, found in topic.partitions.items()}
-    placed = place_replicas(partitions, racks, factor)
+    placed = place_replicas(partitions, available, factor)
     errors: dict[str, ClientError] = {}
     if not options.dry_run:
         changed = {partition: brokers for partition, brokers in placed.items() if brokers != partitions[partition].replica_ids}

@@ -1,7 +1,7 @@
-"""Moves replicas to other brokers, some at a time, under a limit if there is one, and says how far that has come.
+"""Runs reassignments, a limited number at a time, and reports their progress.
 
-The controller keeps what is under way. So whoever stops looking stops nothing that has begun, and whoever asks for the same moves again
-goes on from there. The limit on copying ends with the last move, even if it was somebody else who set it and went away.
+The controller stores the reassignments that have started. They continue if the caller is interrupted, and submitting the same moves again
+resumes the wait.
 """
 
 from __future__ import annotations
@@ -11,11 +11,11 @@ import time
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 
+from odradek.balancer.moves import Move
 from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.core.move_progress import MoveProgress, MovesUnderWay
 from odradek.client.admin.core.replica_calls import Replica
-from odradek.client.admin.core.replica_moves import Move
-from odradek.client.admin.core.replication_throttle import RATE_NAMES, REPLICAS_NAMES, limited_replicas, limited_topics
+from odradek.client.admin.core.replication_throttle import RATE_NAMES, limited_replicas
 from odradek.client.connection.core.cluster import NO_LEADER, Cluster
 from odradek.client.errors import ClientError
 
@@ -25,8 +25,6 @@ if TYPE_CHECKING:
 # Small partitions have moved in moments, large ones need no haste.
 PAUSE_S_MIN: Final = 0.1
 PAUSE_S_MAX: Final = 1.0
-# A broker may still show moves that are over for another one. What it shows for longer is somebody else's.
-LOOKS_AT_OTHERS_MAX: Final = 4
 # A broker that hangs must not hold up the figures of the others.
 SIZES_TIMEOUT_S: Final = 2.0
 
@@ -57,30 +55,13 @@ async def leader_sizes(admin: AdminClient, cluster: Cluster, partitions: Collect
 
 
 async def limit_copying(admin: AdminClient, moves: Sequence[Move], broker_ids: Collection[int], bytes_per_s: int) -> None:
-    """Have each broker send and fetch no more than that for replicas that move.
+    """Throttle `moves` as `kafka-reassign-partitions --throttle` does, which overwrites existing throttle settings.
 
     Raises:
         ClientError: a broker or the controller refused.
     """
     (await admin.alter_broker_settings(broker_ids, dict.fromkeys(RATE_NAMES, str(bytes_per_s)))).all()
     (await admin.alter_settings_by_topic(limited_replicas(moves))).all()
-
-
-async def lift_limits(admin: AdminClient, broker_ids: Collection[int]) -> bool:
-    """Take the limits on copying away if nothing moves any more; whether there were some."""
-    for _ in range(LOOKS_AT_OTHERS_MAX):
-        if not await admin.reassignments():
-            break
-        await asyncio.sleep(PAUSE_S_MAX)
-    else:
-        return False
-    topics = list((await admin.describe_topics(None)).topics)
-    limited = limited_topics((await admin.topic_settings(topics, REPLICAS_NAMES)).done)
-    if not limited:
-        return False
-    await admin.alter_topic_settings(limited, dict.fromkeys(REPLICAS_NAMES))
-    await admin.alter_broker_settings(broker_ids, dict.fromkeys(RATE_NAMES))
-    return True
 
 
 async def move_replicas(

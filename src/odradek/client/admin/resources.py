@@ -88,12 +88,12 @@ class LogDirectories:
     def __init__(self, questions: Questions) -> None:
         self._questions = questions
 
-    async def describe(self, broker_ids: Collection[int]) -> Outcomes[int, Mapping[str, LogDirectory]]:
-        """The directories of each broker, by path.
+    async def describe(self, broker_ids: Collection[int], *, with_replicas: bool = True) -> Outcomes[int, Mapping[str, LogDirectory]]:
+        """The directories of each broker, by path. Listing their replicas is expensive on a broker with many partitions.
 
         >>> directories = (await admin.log_directories.describe([1])).all()[1]
         """
-        return await self._questions.each(DescribeLogDirectories(), broker_ids)
+        return await self._questions.each(DescribeLogDirectories(with_replicas=with_replicas), broker_ids)
 
     async def move(self, directories: Mapping[Replica, str]) -> Outcomes[Replica, None]:
         """Have replicas kept in other directories of their brokers.

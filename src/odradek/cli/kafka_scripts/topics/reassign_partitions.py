@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
+from odradek.balancer.moves import Move
 from odradek.base.errors import OdradekError
 from odradek.base.identifiers import TopicPartition
 from odradek.cli.kafka_scripts.common.cluster_access import BOOTSTRAP, ClusterAccess, on_cluster
@@ -18,7 +19,6 @@ from odradek.cli.kafka_scripts.topics.log_dir_moves import RATE_NAME, begin_move
 from odradek.cli.kafka_scripts.topics.reassignment_plan import Plan, Reassignment, listed, plan_text, proposed, reassignment_in, topics_in
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.replica_calls import Replica
-from odradek.client.admin.core.replica_moves import Move
 from odradek.client.admin.core.replication_throttle import RATE_NAMES, REPLICAS_NAMES
 from odradek.client.admin.replica_mover import limit_copying
 

@@ -43,17 +43,20 @@ class LogDirectory:
     total_bytes: int | None
     usable_bytes: int | None
     error: Refused | None
+    # Whether the directory is closed to new replicas (KIP-1066).
+    is_cordoned: bool = False
 
 
 @final
 class DescribeLogDirectories:
     """Every log directory of a broker, by its path; the key is the broker's id."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, with_replicas: bool = True) -> None:
+        self._with_replicas = with_replicas
         self.lookup = each_broker()
 
     def asks(self, keys: Collection[int]) -> Iterator[Ask[int]]:
-        yield Ask(DescribeLogDirsRequest(topics=None), DescribeLogDirsResponse, list(keys))
+        yield Ask(DescribeLogDirsRequest(topics=None if self._with_replicas else []), DescribeLogDirsResponse, list(keys))
 
     def read(self, node_id: int, ask: Ask[int], response: Message) -> ApiResult[int, Mapping[str, LogDirectory]]:
         assert isinstance(response, DescribeLogDirsResponse)
@@ -71,6 +74,7 @@ class DescribeLogDirectories:
                 found.total_bytes if found.total_bytes >= 0 else None,
                 found.usable_bytes if found.usable_bytes >= 0 else None,
                 None if found.error_code == ErrorCode.NONE else Refused(found.error_code),
+                found.is_cordoned,
             )
             for found in response.results
         }

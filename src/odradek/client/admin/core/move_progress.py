@@ -7,9 +7,9 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Final, final
 
+from odradek.balancer.moves import Move
 from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.core.replica_calls import Replica
-from odradek.client.admin.core.replica_moves import Move
 from odradek.client.connection.core.cluster import Cluster
 from odradek.client.errors import ClientError
 

@@ -232,10 +232,11 @@ def _by_topic(partitions: Sequence[TopicPartition]) -> list[TopicPartitions]:
 @final
 @dataclass(frozen=True, slots=True)
 class Reassignment:
-    """A partition on its way to other brokers."""
+    """An ongoing reassignment. `replica_ids` are the current replicas, including those being added and removed."""
 
     adding_ids: tuple[int, ...]
     removing_ids: tuple[int, ...]
+    replica_ids: tuple[int, ...] = ()
 
 
 @final
@@ -255,7 +256,9 @@ class ListReassignments:
             api_result.add_error(WHOLE_CLUSTER, response.error_code, response.error_message, AT_CONTROLLER)
             return api_result
         api_result.done[WHOLE_CLUSTER] = {
-            TopicPartition(topic.name, found.partition_index): Reassignment(tuple(found.adding_replicas), tuple(found.removing_replicas))
+            TopicPartition(topic.name, found.partition_index): Reassignment(
+                tuple(found.adding_replicas), tuple(found.removing_replicas), tuple(found.replicas)
+            )
             for topic in response.topics
             for found in topic.partitions
         }

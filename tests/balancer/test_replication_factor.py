@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections import Counter
 
+from odradek.balancer.brokers import Brokers
+from odradek.balancer.replication_factor import highest_replication_factor, place_replicas
 from odradek.base.identifiers import TopicPartition
-from odradek.client.admin.core.replica_placement import place_replicas
 from odradek.client.connection.core.cluster import PartitionDescription
 
-ONE_RACK = dict.fromkeys((1, 2, 3), None)
+ONE_RACK = Brokers(dict.fromkeys((1, 2, 3), None))
 
 
 def partitions(*replica_ids: tuple[int, ...], in_sync: tuple[int, ...] | None = None) -> dict[TopicPartition, PartitionDescription]:
@@ -27,7 +28,7 @@ def test_topic_of_a_lone_node_spreads_over_the_cluster() -> None:
 
 
 def test_new_replicas_go_to_brokers_that_have_the_fewest() -> None:
-    placed = place_replicas(partitions(*[(1,)] * 4), dict.fromkeys((1, 2, 3), None), 2)
+    placed = place_replicas(partitions(*[(1,)] * 4), ONE_RACK, 2)
 
     assert all(1 in found for found in placed.values())
     assert Counter(broker_id for found in placed.values() for broker_id in found) == {1: 4, 2: 2, 3: 2}
@@ -36,7 +37,7 @@ def test_new_replicas_go_to_brokers_that_have_the_fewest() -> None:
 def test_new_replica_goes_to_a_rack_that_has_none() -> None:
     racks = {1: "cellar", 2: "cellar", 3: "attic"}
 
-    assert set(place_replicas(partitions((1,), (2,)), racks, 2)[TopicPartition("orders", 0)]) == {1, 3}
+    assert set(place_replicas(partitions((1,), (2,)), Brokers(racks), 2)[TopicPartition("orders", 0)]) == {1, 3}
 
 
 def test_nothing_moves_when_the_number_stays() -> None:
@@ -57,3 +58,10 @@ def test_replicas_that_go_are_those_that_serve_least() -> None:
 def test_replica_on_a_broker_that_is_gone_is_kept_where_none_has_to_go() -> None:
     """Copying it elsewhere is a decision of its own."""
     assert list(place_replicas(partitions((1, 9)), ONE_RACK, 2).values()) == [(1, 9)]
+
+
+def test_cordoned_broker_keeps_its_replicas_and_gets_no_new_ones():
+    brokers = Brokers(ONE_RACK.racks, cordoned=frozenset({2}))
+
+    assert [set(found) for found in place_replicas(partitions((1,), (2,)), brokers, 2).values()] == [{1, 3}, {1, 2}]
+    assert (highest_replication_factor(partitions((1,)), brokers), highest_replication_factor(partitions((2,)), brokers)) == (2, 3)

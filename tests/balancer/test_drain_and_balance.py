@@ -7,10 +7,11 @@ from collections import Counter
 
 import pytest
 
+from odradek.balancer.balance import plan_balance
+from odradek.balancer.brokers import Brokers
+from odradek.balancer.drain import plan_drain, unplaceable
+from odradek.balancer.moves import Move
 from odradek.base.identifiers import TopicPartition
-from odradek.client.admin.core.replica_calls import Reassignment
-from odradek.client.admin.core.replica_moves import Move, moves_under_way, plan_balance, plan_drain, planned_replicas
-from odradek.client.connection.core.cluster import Cluster, PartitionDescription, TopicDescription
 
 FIRST = TopicPartition("orders", 0)
 
@@ -20,8 +21,8 @@ def replicas_of(*found: tuple[int, ...], topic: str = "orders") -> dict[TopicPar
     return {TopicPartition(topic, index): one for index, one in enumerate(found)}
 
 
-def one_rack(*broker_ids: int) -> dict[int, str | None]:
-    return dict.fromkeys(broker_ids, None)
+def one_rack(*broker_ids: int) -> Brokers:
+    return Brokers(dict.fromkeys(broker_ids, None))
 
 
 def held(replicas: dict[TopicPartition, tuple[int, ...]], moves: list[Move]) -> dict[TopicPartition, tuple[int, ...]]:
@@ -43,7 +44,7 @@ def test_drained_replica_goes_to_a_rack_that_the_others_are_not_in() -> None:
     racks: dict[int, str | None] = {1: "cellar", 2: "cellar", 4: "attic"}
     busy = replicas_of((4,), (4,), (4,), topic="busy")
 
-    (move,) = plan_drain(replicas_of((1, 3)) | busy, racks, leaving={3})
+    (move,) = plan_drain(replicas_of((1, 3)) | busy, Brokers(racks), leaving={3})
 
     assert move.after == (1, 4)
 
@@ -74,7 +75,7 @@ def test_balance_keeps_partitions_in_as_many_racks_as_they_are() -> None:
     racks: dict[int, str | None] = {1: "cellar", 2: "attic", 3: "attic"}
     before = replicas_of(*[(1, 2)] * 6)
 
-    after = held(before, plan_balance(before, racks))
+    after = held(before, plan_balance(before, Brokers(racks)))
 
     assert all({racks[one] for one in found} == {"cellar", "attic"} for found in after.values())
     assert Counter(one for found in after.values() for one in found) == {1: 6, 2: 3, 3: 3}
@@ -90,8 +91,8 @@ def test_plans_are_complete_and_valid_whatever_there_is(seed: int) -> None:
     }
     leaving = rng.choice(broker_ids)
 
-    drained = held(before, plan_drain(before, {one: rack for one, rack in racks.items() if one != leaving}, leaving={leaving}))
-    balanced = held(before, plan_balance(before, racks))
+    drained = held(before, plan_drain(before, Brokers(racks), leaving={leaving}))
+    balanced = held(before, plan_balance(before, Brokers(racks)))
 
     assert not any(leaving in found for found in drained.values())
     for after in (drained, balanced):
@@ -100,11 +101,38 @@ def test_plans_are_complete_and_valid_whatever_there_is(seed: int) -> None:
         assert len({racks[one] for one in found}) >= len({racks[one] for one in before[partition]})
 
 
-def test_partition_on_its_way_counts_as_arrived() -> None:
-    topic = TopicDescription("orders", False, 0, {0: PartitionDescription(0, 1, (4, 1, 3), 0)})
-    cluster = Cluster({}, {"orders": topic})
+def test_drain_avoids_the_rack_of_a_replica_whose_broker_is_down():
+    brokers = Brokers({1: "a", 2: "b", 3: "c", 4: "b", 5: "c"}, fenced=frozenset({2}))
 
-    (move,) = moves_under_way(cluster, {FIRST: Reassignment((4,), (3,))})
+    (move,) = plan_drain(replicas_of((1, 2, 3)), brokers, leaving={3})
 
-    assert (move.before, move.after) == ((1, 3), (4, 1))
-    assert planned_replicas(cluster, [move]) == {FIRST: (4, 1)}
+    assert move.after == (1, 2, 5)
+
+
+def test_balance_avoids_the_rack_of_a_replica_whose_broker_is_down():
+    brokers = Brokers({1: "a", 2: "b", 3: "b"}, fenced=frozenset({2}))
+
+    assert not any(move.added_ids for move in plan_balance(replicas_of(*[(1, 2)] * 4), brokers))
+
+
+def test_cordoned_broker_gets_no_replica():
+    brokers = Brokers(dict.fromkeys((1, 2, 3, 4)), cordoned=frozenset({4}))
+    replicas = replicas_of((1, 2), (2, 3), (3, 1), (1, 3))
+
+    assert {one for move in plan_drain(replicas, brokers, leaving={3}) for one in move.added_ids} == {1, 2}
+    assert not any(4 in move.after for move in plan_balance(replicas, brokers))
+    assert list(unplaceable(replicas_of((1, 2, 3), (1, 4, 3)), brokers, leaving={3})) == [FIRST]
+
+
+def test_drain_redirects_an_ongoing_move_and_keeps_the_replication_factor():
+    ongoing = [Move(FIRST, (1, 4), (1, 3))]
+
+    (move,) = plan_drain({FIRST: (1, 3)}, one_rack(1, 2, 3, 4), leaving={3}, ongoing=ongoing)
+
+    assert (move.after, move.added_ids) == ((1, 4), ())
+
+
+def test_drain_waits_for_an_ongoing_move_off_the_broker():
+    ongoing = [Move(FIRST, (1, 3), (1, 2))]
+
+    assert plan_drain({FIRST: (1, 2)}, one_rack(1, 2, 3), leaving={3}, ongoing=ongoing) == ongoing

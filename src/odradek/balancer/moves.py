@@ -1,0 +1,27 @@
+"""The reassignment of one partition: what every plan consists of."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import final
+
+from odradek.base.identifiers import TopicPartition
+
+# The replicas of each partition, with the preferred leader first.
+ReplicaIds = Mapping[TopicPartition, tuple[int, ...]]
+
+
+@final
+@dataclass(frozen=True, slots=True)
+class Move:
+    """A partition that gets other replicas, or the same replicas in another order."""
+
+    partition: TopicPartition
+    before: tuple[int, ...]
+    after: tuple[int, ...]
+
+    @property
+    def added_ids(self) -> tuple[int, ...]:
+        """The brokers that have to copy the partition."""
+        return tuple(broker_id for broker_id in self.after if broker_id not in self.before)

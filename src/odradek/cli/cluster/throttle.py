@@ -1,0 +1,145 @@
+"""`--throttle` of `broker drain` and `cluster balance`: throttles their moves and afterwards restores the operator's settings.
+
+The cluster does not store who set a throttle. The changes are therefore saved in a local file before they are made, so that the next
+drain or balance can undo them after an interruption. Without that file no throttle is ever removed.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import sys
+from collections.abc import Collection, Sequence
+from dataclasses import asdict
+from pathlib import Path
+from typing import Final, final
+from urllib.parse import quote
+
+from odradek.balancer.moves import Move
+from odradek.cli.problems import CommandFailed
+from odradek.client.admin.admin_client import AdminClient
+from odradek.client.admin.core.config_calls import Resource
+from odradek.client.admin.core.replication_throttle import RATE_NAMES, REPLICAS_NAMES, SettingsByName, ThrottleChanges
+from odradek.config.resource_type import ConfigSource, ResourceType
+
+# A broker can briefly list a reassignment that has finished.
+CHECKS_MAX: Final = 4
+PAUSE_S: Final = 1.0
+# A change of settings reaches the broker that describes them within milliseconds.
+SETTLE_CHECKS_MAX: Final = 50
+SETTLE_PAUSE_S: Final = 0.1
+_OWN_SOURCES: Final = frozenset({ConfigSource.DYNAMIC_BROKER, ConfigSource.TOPIC})
+
+
+@final
+class CommandThrottle:
+    """The throttle that this command, or an interrupted earlier one, has set on a cluster."""
+
+    def __init__(self, admin: AdminClient, cluster_id: str) -> None:
+        """Raises:
+        CommandFailed: the saved changes cannot be read.
+        """
+        self._admin = admin
+        self._path = _state_path(cluster_id)
+        self._changes = _load(self._path)
+
+    async def apply(self, moves: Sequence[Move], broker_ids: Collection[int], bytes_per_s: int) -> None:
+        """Limit the replication traffic of `moves` on each broker.
+
+        Raises:
+            ClientError: a broker or the controller rejected the change.
+        """
+        rates = self._changes.set_rates(await self._read(ResourceType.BROKER, [str(one) for one in broker_ids]), bytes_per_s)
+        replicas = self._changes.add_replicas(await self._read(ResourceType.TOPIC, {move.partition.topic for move in moves}), moves)
+        self._save()
+        await self._write(ResourceType.BROKER, rates)
+        await self._write(ResourceType.TOPIC, replicas)
+
+    async def remove(self) -> list[str]:
+        """Undo the changes unless a throttled partition is still moving. Returns notes for the user.
+
+        Raises:
+            ClientError: a broker or the controller rejected the change.
+        """
+        changes = self._changes
+        if changes.is_empty:
+            return []
+        for _ in range(CHECKS_MAX):
+            if not any(map(changes.covers, await self._admin.reassignments())):
+                break
+            await asyncio.sleep(PAUSE_S)
+        else:
+            return ["the throttle stays because throttled partitions are still moving; the next drain or balance removes it"]
+        topics = changes.added_replicas.keys() & (await self._admin.describe_topics(None)).topics.keys()
+        await self._write(ResourceType.TOPIC, changes.restored_replicas(await self._read(ResourceType.TOPIC, topics)))
+        brokers = (await self._admin.describe_cluster()).brokers
+        fenced = {str(broker_id) for broker_id, broker in brokers.items() if broker.is_fenced}
+        live = changes.written_rates.keys() & set(map(str, brokers)) - fenced
+        await self._write(ResourceType.BROKER, changes.restored_rates(await self._read(ResourceType.BROKER, live)))
+        left = sorted(changes.written_rates.keys() & fenced)
+        self._changes = ThrottleChanges(
+            {broker: changes.previous_rates[broker] for broker in left}, {broker: changes.written_rates[broker] for broker in left}
+        )
+        self._save()
+        return [f"broker {broker} is down and keeps the throttle rate; the next drain or balance restores it" for broker in left]
+
+    async def _read(self, kind: ResourceType, names: Collection[str]) -> SettingsByName:
+        """The throttle settings that are set on the resources themselves. One whose value the broker hides is omitted and never changed."""
+        wanted = RATE_NAMES if kind is ResourceType.BROKER else REPLICAS_NAMES
+        described = (await self._admin.settings.describe([Resource(kind, name) for name in names], wanted)).all()
+        found: dict[str, dict[str, str | None]] = {}
+        for resource, settings in described.items():
+            own = {name: one.value for name, one in settings.items() if one.source in _OWN_SOURCES}
+            found[resource.name] = {name: own.get(name) for name in wanted if own.get(name, "") is not None}
+        return found
+
+    async def _write(self, kind: ResourceType, changes: SettingsByName) -> None:
+        """Change the settings and wait until they are visible, so that a later read does not mistake old values for the operator's."""
+        (await self._admin.settings.alter({Resource(kind, name): settings for name, settings in changes.items()})).all()
+        for _ in range(SETTLE_CHECKS_MAX):
+            current = await self._read(kind, changes)
+            if all(current[name].get(key, value) == value for name, settings in changes.items() for key, value in settings.items()):
+                return
+            await asyncio.sleep(SETTLE_PAUSE_S)
+
+    def _save(self) -> None:
+        try:
+            _store(self._path, self._changes)
+        except OSError as error:
+            if not self._changes.is_empty:
+                print(f"if this command is interrupted, remove its throttle by hand: it cannot be saved: {error}", file=sys.stderr)
+
+
+def _state_path(cluster_id: str) -> Path | None:
+    """The file in `$XDG_STATE_HOME/odradek` or `~/.local/state/odradek`; None for a user without a home directory."""
+    base = os.environ.get("XDG_STATE_HOME", "")
+    try:
+        folder = Path(base) if base.startswith("/") else Path.home() / ".local" / "state"
+    except RuntimeError:
+        return None
+    return folder / "odradek" / f"throttle-{quote(cluster_id, safe='')}.json"
+
+
+def _load(path: Path | None) -> ThrottleChanges:
+    if path is None or not os.path.exists(path):  # Path.exists raises where the folder is not accessible
+        return ThrottleChanges()
+    try:
+        return ThrottleChanges(**json.loads(path.read_text()))
+    except (OSError, ValueError, TypeError) as error:
+        raise CommandFailed(
+            f"cannot read {path}, which records the throttle of an interrupted command: {error}",
+            help_line="check the replication.throttled settings of the brokers and topics, then delete the file",
+        ) from error
+
+
+def _store(path: Path | None, changes: ThrottleChanges) -> None:
+    if path is None:
+        raise FileNotFoundError("this user has no home directory, and XDG_STATE_HOME is not set")
+    if changes.is_empty:
+        path.unlink(missing_ok=True)
+        return
+    path.parent.mkdir(parents=True, exist_ok=True)
+    unfinished = path.with_suffix(".new")
+    unfinished.write_text(json.dumps(asdict(changes)))
+    unfinished.replace(path)

@@ -1,0 +1,93 @@
+"""Reads what the planners in `odradek.balancer` need: the brokers, the replicas of every partition, and the ongoing reassignments."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final, final
+
+from odradek.balancer.brokers import Brokers
+from odradek.balancer.moves import Move, ReplicaIds
+from odradek.base.identifiers import TopicPartition
+from odradek.client.admin.consistent_view import agreeing_view
+from odradek.client.admin.core.cluster_calls import ClusterListing
+from odradek.client.admin.core.replica_calls import Reassignment
+from odradek.client.connection.core.cluster import Cluster
+from odradek.client.errors import ClientError
+
+if TYPE_CHECKING:
+    from odradek.client.admin.admin_client import AdminClient
+
+ATTEMPTS_MAX: Final = 20
+PAUSE_S: Final = 0.2
+
+
+@final
+@dataclass(frozen=True, slots=True)
+class ReplicaLayout:
+    """A snapshot of the cluster. For a partition that is being reassigned, `replicas` has the target replicas."""
+
+    listing: ClusterListing
+    cluster: Cluster
+    brokers: Brokers
+    ongoing: Sequence[Move]
+    replicas: ReplicaIds
+
+
+async def replica_layout(admin: AdminClient) -> ReplicaLayout:
+    """Describe the cluster.
+
+    During a reassignment a partition lists both its old and its new replicas. Mistaking that list for its own would raise its replication
+    factor, so the topics are described again if a reassignment finished while they were being read.
+
+    Raises:
+        ClientError: a request failed, or reassignments kept finishing.
+    """
+    for _ in range(ATTEMPTS_MAX):
+        before = await admin.reassignments()
+        listing, cluster = await agreeing_view(admin, None)
+        reassignments = await admin.reassignments()
+        if before.keys() <= reassignments.keys():
+            ongoing = ongoing_moves(reassignments)
+            return ReplicaLayout(listing, cluster, await described_brokers(admin, listing), ongoing, target_replicas(cluster, ongoing))
+        await asyncio.sleep(PAUSE_S)
+    raise ClientError("other reassignments keep changing the replicas; retry when they have finished")
+
+
+async def described_brokers(admin: AdminClient, listing: ClusterListing) -> Brokers:
+    """The brokers of `listing`, with those that are cordoned.
+
+    A broker that does not describe its log directories counts as not cordoned: it may just have failed, and a command that repairs the
+    cluster must not depend on it.
+    """
+    fenced = frozenset(broker_id for broker_id, broker in listing.brokers.items() if broker.is_fenced)
+    described = await admin.log_directories.describe(listing.brokers.keys() - fenced, with_replicas=False)
+    cordoned = frozenset(
+        broker_id
+        for broker_id, directories in described.done.items()
+        if directories and all(one.is_cordoned or one.error is not None for one in directories.values())
+    )
+    return Brokers({broker_id: broker.rack for broker_id, broker in listing.brokers.items()}, fenced, cordoned)
+
+
+def ongoing_moves(reassignments: Mapping[TopicPartition, Reassignment]) -> list[Move]:
+    """The reassignments as moves from the original to the target replicas."""
+    return [
+        Move(
+            partition,
+            tuple(one for one in found.replica_ids if one not in found.adding_ids),
+            tuple(one for one in found.replica_ids if one not in found.removing_ids),
+        )
+        for partition, found in sorted(reassignments.items())
+    ]
+
+
+def target_replicas(cluster: Cluster, ongoing: Sequence[Move]) -> dict[TopicPartition, tuple[int, ...]]:
+    """The replicas that each partition will have when the `ongoing` moves have finished."""
+    replicas = {
+        TopicPartition(topic.name, index): found.replica_ids
+        for topic in cluster.topics.values()
+        for index, found in topic.partitions.items()
+    }
+    return replicas | {move.partition: move.after for move in ongoing}

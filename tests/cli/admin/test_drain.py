@@ -1,0 +1,125 @@
+"""`odradek broker drain` on a cluster in this process: concurrent changes, cordoned brokers, and the operator's own throttle."""
+
+import asyncio
+import time
+
+import pytest
+
+from odradek.base.identifiers import TopicPartition
+from odradek.cli.cluster import replica_moves
+from odradek.cli.main import main
+from odradek.cli.problems import ExitCode
+from odradek.client.admin.admin_client import connected
+from odradek.client.admin.core.config_calls import Resource
+from odradek.client.admin.core.replica_calls import Reassignment
+from odradek.client.admin.core.replication_throttle import RATE_NAMES, REPLICAS_NAMES
+from odradek.client.admin.core.topic_calls import NewTopic
+from odradek.client.admin.replica_layout import replica_layout
+from odradek.client.connection.broker_connection import VERSION, ClientIdentity
+from odradek.client.connection.core.address import parse_addresses
+from odradek.client.errors import ClientError
+from odradek.config.resource_type import ConfigSource, ResourceType
+from odradek.testing.kafka import KafkaCluster
+
+
+class Operator:
+    def __init__(self, bootstrap):
+        self.bootstrap = bootstrap
+
+    def __call__(self, work):
+        async def run():
+            async with connected(parse_addresses(self.bootstrap), ClientIdentity("test", VERSION), timeout_s=30) as admin:
+                return await work(admin)
+
+        return asyncio.run(run())
+
+    def create(self, topic, *assignments, **settings):
+        self(lambda admin: admin.create_topics({topic: NewTopic(assignments=assignments, **settings)})).all()
+
+    def replicas(self, topic):
+        return [set(one.replica_ids) for one in self(lambda admin: admin.describe_topics([topic])).topics[topic].partitions.values()]
+
+    def own_settings(self, kind, name):
+        found = self(lambda admin: admin.settings.describe([Resource(kind, name)])).single()
+        return {key: one.value for key, one in found.items() if one.source in (ConfigSource.TOPIC, ConfigSource.DYNAMIC_BROKER)}
+
+    def drain(self, *options):
+        return main(["broker", "drain", "3", "--yes", "-b", self.bootstrap, *options])
+
+
+@pytest.fixture(scope="module")
+def operator():
+    with KafkaCluster(3) as cluster:
+        yield Operator(cluster.bootstrap)
+
+
+@pytest.fixture(autouse=True)
+def state_folder(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
+    return tmp_path / "odradek"
+
+
+def test_topic_created_during_the_drain_is_moved_too(operator, monkeypatch):
+    operator.create("first", [1, 3])
+    move_replicas = replica_moves.move_replicas
+
+    async def create_and_move(admin, *arguments):
+        await admin.create_topics({"second": NewTopic(assignments=[[3]])})
+        return await move_replicas(admin, *arguments)
+
+    monkeypatch.setattr(replica_moves, "move_replicas", create_and_move)
+
+    assert operator.drain() == ExitCode.DONE
+    assert operator.replicas("first") == [{1, 2}]
+    assert operator.replicas("second") in ([{1}], [{2}])
+
+
+def test_throttle_of_the_operator_survives_an_interrupted_and_resumed_drain(operator, monkeypatch, state_folder):
+    own_replicas, own_rate = {REPLICAS_NAMES[0]: "0:1"}, {RATE_NAMES[0]: "90000000"}
+    operator.create("slow", [1, 3], settings=own_replicas)
+    operator(lambda admin: admin.alter_broker_settings([1], own_rate)).all()
+
+    async def fail(*arguments):
+        raise ClientError("interrupted")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(replica_moves, "move_replicas", fail)
+        assert operator.drain("--throttle", "5MB") != ExitCode.DONE
+    assert operator.own_settings(ResourceType.BROKER, "1") == dict.fromkeys(RATE_NAMES, "5000000")
+
+    for _ in range(2):
+        assert operator.drain() == ExitCode.DONE
+        assert operator.own_settings(ResourceType.TOPIC, "slow") == own_replicas
+        assert [operator.own_settings(ResourceType.BROKER, name) for name in "12"] == [own_rate, {}]
+    assert list(state_folder.iterdir()) == []
+
+
+def test_layout_has_the_target_of_an_ongoing_move_and_never_the_union_of_one_that_just_finished(operator):
+    operator.create("moving", [1, 2])
+    partition = TopicPartition("moving", 0)
+    ongoing = {partition: Reassignment((3,), (2,), (1, 3, 2))}
+
+    async def replicas(admin, *answers):
+        remaining = list(answers)
+
+        async def reassignments():
+            return remaining.pop(0)
+
+        admin.reassignments = reassignments
+        layout = await replica_layout(admin)
+        assert remaining == []
+        return layout.replicas[partition]
+
+    assert operator(lambda admin: replicas(admin, ongoing, ongoing)) == (1, 3)
+    assert operator(lambda admin: replicas(admin, ongoing, {}, {}, {})) == (1, 2)
+
+
+def test_drain_fails_rather_than_use_a_cordoned_broker(operator, capsys):
+    operator.create("kept", [1, 3])
+    operator(lambda admin: admin.alter_broker_settings([2], {"cordoned.log.dirs": "*"})).all()
+    while not operator(replica_layout).brokers.cordoned:
+        time.sleep(0.1)
+
+    assert operator.drain() == ExitCode.REFUSED
+    assert "cordoned brokers take no new replicas: 2" in capsys.readouterr().err
+    assert operator.replicas("kept") == [{1, 3}]
