@@ -73,19 +73,33 @@ print('code', code, [name for name in {heavy} if name in sys.modules.keys() - of
     [
         (
             ["topic", "list"],
-            ["admin.admin_client", "core.group_calls", "core.transaction_calls", "core.cluster_calls", "producer", "consumer"],
+            [
+                "admin.admin_client",
+                "admin.core.group_calls",
+                "admin.core.transaction_calls",
+                "core.cluster_calls",
+                "producer.producer",
+                "consumer.consumer",
+            ],
         ),
         (
             ["cluster", "status"],
-            ["admin.admin_client", "core.group_calls", "core.transaction_calls", "core.topic_calls", "producer", "consumer"],
+            [
+                "admin.admin_client",
+                "admin.core.group_calls",
+                "admin.core.transaction_calls",
+                "admin.core.topic_calls",
+                "producer.producer",
+                "consumer.consumer",
+            ],
         ),
         (
             ["config", "describe", "topic", "orders"],
-            ["admin.admin_client", "core.group_calls", "core.transaction_calls", "producer", "consumer"],
+            ["admin.admin_client", "admin.core.group_calls", "admin.core.transaction_calls", "producer.producer", "consumer.consumer"],
         ),
-        (["group", "list"], ["producer", "consumer"]),
-        (["produce", "orders"], ["admin.admin_client", "core.group_calls", "core.topic_calls", "consumer"]),
-        (["consume", "orders"], ["admin.admin_client", "core.group_calls", "core.topic_calls", "producer"]),
+        (["group", "list"], ["producer.producer", "consumer.consumer"]),
+        (["produce", "orders"], ["admin.admin_client", "admin.core.group_calls", "admin.core.topic_calls", "consumer.consumer"]),
+        (["consume", "orders"], ["admin.admin_client", "admin.core.group_calls", "admin.core.topic_calls", "producer.producer"]),
     ],
 )
 def test_command_for_a_cluster_imports_what_it_asks_with_and_no_more(command: list[str], heavy: list[str]) -> None:

@@ -17,7 +17,6 @@ from odradek.cli.commands import COMMANDS
 from odradek.cli.importing import without_collector
 from odradek.cli.parser import CommandParser, examples
 from odradek.cli.problems import CommandFailed, ExitCode, described
-from odradek.cli.process_end import ProcessEnd
 
 NODE_COMMANDS = (["up"], ["start"])
 
@@ -26,18 +25,14 @@ def main(arguments: Sequence[str] | None = None) -> int:
     """Run the command line, by default that of the process; returns the exit code."""
     if arguments is not None:
         return _run(arguments)
-    end = ProcessEnd()
     if sys.argv[1:2] in NODE_COMMANDS:
         # Before anything imports them: what runs for months does not carry what it never uses.
         with without_collector(is_for_good=True):
             from odradek.base.lazy_imports import ASYNCIO_TLS, NOT_FOR_START, SELDOM_USED, put_off
-            from odradek.base.own_modules import take_short_way
 
-            take_short_way()
             # The last one imports asyncio, and with it whatever is not put off by then.
             put_off(*SELDOM_USED, *NOT_FOR_START, ASYNCIO_TLS)
-    end.code = _run(sys.argv[1:], has_process=True)
-    return end.code
+    return _run(sys.argv[1:], has_process=True)
 
 
 def _run(words: Sequence[str], *, has_process: bool = False) -> int:

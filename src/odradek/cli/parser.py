@@ -7,6 +7,7 @@ from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, Final, NoReturn, Protocol, cast, final
 
+from odradek.cli.equivalents import EQUIVALENT_COMMANDS
 from odradek.cli.output.terminal import terminal_columns
 from odradek.cli.problems import ExitCode, described
 
@@ -122,7 +123,9 @@ class CommandParser(argparse.ArgumentParser):
     def _check_value(self, action: argparse.Action, value: object) -> None:
         if action.metavar == "COMMAND" and action.choices is not None and value not in action.choices:
             what = f"{self.prog} has no command {value}"
-            raise argparse.ArgumentError(None, what + _did_you_mean(str(value), map(str, action.choices)))
+            ours = EQUIVALENT_COMMANDS.get(f"{self.prog} {value}".removeprefix("odradek "))
+            hint = f"; use `odradek {ours}`" if ours else _did_you_mean(str(value), map(str, action.choices))
+            raise argparse.ArgumentError(None, what + hint)
         super()._check_value(action, value)
 
     def error(self, message: str) -> NoReturn:

@@ -1,0 +1,33 @@
+"""A hint for a missing extra installs its libraries into this environment, and never Odradek by name."""
+
+import re
+import shlex
+import sys
+import tomllib
+from pathlib import Path
+
+from odradek.base.install_hint import command_for, install_command
+
+PROJECT = Path(__file__).resolve().parents[2]
+EXTRAS = tomllib.loads((PROJECT / "pyproject.toml").read_text())["project"]["optional-dependencies"]
+REQUIREMENTS = ["lz4>=4.4", 'pyarrow>=17; extra == "tables"', 'obstore>=0.8; extra == "tiered"', 'pytest>=8; extra == "testing"']
+
+
+def test_command_names_this_python_and_the_libraries_of_the_extra():
+    assert shlex.split(install_command("tables")) == [sys.executable, "-m", "pip", "install", *EXTRAS["tables"]]
+
+
+def test_command_uses_uv_where_there_is_no_pip():
+    command = command_for(["tiered", "tables"], REQUIREMENTS, "/my env/bin/python", has_pip=False)
+
+    assert command == "uv pip install --python '/my env/bin/python' 'pyarrow>=17' 'obstore>=0.8'"
+
+
+def test_command_points_to_the_checkout_when_odradek_is_not_installed():
+    assert command_for(["tables"], [], "python", has_pip=True) == "in the Odradek checkout, run python -m pip install '.[tables]'"
+
+
+def test_extra_all_has_every_extra_that_installs_without_system_libraries():
+    (requirement,) = EXTRAS["all"]
+
+    assert set(re.findall(r"\w+", requirement)) == {"odradek", *EXTRAS} - {"all", "build", "dev", "kerberos"}
