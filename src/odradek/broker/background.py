@@ -50,6 +50,7 @@ TASKS: Final[Mapping[str, Failure]] = {
     "controller": Failure(Consequence.NODE_ENDS, "the metadata log took a part of a change, or none and will not take another"),
     "controller registration": Failure(AGAIN, "clients find this controller a second later"),
     "processes of brokers": Failure(AGAIN, "a broker that has ended is fenced a second later"),
+    "unclean recovery": Failure(AGAIN, "a partition without a complete replica gets its leader a second later"),
     "heartbeats": Failure(AGAIN, "the controller hears of this node a second later"),
     "log directories": Failure(AGAIN, "nothing: the watch looks at all directories when it begins"),
     "follower fetcher": Failure(AGAIN, "replicas that follow one broker are copied a second later"),

@@ -10,6 +10,7 @@ from odradek.broker.foundation import Foundation
 from odradek.broker.quorum.broker_peers import BrokerPeers
 from odradek.broker.quorum.metadata_publisher import MetadataPublisher
 from odradek.broker.quorum.process_watch import ProcessWatch
+from odradek.broker.quorum.recovery_driver import RecoveryDriver
 from odradek.config.broker.own_settings import AUDIT_FILE, AUDIT_TOPIC
 from odradek.config.broker.roles import is_controller
 from odradek.net.dialler import Dialler
@@ -46,9 +47,15 @@ class ControlTasks:
         watch = ProcessWatch(self._publisher, self._brokers, self._dialler, node.node_id, foundation.controller.on_node_ended)
         self._publisher.add(foundation.registration)
         self._publisher.add(watch)
+        foundation.controller.raft.on_ended = watch.on_voter_refused
+        recovery = RecoveryDriver(foundation.controller, self._brokers, node.clock)
+        self._publisher.add(recovery)
+        foundation.controller.on_active = recovery.wake
+        foundation.controller.before_unclean_election = recovery.collect_log_ends
         self._tasks += [
             tasks.keep(foundation.registration.run, name="controller registration"),
             tasks.keep(watch.run, name="processes of brokers"),
+            tasks.keep(recovery.run, name="unclean recovery"),
         ]
 
     def _begin_audit(self, node: Node, access: Access, tasks: Background) -> None:

@@ -192,7 +192,7 @@ class BrokerDecisions:
             record.broker_epoch = existing.epoch
         else:
             was_clean = existing is not None and existing.epoch == request.previous_broker_epoch
-            records += self.leadership.on_new_incarnation(request.broker_id, was_clean_shutdown=was_clean)
+            records += self.leadership.on_new_incarnation(request.broker_id, was_clean_shutdown=was_clean, directories=record.log_dirs)
             record.broker_epoch = self.next_offset
         records.append(record)
         self.sessions.touch(request.broker_id, record.broker_epoch, self.now_ms)

@@ -5,7 +5,8 @@ writes the records, gives them to `replay`, and sends the response when they are
 one, and nobody outside sees it before it is safe. A driver that cannot write must not go on from there, for what was replayed is ahead of
 the log: it goes back to the last image that is in it (`go_back_to`), or ends.
 
-The one thing that is no record is who was heard of lately (`BrokerSessions`); it starts afresh with every controller.
+Only the broker sessions (`BrokerSessions`) and the reported log ends (`UncleanRecovery`) are not records. Each new active controller
+rebuilds them.
 """
 
 from __future__ import annotations
@@ -44,6 +45,7 @@ from odradek.controller.token_lifetime import TokenRules, expired_tokens
 from odradek.controller.topic_creation import CreateTopics
 from odradek.controller.topic_defaults import TopicDefaults
 from odradek.controller.topic_names import TopicNameCollisions
+from odradek.controller.unclean_recovery import TIMEOUT_MS_DEFAULT, UncleanRecovery
 from odradek.metadata.delta import MetadataDelta
 from odradek.metadata.image import EMPTY_IMAGE, MetadataImage
 from odradek.metadata.record_codec import MetadataRecord
@@ -91,6 +93,7 @@ class ControllerSettings:
     is_topic_deletion_enabled: bool = True
     broker_session_timeout_ms: int = 9_000
     fences_ended_brokers: bool = True
+    unclean_recovery_timeout_ms: int = TIMEOUT_MS_DEFAULT
     # Without an authorizer there is no access control list to change.
     has_authorizer: bool = False
     elections: ElectionTimes = field(default_factory=ElectionTimes)
@@ -135,6 +138,7 @@ class Controller:
         self._registration_offset_by_broker: dict[int, int] = {}
         self._sessions = BrokerSessions(settings.broker_session_timeout_ms)
         self._elections = PeriodicElections(settings.elections)
+        self.recovery = UncleanRecovery(settings.unclean_recovery_timeout_ms)
         self._tokens_due_ms = 0
         self._decide_by_name: dict[str, Callable[[Message, Situation], ControllerDecision]] = {
             "CreateTopicsRequest": self._create_topics,
@@ -195,6 +199,7 @@ class Controller:
         """
         self._sessions.start(self._image, now_ms, starting_node_id=self._settings.node_id if is_starting else None)
         self._elections.start(now_ms)
+        self.recovery.reset()
         return activation_records(
             self._image,
             bootstrap,
@@ -211,6 +216,14 @@ class Controller:
             return fencing
         elections = self._elections.due(self._image, Leadership(self._image, self._settings.topic_defaults), situation.now_ms)
         return elections + self._end_tokens(situation)
+
+    def track_leaderless(self) -> bool:
+        """Update the set of partitions that `recovery` tracks. Return whether there are any."""
+        return self.recovery.track(Leadership(self._image, self._settings.topic_defaults))
+
+    def recovery_elections(self, now_ms: int) -> Sequence[MetadataRecord]:
+        """Return the elections that unclean recovery can decide now."""
+        return self.recovery.elections(self._image, Leadership(self._image, self._settings.topic_defaults), now_ms)
 
     def on_broker_ended(self, broker_id: int) -> None:
         """The process of a broker is gone: it need not be waited for. `on_time_passed` fences it, unless it has registered anew."""
@@ -310,7 +323,7 @@ class Controller:
 
     def _elect_leaders(self, request: Message, situation: Situation) -> ControllerDecision:
         leadership = Leadership(self._image, self._settings.topic_defaults)
-        return _widened(elections.decide_elect_leaders(self._image, leadership, cast("ElectLeadersRequest", request)))
+        return _widened(elections.decide_elect_leaders(self._image, leadership, self.recovery, cast("ElectLeadersRequest", request)))
 
     def _incremental_alter_configs(self, request: Message, situation: Situation) -> ControllerDecision:
         asked = cast("IncrementalAlterConfigsRequest", request)

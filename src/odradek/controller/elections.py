@@ -7,9 +7,10 @@ from collections.abc import Sequence
 from odradek.base.decision import Decision
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
-from odradek.controller.leadership import Leadership
+from odradek.controller.leadership import Leadership, PlacedPartition
 from odradek.controller.partition_change import Election
 from odradek.controller.refusal import Refusal
+from odradek.controller.unclean_recovery import UncleanRecovery
 from odradek.metadata.image import MetadataImage
 from odradek.metadata.record_codec import MetadataRecord
 from odradek.protocol.internal_records.metadata import PartitionChangeRecord
@@ -19,7 +20,7 @@ ELECTION_BY_CODE = {0: Election.PREFERRED, 1: Election.UNCLEAN}
 
 
 def decide_elect_leaders(
-    image: MetadataImage, leadership: Leadership, request: ElectLeadersRequest
+    image: MetadataImage, leadership: Leadership, recovery: UncleanRecovery, request: ElectLeadersRequest
 ) -> Decision[MetadataRecord, ElectLeadersResponse]:
     """One change for every partition that can get another leader. Asked for all, those that need none are not spoken of.
 
@@ -39,7 +40,7 @@ def decide_elect_leaders(
         result = ReplicaElectionResult(topic=name)
         response.replica_election_results.append(result)
         for index in indexes:
-            outcome = _elect(image, leadership, name, index, election)
+            outcome = _elect(image, leadership, recovery, name, index, election)
             if isinstance(outcome, PartitionChangeRecord):
                 records.append(outcome)
                 result.partition_result.append(PartitionResult(partition_id=index, error_message=None))
@@ -48,7 +49,9 @@ def decide_elect_leaders(
     return Decision(records=records, response=response, is_atomic=False)
 
 
-def _elect(image: MetadataImage, leadership: Leadership, name: str, index: int, election: Election) -> PartitionChangeRecord | Refusal:
+def _elect(
+    image: MetadataImage, leadership: Leadership, recovery: UncleanRecovery, name: str, index: int, election: Election
+) -> PartitionChangeRecord | Refusal:
     topic = image.topics.by_name.get(name)
     if topic is None:
         return Refusal(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"No such topic as {name}")
@@ -58,7 +61,10 @@ def _elect(image: MetadataImage, leadership: Leadership, name: str, index: int, 
     is_content = registration.has_preferred_leader if election is Election.PREFERRED else registration.has_leader
     if is_content:
         return Refusal(ErrorCode.ELECTION_NOT_NEEDED, "Leader election not needed for topic partition.")
-    record = leadership.elected(topic, index, election)
+    leader = (
+        recovery.best_available(image, leadership, PlacedPartition(topic, index, registration)) if election is Election.UNCLEAN else None
+    )
+    record = leadership.elected(topic, index, election) if leader is None else leadership.recovered(topic, index, leader)
     if record is not None:
         return record
     if election is Election.PREFERRED:

@@ -105,4 +105,9 @@ def _refusal(
     if proposal.leader_recovery_state == RECOVERING and (len(in_sync) > 1 or registration.leader_recovery_state == RECOVERED):
         return ErrorCode.INVALID_REQUEST
     is_everybody_able = all(image.cluster.can_be_in_sync(replica, epoch) for replica, epoch in in_sync.items())
-    return ErrorCode.NONE if is_everybody_able else ErrorCode.INELIGIBLE_REPLICA
+    if not is_everybody_able:
+        return ErrorCode.INELIGIBLE_REPLICA
+    # The leader may have proposed a follower just before its disk failed. Kafka does not check this.
+    joining = [replica for replica in in_sync if replica not in registration.isr]
+    is_online = all(image.cluster.brokers[replica].has_online_directory(registration.directory_of(replica)) for replica in joining)
+    return ErrorCode.NONE if is_online else ErrorCode.INELIGIBLE_REPLICA

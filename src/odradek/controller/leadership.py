@@ -1,8 +1,7 @@
-"""What the coming and going of a broker does to the partitions it holds (`ReplicationControlManager#generateLeaderAndIsrUpdates`).
+"""Updates leaders and ISRs when a broker's state changes (`ReplicationControlManager#generateLeaderAndIsrUpdates`).
 
-Every change of a broker that touches leadership is one list of records: the broker's own record and one change per partition that is
-affected. Partitions are found by a walk over the image; brokers come and go rarely, and an index would have to be kept at every other
-change.
+Each change produces one list of records: the broker's own record and one record per affected partition. Partitions are found by scanning
+the image. Brokers change rarely, and an index would have to be maintained on every other change.
 """
 
 from __future__ import annotations
@@ -10,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator
 from typing import Any
 
-from odradek.base.identifiers import Uuid
+from odradek.base.identifiers import MIGRATING_DIRECTORY, UNASSIGNED_DIRECTORY, Uuid
 from odradek.base.quick_tuple import NamedTuple
 from odradek.controller.partition_change import Election, PartitionChange, PartitionChangeRules
 from odradek.controller.placement import directory_for_new_replica
@@ -66,11 +65,23 @@ class Leadership:
             )
         return records + self._updates(removed=broker.node_id)
 
-    def on_new_incarnation(self, broker_id: int, *, was_clean_shutdown: bool) -> list[MetadataRecord]:
-        """The broker registers anew. After an unclean stop its log may lack its tail, so it is not eligible any more either."""
-        if self._is_elr_enabled and not was_clean_shutdown:
-            return self._updates(unclean=broker_id)
-        return self._updates(removed=broker_id)
+    def on_new_incarnation(self, broker_id: int, *, was_clean_shutdown: bool, directories: Collection[Uuid]) -> list[MetadataRecord]:
+        """Return the changes for a restarted broker that registers with `directories`.
+
+        After an unclean shutdown its logs may lack their tails, so it also leaves the ELRs. So does each replica whose log directory is
+        missing, even after a clean shutdown: the broker will recreate that replica empty.
+        """
+        previous = self._image.cluster.brokers.get(broker_id)
+        has_lost_directory = previous is not None and any(directory not in directories for directory in previous.directories)
+
+        def is_lost(registration: PartitionRegistration) -> bool:
+            # A sole replica has no better copy to wait for.
+            if not directories or broker_id not in registration.replicas or len(registration.replicas) == 1:
+                return False
+            directory = registration.directory_of(broker_id)
+            return has_lost_directory if directory in (UNASSIGNED_DIRECTORY, MIGRATING_DIRECTORY) else directory not in directories
+
+        return self._updates(removed=broker_id, unclean=None if was_clean_shutdown else broker_id, is_lost=is_lost)
 
     def on_unregistered(self, broker_id: int) -> list[MetadataRecord]:
         """The broker is forgotten by an operator."""
@@ -113,6 +124,17 @@ class Leadership:
         """The change that an election asked for by an operator comes to; None when nobody can be elected."""
         return self.change_of(topic, partition_index, election).build()
 
+    def recovered(self, topic: TopicImage, partition_index: int, leader: int) -> PartitionChangeRecord | None:
+        """Return the change that elects `leader` uncleanly, unless a clean election is possible. None if no replica is elected."""
+        change = self.change_of(topic, partition_index)
+        change.unclean_leader = leader
+        return change.build()
+
+    def acceptable_leaders(self, registration: PartitionRegistration) -> list[int]:
+        """Return the replicas whose broker is active and whose log directory is online."""
+        placed = zip(registration.replicas, registration.directories, strict=True)
+        return [broker for broker, directory in placed if self._is_acceptable(broker, directory, None, (None, None))]
+
     def change_of(self, topic: TopicImage, partition_index: int, election: Election = Election.ONLINE) -> PartitionChange:
         """A change of one partition that is worked out yet."""
         return PartitionChange(
@@ -143,6 +165,7 @@ class Leadership:
         added: int | None = None,
         unclean: int | None = None,
         only: Callable[[PlacedPartition], bool] | None = None,
+        is_lost: Callable[[PartitionRegistration], bool] | None = None,
     ) -> list[MetadataRecord]:
         rules = self._rules(removed=removed, added=added, unclean=unclean)
         # A topic's settings are asked once: a node that starts is elected in thousands of its partitions.
@@ -150,13 +173,15 @@ class Leadership:
 
         def worked_out(topic: TopicImage, index: int, registration: PartitionRegistration) -> tuple[Any, ...] | None:
             """What the record of the partition says beside its index; None if it needs none."""
-            if not _is_affected(registration, removed, added, unclean):
+            lost_replica = removed if is_lost is not None and is_lost(registration) else None
+            if lost_replica is None and not _is_affected(registration, removed, added, unclean):
                 return None
             if topic.id not in settings_of:
                 settings_of[topic.id] = (self._min_in_sync(topic), self.election_of(topic))
             min_in_sync, election = settings_of[topic.id]
             change = PartitionChange(topic.id, index, registration, rules, min_insync_replicas=min_in_sync, election=election)
             change.target_isr = tuple(broker for broker in registration.isr if broker not in (removed, unclean))
+            change.lost_replica = lost_replica
             record = change.build()
             return None if record is None else change_of(record)
 
@@ -181,6 +206,7 @@ class Leadership:
             is_acceptable_leader=lambda broker, directory: self._is_acceptable(broker, directory, added, (removed, unclean)),
             directory_for=lambda broker: directory_for_new_replica(self._image.cluster, broker),
             unclean_shutdown_broker=unclean,
+            compares_logs=True,
         )
 
     def _is_acceptable(self, broker_id: int, directory: Uuid, added: int | None, gone: tuple[int | None, int | None]) -> bool:
@@ -194,6 +220,13 @@ class Leadership:
         for topic in self._image.topics.by_id.values():
             for index, registration in topic.partitions.items():
                 yield PlacedPartition(topic, index, registration)
+
+    def leaderless_partitions(self) -> Iterator[PlacedPartition]:
+        """Return the partitions that have no leader."""
+        for topic in self._image.topics.by_id.values():
+            for index, registration in topic.partitions.items():
+                if not registration.has_leader:
+                    yield PlacedPartition(topic, index, registration)
 
 
 def _is_affected(registration: PartitionRegistration, removed: int | None, added: int | None, unclean: int | None) -> bool:

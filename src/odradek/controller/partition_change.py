@@ -1,13 +1,14 @@
-"""The next state of one partition when its in-sync set or its brokers change (`PartitionChangeBuilder`).
+"""Computes the next state of one partition when its ISR or its brokers change (`PartitionChangeBuilder`).
 
-Leaders come, in this order, from the in-sync set; from the eligible replicas, when nobody is in sync (KIP-966: they hold everything below
-the high watermark); from the last known leader, when nobody is eligible either; and, where the topic allows unclean elections, from any
-live replica. The last two can lose records, so the partition is marked as recovering.
+The leader comes from the ISR or, if that is empty, from the ELR (KIP-966: eligible leader replicas have every record below the high
+watermark). Any other election is unclean: it can lose records, so the partition is marked as recovering. Kafka then takes the last known
+leader or, if the topic allows it, the first live replica. With `compares_logs`, such a choice among several replicas is left to
+`unclean_recovery`, which passes its result as `unclean_leader`.
 
-While replicas are moved, old and new ones are replicas alike. As soon as the new ones are in sync, the move is complete, and the old ones
-go in the same change (KIP-455, `PartitionReassignmentReplicas`).
+During a reassignment, the old and the new replicas are all replicas. The change that brings the new ones into the ISR also removes the old
+ones (KIP-455, `PartitionReassignmentReplicas`).
 
-The result is a record that states only what differs, or None when nothing does.
+The result is a record that contains only the changed fields, or None if nothing changes.
 """
 
 from __future__ import annotations
@@ -40,9 +41,9 @@ class Election(Enum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PartitionChangeRules:
-    """What holds for all partitions of one decision. `is_acceptable_leader` takes a broker id and a directory id.
+    """The rules for all partitions of one decision. `is_acceptable_leader` takes a broker id and a directory id.
 
-    `directory_for` says where a new replica of a broker lies.
+    `directory_for` returns the log directory for a broker's new replica. Without `compares_logs`, the records equal Apache Kafka's.
     """
 
     metadata_version: int
@@ -50,6 +51,7 @@ class PartitionChangeRules:
     is_acceptable_leader: Callable[[int, Uuid], bool]
     directory_for: Callable[[int], Uuid]
     unclean_shutdown_broker: int | None = None
+    compares_logs: bool = False
 
 
 class PartitionChange:
@@ -75,6 +77,10 @@ class PartitionChange:
         self.target_removing = registration.removing_replicas
         self.directory_by_broker = dict(zip(registration.replicas, registration.directories, strict=True))
         self.target_recovery_state = registration.leader_recovery_state
+        # The replica to elect if no clean election is possible.
+        self.unclean_leader: int | None = None
+        # A replica whose log directory is gone. It may no longer count as the last known leader.
+        self.lost_replica: int | None = None
         self._target_elr = registration.eligible_leader_replicas
         self._record = PartitionChangeRecord(topic_id=topic_id, partition_id=partition_index)
 
@@ -115,9 +121,8 @@ class PartitionChange:
             return
         # Whoever falls out of the in-sync set while it is below its minimum stays eligible: no record was acknowledged without it since.
         candidates = sorted({*self._target_elr, *self._registration.isr})
-        self._target_elr = tuple(
-            broker for broker in candidates if broker not in self.target_isr and broker != self._rules.unclean_shutdown_broker
-        )
+        excluded = (*self.target_isr, self._rules.unclean_shutdown_broker, self.lost_replica)
+        self._target_elr = tuple(broker for broker in candidates if broker not in excluded)
 
     def _elect(self) -> None:
         leader, is_unclean = self._elected()
@@ -140,16 +145,30 @@ class PartitionChange:
         for broker in in_order:
             if self._is_clean_leader(broker):
                 return broker, False
-        if (last_known := self._last_known_leader()) is not None:
-            return last_known, True
-        if self._election is Election.UNCLEAN:
-            for broker in replicas:
-                if self._is_acceptable(broker):
-                    return broker, True
-        return NO_LEADER, False
+        unclean_leader = self._unclean_leader()
+        return (NO_LEADER, False) if unclean_leader is None else (unclean_leader, True)
+
+    def _unclean_leader(self) -> int | None:
+        if self.unclean_leader is not None:
+            return self.unclean_leader if self._is_acceptable(self.unclean_leader) else None
+        if not self._compares_logs and (last_known := self._last_known_leader()) is not None:
+            return last_known
+        if self._election is not Election.UNCLEAN:
+            return None
+        candidates = [broker for broker in self.target_replicas if self._is_acceptable(broker)]
+        return None if not candidates or (self._compares_logs and len(candidates) > 1) else candidates[0]
+
+    @property
+    def _compares_logs(self) -> bool:
+        return self._rules.compares_logs and len(self._registration.replicas) > 1
 
     def _is_acceptable(self, broker: int) -> bool:
-        return broker in self._registration.replicas and self._rules.is_acceptable_leader(broker, self._registration.directory_of(broker))
+        registration = self._registration
+        if broker not in registration.replicas:
+            return False
+        # A leaderless partition can elect a replica in the same change that assigns the replica to its new directory.
+        directory = registration.directory_of(broker) if registration.has_leader else self.directory_by_broker[broker]
+        return self._rules.is_acceptable_leader(broker, directory)
 
     def _is_clean_leader(self, broker: int) -> bool:
         is_complete = broker in self.target_isr or (not self.target_isr and broker in self._target_elr)
@@ -158,9 +177,7 @@ class PartitionChange:
     def _last_known_leader(self) -> int | None:
         if not self._rules.is_elr_enabled or self._target_elr or self.target_isr:
             return None
-        if len(self._registration.last_known_elr) != 1:
-            return None
-        broker = self._registration.last_known_elr[0]
+        broker = self._registration.last_known_leader
         return broker if self._is_acceptable(broker) else None
 
     def _state_eligible_leaders(self) -> None:
@@ -173,8 +190,8 @@ class PartitionChange:
     def _state_isr(self) -> None:
         if self._record.isr is not None or self.target_isr == self._registration.isr:
             return
-        # Without eligible leaders an empty set would mean that the records are lost; the last member then stays in, although it is down.
-        if self.target_isr or self._rules.is_elr_enabled:
+        # Without ELR, the last member stays in the ISR while it is down. It leaves only if it returns without its log directory.
+        if self.target_isr or self._rules.is_elr_enabled or self.lost_replica in self._registration.isr:
             self._record.isr = list(self.target_isr)
 
     def _bump_epoch_on_removal(self) -> None:
@@ -192,11 +209,16 @@ class PartitionChange:
     def _state_last_known_leader(self) -> None:
         if not self._rules.is_elr_enabled:
             return
-        last_known = self._registration.last_known_elr
-        if self._record.leader == NO_LEADER and not last_known:
-            self._record.last_known_elr = [self._registration.leader]
-        elif self._record.leader >= 0 and last_known:
-            self._record.last_known_elr = []
+        before, record = self._registration, self._record
+        last_known = before.last_known_elr
+        if record.leader >= 0:
+            last_known = ()
+        elif record.leader == NO_LEADER and not last_known:
+            last_known = (before.leader,)
+        if self.lost_replica in last_known:
+            last_known = ()
+        if last_known != before.last_known_elr:
+            record.last_known_elr = list(last_known)
 
     def _state_replicas(self) -> None:
         before = self._registration

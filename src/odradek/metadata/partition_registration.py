@@ -113,6 +113,16 @@ class PartitionRegistration:
         return self.leader != NO_LEADER
 
     @property
+    def has_no_complete_replica(self) -> bool:
+        """Whether the ISR and the ELR are both empty, so that no replica is known to have all committed records."""
+        return not self.isr and not self.eligible_leader_replicas
+
+    @property
+    def last_known_leader(self) -> int:
+        """The last leader of a leaderless partition, or -1 if none is recorded. Kafka stores it as the only last known ELR member."""
+        return self.last_known_elr[0] if len(self.last_known_elr) == 1 else NO_LEADER
+
+    @property
     def has_preferred_leader(self) -> bool:
         return self.leader == self.replicas[0]
 

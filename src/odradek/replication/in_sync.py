@@ -1,10 +1,10 @@
-"""The followers of one partition as its leader sees them, and which of them are in sync (KIP-497; `Partition.scala`, `Replica.scala`).
+"""A leader's view of its followers, and the ISR changes that it proposes (KIP-497; `Partition.scala`, `Replica.scala`).
 
-The set in force is the one that the controller has confirmed. While a change is proposed, the high watermark counts the larger of the two
-sets, so that a record acknowledged under either outcome is held by every replica of that outcome.
+The current ISR is the one that the controller has confirmed. While a change is pending, the high watermark waits for the union of both
+sets, so that an acknowledged record is on every ISR member whatever the outcome.
 
-Invariants: the leader is always in sync; at most one proposal is open.
-Leaves to the driver: sending proposals, and saying when their outcome is known.
+Invariants: the leader is always in the ISR; at most one proposal is pending; a follower joins only on the evidence of a recent fetch that
+it sent after it last left the ISR. The driver sends the proposals and reports their outcomes.
 """
 
 from __future__ import annotations
@@ -69,9 +69,19 @@ class InSyncReplicas:
     def in_sync(self) -> frozenset[int]:
         return self._in_sync
 
+    @property
+    def lag_max_ms(self) -> int:
+        return self._lag_max_ms
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether every replica is in the ISR and no proposal is pending, so that only a lagging follower can cause a change."""
+        return self._proposal is None and len(self._in_sync) > len(self._followers)
+
     def on_registration(self, replicas: Iterable[int], in_sync: Iterable[int]) -> None:
         """The cluster has agreed on these; whatever was proposed is decided."""
-        self._in_sync = frozenset(in_sync)
+        before, self._in_sync = self._in_sync, frozenset(in_sync)
+        self._forget_progress(before - self._in_sync)
         self._proposal = None
         known = self._followers
         self._followers = {replica: known.get(replica) or FollowerProgress() for replica in replicas if replica != self._leader_id}
@@ -141,7 +151,11 @@ class InSyncReplicas:
             if replica in self._in_sync:
                 if follower.end_offset == log_end_offset or self._is_caught_up(follower, now_ms):
                     wanted.add(replica)
-            elif follower.end_offset >= max(high_watermark, epoch_start_offset) and self._is_eligible(replica, follower.broker_epoch):
+            elif (
+                follower.end_offset >= max(high_watermark, epoch_start_offset)
+                and now_ms - follower.fetched_at_ms <= self._lag_max_ms
+                and self._is_eligible(replica, follower.broker_epoch)
+            ):
                 wanted.add(replica)
         if wanted == self._in_sync:
             return None
@@ -151,11 +165,20 @@ class InSyncReplicas:
 
     def withdraw(self) -> None:
         """The controller has refused the proposal for good: it never comes into force."""
+        if self._proposal is not None:
+            self._forget_progress(frozenset(self._proposal.broker_epochs) - self._in_sync)
         self._proposal = None
 
     def repeat(self) -> None:
         """Nobody knows whether the proposal came into force: until somebody does, it counts, and the very same is proposed again."""
         self._is_to_repeat = True
+
+    def _forget_progress(self, replicas: Iterable[int]) -> None:
+        """Require a new fetch from these followers. The controller may have excluded them because their logs are gone."""
+        for replica in replicas:
+            follower = self._followers.get(replica)
+            if follower is not None:
+                follower.end_offset = follower.caught_up_at_ms = follower.leader_end_at_fetch = UNKNOWN
 
     def _is_caught_up(self, follower: FollowerProgress, now_ms: int) -> bool:
         return follower.caught_up_at_ms != UNKNOWN and now_ms - follower.caught_up_at_ms <= self._lag_max_ms

@@ -147,6 +147,9 @@ def _find(node: Node, topic: str, question: ListOffsetsPartition, request: ListO
 def _latest(partition: Partition, request: ListOffsetsRequest) -> TimestampAt | ErrorCode:
     if request.replica_id == CONSUMER_REPLICA_ID and not partition.is_end_known:
         return ErrorCode.OFFSET_NOT_AVAILABLE
+    if request.replica_id == DEBUGGING_REPLICA_ID and partition.log.hole_offset is not None:
+        # Unclean recovery compares this offset across replicas. Records after a gap that a power loss has left must not count.
+        return TimestampAt(NO_TIMESTAMP, partition.log.hole_offset, partition.leader_epoch)
     return TimestampAt(NO_TIMESTAMP, _end(partition, request), partition.leader_epoch)
 
 

@@ -22,7 +22,7 @@ from odradek.broker.quorum.raft_peers import RaftPeers
 from odradek.broker.quorum.voters import bootstrap_controllers, known_addresses, local_voter, static_voters
 from odradek.config.broker import table as setting
 from odradek.config.broker.listeners import Endpoint, broker_listeners, controller_listeners
-from odradek.config.broker.own_settings import FENCE_ENDED_BROKERS, LEADER_IMBALANCE_PER_BROKER_PERCENTAGE
+from odradek.config.broker.own_settings import FENCE_ENDED_BROKERS, LEADER_IMBALANCE_PER_BROKER_PERCENTAGE, UNCLEAN_RECOVERY_TIMEOUT_MS
 from odradek.config.broker.precedence import metadata_log_directory
 from odradek.config.broker.roles import is_controller
 from odradek.config.settings import Settings
@@ -184,6 +184,7 @@ def _controller(settings: Settings, cluster_id: str, rng: random.Random) -> Cont
             is_topic_deletion_enabled=settings[setting.DELETE_TOPIC_ENABLE],
             broker_session_timeout_ms=settings[setting.BROKER_SESSION_TIMEOUT_MS],
             fences_ended_brokers=settings[FENCE_ENDED_BROKERS],
+            unclean_recovery_timeout_ms=settings[UNCLEAN_RECOVERY_TIMEOUT_MS],
             tokens=TokenRules(
                 secret_key=settings[setting.DELEGATION_TOKEN_SECRET_KEY],
                 expiry_ms=settings[setting.DELEGATION_TOKEN_EXPIRY_TIME_MS],

@@ -19,7 +19,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from concurrent.futures import Executor
 from contextlib import suppress
 from dataclasses import replace
@@ -39,6 +39,8 @@ from odradek.broker.quorum.stored_quorum import snapshot_to_load
 from odradek.controller import features
 from odradek.controller.brokers import look_interval_ms
 from odradek.controller.controller import Controller, MetadataUpdate, Situation
+from odradek.controller.elections import ELECTION_BY_CODE
+from odradek.controller.partition_change import Election
 from odradek.metadata.delta import MetadataDelta
 from odradek.metadata.record_codec import MetadataRecord, decode_metadata_records, encode_metadata_records
 from odradek.protocol import api_keys
@@ -51,6 +53,7 @@ from odradek.storage.errors import NoDescriptors, NoRoom
 
 if TYPE_CHECKING:
     from odradek.protocol.messages.describe_quorum import DescribeQuorumRequest
+    from odradek.protocol.messages.elect_leaders import ElectLeadersRequest
     from odradek.protocol.messages.update_features import UpdateFeaturesRequest
 
 log = logging.getLogger("odradek.broker.controller_driver")
@@ -70,6 +73,12 @@ class ControllerTimes:
 
     idle_interval_ms_max: int = 500
     broker_session_timeout_ms: int = 9_000
+
+
+def _is_unclean_election(message: Message) -> bool:
+    if message.API_KEY != api_keys.ELECT_LEADERS:
+        return False
+    return ELECTION_BY_CODE.get(cast("ElectLeadersRequest", message).election_type) is Election.UNCLEAN
 
 
 class ControllerDriver:
@@ -108,6 +117,13 @@ class ControllerDriver:
         self._has_room = True
         self._last_append_ms = clock.monotonic_ms()
         self._last_session_check_ms = clock.monotonic_ms()
+        # Hooks for unclean recovery: called when this controller has become active, and awaited before an operator's unclean election.
+        self.on_active: Callable[[], None] | None = None
+        self.before_unclean_election: Callable[[], Awaitable[None]] | None = None
+
+    @property
+    def controller(self) -> Controller:
+        return self._controller
 
     @property
     def raft(self) -> RaftDriver:
@@ -126,7 +142,6 @@ class ControllerDriver:
             CorruptRecords: the log or its newest snapshot is damaged.
         """
         self._raft.on_change = self._work.set
-        self._raft.on_ended = self.on_node_ended
         await self._raft.start()
         while not self._raft.node.knows_committed_end:
             await self._wait_for_work()
@@ -163,6 +178,8 @@ class ControllerDriver:
         Raises:
             RequestRefused: the request as a whole ends with an error; NOT_CONTROLLER where another node decides.
         """
+        if self.before_unclean_election is not None and _is_unclean_election(message):
+            await self.before_unclean_election()
         if not self._is_running or not self.is_active:
             raise RequestRefused(ErrorCode.NOT_CONTROLLER, "The controller of this node is not active.")
         if message.API_KEY == api_keys.DESCRIBE_QUORUM:
@@ -180,6 +197,11 @@ class ControllerDriver:
         if staged is not None:
             await staged.outcome()
         return decision.response
+
+    def write(self, records: Sequence[MetadataRecord]) -> None:
+        """Commit records that the active controller has just decided without a request."""
+        assert self.is_active
+        self._stage(records)
 
     def _describe_quorum(self, request: DescribeQuorumRequest, api_version: int) -> Message:
         now_ms = self._clock.monotonic_ms()
@@ -254,6 +276,8 @@ class ControllerDriver:
         self._active_epoch = node.epoch
         self._stage(records)
         await self._commit_staged()
+        if self.on_active is not None:
+            self.on_active()
 
     def _step_down(self) -> None:
         """Another node decides from now on. What was decided here and did not get into the log in time may still be in it."""

@@ -1,9 +1,9 @@
-"""Hears at once when the process of a broker ends, so that its partitions need not wait for the end of its session.
+"""Detects that a broker's process has ended, so that its partitions fail over without waiting for the session timeout.
 
-Every controller keeps a connection to each broker in service, over which nothing is ever sent. When the process ends, its machine closes
-the connection and refuses the next one. One that is slow, cut off or without power does neither, and keeps its whole session. A broker that
-lives though its port refuses, behind a proxy for instance, is in service again with its next heartbeat; for that there is the setting
-`odradek.fence.ended.brokers`.
+Every controller keeps an idle connection to each unfenced broker. When the process ends, its host closes that connection and refuses the
+next one. A host that is slow, partitioned or powered off does neither, and its broker keeps the full session. A live broker whose port
+refuses connections, for example while its proxy restarts, is unfenced again by its next heartbeat. `odradek.fence.ended.brokers=false`
+turns fast fencing off.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Final, final
 
+from odradek.base.quick_dataclass import dataclass
 from odradek.broker.quorum.broker_peers import BrokerPeers
 from odradek.broker.quorum.metadata_publisher import MetadataPublisher
 from odradek.metadata.delta import MetadataDelta
@@ -22,15 +23,29 @@ from odradek.net.dialler import Dialler
 from odradek.net.frame_connection import FrameConnection
 from odradek.net.socket_transport import SocketTransport
 
-# How soon a broker is tried again that could not be reached, and how long a connection may take that says something in time.
+# The connect timeout, and the longest pause between two attempts.
 INTERVAL_S: Final = 1.0
+# The pause after the first of several attempts in a row. It doubles with each further attempt.
+BACKOFF_S_MIN: Final = 0.02
+
+
+@dataclass(slots=True)
+class _Watched:
+    """One incarnation of a broker. Times are on the event loop's clock."""
+
+    epoch: int
+    connection: SocketTransport | None = None
+    # A refusal proves nothing about a broker that was never reached: its port may not be open yet, or not be reachable from this host.
+    was_reached: bool = False
+    next_attempt_s: float = 0.0
+    backoff_s: float = BACKOFF_S_MIN
 
 
 @final
 class ProcessWatch:
-    """Watches the other brokers; `on_ended` gets the id of one whose process is gone, over and over while it counts as in service."""
+    """Watches the other brokers. `on_ended` is called repeatedly with the id of an ended broker until that broker is fenced."""
 
-    __slots__ = ("_brokers", "_connections", "_dialler", "_metadata", "_node_id", "_on_ended", "_wake")
+    __slots__ = ("_brokers", "_dialler", "_metadata", "_node_id", "_on_ended", "_wake", "_watched")
 
     def __init__(
         self, metadata: MetadataPublisher, brokers: BrokerPeers, dialler: Dialler, node_id: int, on_ended: Callable[[int], None]
@@ -40,49 +55,71 @@ class ProcessWatch:
         self._dialler = dialler
         self._node_id = node_id
         self._on_ended = on_ended
-        # By broker id; None where the connection has ended. Who was never reached is not here: there may be no way from this machine.
-        self._connections: dict[int, SocketTransport | None] = {}
+        self._watched: dict[int, _Watched] = {}
         self._wake = asyncio.Event()
 
     def on_metadata_update(self, delta: MetadataDelta, image: MetadataImage) -> None:
-        """Watch a broker from the moment in which it serves."""
+        """Start watching a broker as soon as it is unfenced."""
         if delta.cluster.changed_brokers:
             self._wake.set()
 
+    def on_voter_refused(self, node_id: int) -> None:
+        """A voter's controller port refused a connection. Its broker has ended too, unless the connection to that broker is still open."""
+        watched = self._watched.get(node_id)
+        if watched is None or watched.connection is None:
+            self._on_ended(node_id)
+
     async def run(self) -> None:
         """Watch until cancelled."""
+        loop = asyncio.get_running_loop()
         while True:
             self._wake.clear()
-            in_service = {broker.node_id for broker in self._metadata.image.cluster.brokers.values() if not broker.is_fenced}
-            for broker_id in self._connections.keys() - in_service:
-                connection = self._connections.pop(broker_id)
-                if connection is not None:
-                    connection.abort("")
-            unwatched = [broker_id for broker_id in in_service - {self._node_id} if self._connections.get(broker_id) is None]
-            await asyncio.gather(*map(self._connect, sorted(unwatched)))
-            is_complete = all(self._connections.get(broker_id) is not None for broker_id in unwatched)
+            self._update_watched()
+            due = [item for item in self._watched.items() if item[1].connection is None and item[1].next_attempt_s <= loop.time()]
+            await asyncio.gather(*(self._connect(broker_id, watched) for broker_id, watched in due))
+            next_attempts = [watched.next_attempt_s for watched in self._watched.values() if watched.connection is None]
             with suppress(TimeoutError):
-                async with asyncio.timeout(None if is_complete else INTERVAL_S):
+                async with asyncio.timeout(max(min(next_attempts) - loop.time(), BACKOFF_S_MIN) if next_attempts else None):
                     await self._wake.wait()
 
-    async def _connect(self, broker_id: int) -> None:
+    def _unfenced_epoch(self, broker_id: int) -> int | None:
+        broker = self._metadata.image.cluster.brokers.get(broker_id)
+        return None if broker is None or broker.is_fenced else broker.epoch
+
+    def _update_watched(self) -> None:
+        for broker_id, watched in list(self._watched.items()):
+            if self._unfenced_epoch(broker_id) != watched.epoch:
+                del self._watched[broker_id]
+                if watched.connection is not None:
+                    watched.connection.abort("")
+        for broker_id, broker in sorted(self._metadata.image.cluster.brokers.items()):
+            if not broker.is_fenced and broker_id != self._node_id and broker_id not in self._watched:
+                self._watched[broker_id] = _Watched(broker.epoch)
+
+    async def _connect(self, broker_id: int, watched: _Watched) -> None:
+        # A proxy accepts and then closes when its broker is gone, so a successful attempt backs off too. Only a quiet period resets it.
+        now_s = asyncio.get_running_loop().time()
+        if now_s - watched.next_attempt_s >= INTERVAL_S:
+            watched.backoff_s = BACKOFF_S_MIN
+        watched.next_attempt_s = now_s + watched.backoff_s
+        watched.backoff_s = min(2 * watched.backoff_s, INTERVAL_S)
         try:
             async with asyncio.timeout(INTERVAL_S):
                 address = self._brokers.address_of(broker_id)
-                closed = partial(self._on_closed, broker_id)
-                self._connections[broker_id] = await self._dialler.dial(address.host, address.port, _on_frame, closed)
+                watched.connection = await self._dialler.dial(address.host, address.port, _on_frame, partial(self._on_closed, watched))
         except ConnectionRefusedError:
-            if broker_id in self._connections:
+            if watched.was_reached and self._unfenced_epoch(broker_id) == watched.epoch:
                 self._on_ended(broker_id)
         except OSError:
-            # Nobody knows: its session decides. A timeout is an `OSError` too.
+            # This includes a timeout. The broker's state is unknown, so its session decides.
             return
+        else:
+            watched.was_reached = True
 
-    def _on_closed(self, broker_id: int) -> None:
-        if broker_id in self._connections:
-            self._connections[broker_id] = None
-            self._wake.set()
+    def _on_closed(self, watched: _Watched) -> None:
+        watched.connection = None
+        self._wake.set()
 
 
 def _on_frame(connection: FrameConnection, data: bytes, start: int, end: int) -> None:
-    connection.close("a broker sent something that nobody asked for")
+    connection.close("a broker sent a response without a request")

@@ -63,7 +63,7 @@ from odradek.raft.events import (
 )
 from odradek.raft.log_cuts import LogCuts
 from odradek.raft.log_outline import OffsetAndEpoch
-from odradek.raft.messages import NO_LEADER, FetchRequest, FetchSnapshotResponse, PeerRequest, PeerResponse
+from odradek.raft.messages import NO_LEADER, FetchRequest, FetchSnapshotResponse, PeerRequest, PeerResponse, VersionsRequest
 from odradek.raft.metadata_log import MetadataLog
 from odradek.raft.node import RaftNode, RaftTimeouts
 from odradek.raft.quorum_state_file import QuorumStateFile
@@ -310,7 +310,8 @@ class RaftDriver:
 
     def _on_outcome(self, outcome: ResponseReceived | RequestFailed) -> None:
         self._take(outcome)
-        if isinstance(outcome, RequestFailed) and outcome.is_refused:
+        # A VersionsRequest probes the address that an operator gave for a new voter. A refusal there may only mean a typo.
+        if isinstance(outcome, RequestFailed) and outcome.is_refused and not isinstance(outcome.request, VersionsRequest):
             self._ended.note_ended(outcome.node_id)
             self.on_ended(outcome.node_id)
         elif isinstance(outcome, ResponseReceived):

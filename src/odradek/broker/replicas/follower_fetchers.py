@@ -1,8 +1,8 @@
-"""Copies the partitions that this node follows: one fetcher for each broker that leads some of them (`ReplicaFetcherThread`).
+"""Replicates the partitions that this node follows, with one fetcher per leader (`ReplicaFetcherThread`).
 
-A fetcher keeps a connection to its leader, over which one request follows the other. `leader_session` writes them and `replica_copier`
-works the responses in, both in the turn in which a response comes; here is what takes longer: connecting, waiting, and finding out where a
-log begins that has nothing of what this node asked for.
+A fetcher keeps one connection to its leader and has one request in flight. `leader_session` builds the requests and `replica_copier`
+applies the responses, both in the event loop turn in which a response arrives. This module does the slower work: connecting, backing off,
+and resetting logs that are out of the leader's range.
 """
 
 from __future__ import annotations
@@ -14,14 +14,13 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final, final
 
 from odradek.base.clock import Clock
-from odradek.base.error_codes import ErrorCode
-from odradek.base.errors import ProtocolViolation, StorageFailure
-from odradek.base.identifiers import EARLIEST_TIMESTAMP
+from odradek.base.errors import ProtocolViolation
 from odradek.base.quick_dataclass import dataclass
 from odradek.broker.background import Background
 from odradek.broker.quorum.broker_peers import BrokerPeers
 from odradek.broker.replicas.large_writes import LargeWrites
 from odradek.broker.replicas.leader_session import FIRST_DELAY_MS, FetchLimits, LeaderSession
+from odradek.broker.replicas.out_of_range import reset_to_leader
 from odradek.broker.replicas.partition import Partition
 from odradek.broker.replicas.registry import PartitionRegistry
 from odradek.broker.replicas.replica_copier import ReplicaCopier
@@ -31,12 +30,8 @@ from odradek.metadata.image import MetadataImage
 from odradek.metadata.partition_registration import NO_LEADER
 from odradek.net.dialler import Dialler
 from odradek.net.frame_connection import FrameConnection
-from odradek.protocol.messages.list_offsets import (
-    ListOffsetsPartition,
-    ListOffsetsRequest,
-    ListOffsetsResponse,
-    ListOffsetsTopic,
-)
+from odradek.net.peer_client import Address
+from odradek.net.socket_transport import SocketTransport
 
 if TYPE_CHECKING:
     from odradek.broker.replicas.tiered_start import TieredStart
@@ -62,6 +57,8 @@ class FetcherParts:
     large_writes: LargeWrites
     # For replicas whose leader has put the beginning of the log into the remote store.
     tiered_start: TieredStart | None = None
+    # `socket.connection.setup.timeout.ms`.
+    connect_timeout_ms: int = 10_000
 
 
 @final
@@ -76,9 +73,12 @@ class FollowerFetchers:
         self._fetchers: dict[int, _Fetcher] = {}
         # The leader and its epoch of each partition that is copied.
         self._followed: dict[tuple[bytes, int], tuple[int, int]] = {}
+        parts.partitions.on_offline = self._on_offline
 
     def on_metadata_update(self, delta: MetadataDelta, image: MetadataImage) -> None:
-        """Follow whoever leads now."""
+        """Follow the current leaders at their current addresses."""
+        for broker_id in sorted(delta.cluster.changed_brokers & self._fetchers.keys()):
+            self._fetchers[broker_id].check_address()
         for topic in delta.topics.deleted_topics.values():
             for index in topic.partitions:
                 self._follow(topic.id, index, None)
@@ -98,6 +98,11 @@ class FollowerFetchers:
             if fetcher.task is not None:
                 fetcher.task.cancel()
         self._fetchers.clear()
+
+    def _on_offline(self, topic_id: bytes, index: int) -> None:
+        """Remove the partition from its fetch session. Otherwise the leader would treat every later fetch as a fetch of that partition."""
+        if self._fetchers:
+            self._follow(topic_id, index, None)
 
     def _follow(self, topic_id: bytes, index: int, leader: tuple[int, int] | None) -> None:
         before = self._followed.pop((topic_id, index), None)
@@ -138,6 +143,23 @@ class _Fetcher:
         self._was_reached = True
         self._unreached_ms: int | None = None
         self._pause_ms = FIRST_DELAY_MS
+        # The address of the current connection or attempt, and the timeout of the attempt while it is in progress.
+        self._address: Address | None = None
+        self._connecting: asyncio.Timeout | None = None
+
+    def check_address(self) -> None:
+        """Abandon the connection or attempt if the leader has registered at another address. The old address may never respond."""
+        try:
+            has_moved = self._parts.brokers.address_of(self._leader) != self._address
+        except ConnectionRefusedError:
+            return
+        if not has_moved:
+            return
+        self._pause_ms = FIRST_DELAY_MS
+        self._is_outdated = True
+        self._wake.set()
+        if self._connecting is not None and not self._connecting.expired():
+            self._connecting.reschedule(asyncio.get_running_loop().time())
 
     def follow(self, topic_id: bytes, index: int) -> None:
         """Copy this partition from now on, or in another leader epoch."""
@@ -153,9 +175,7 @@ class _Fetcher:
     async def run(self) -> None:
         while self.session.is_needed:
             try:
-                address = self._parts.brokers.address_of(self._leader)
-                self._is_connected = True
-                transport = await self._parts.dialler.dial(address.host, address.port, self._on_response, self._on_closed)
+                transport = await self._connect()
             except OSError as error:
                 self._note_unreached(str(error) or type(error).__name__)
                 await self._pause()
@@ -168,6 +188,15 @@ class _Fetcher:
                 self._note_unreached("it has closed the connection or does not respond")
                 await self._pause()
 
+    async def _connect(self) -> SocketTransport:
+        address = self._address = self._parts.brokers.address_of(self._leader)
+        self._is_connected = True
+        try:
+            async with asyncio.timeout(self._parts.connect_timeout_ms / 1000) as self._connecting:
+                return await self._parts.dialler.dial(address.host, address.port, self._on_response, self._on_closed)
+        finally:
+            self._connecting = None
+
     async def _copy(self, connection: FrameConnection) -> None:
         """Fetch over `connection` until it ends, is silent for too long, or the request under way lacks a partition."""
         self._is_outdated = False
@@ -178,9 +207,7 @@ class _Fetcher:
                 return
             out_of_range, self._copier.out_of_range = self._copier.out_of_range, []
             for followed in out_of_range:
-                partition = self._parts.partitions.by_id(followed.topic_id, followed.index)
-                if partition is not None and await self._begin_anew(partition):
-                    self.session.follow(followed.topic_id, followed.index)
+                await self._reset_log(followed.topic_id, followed.index)
             if self._asked_ms is None:
                 self._is_outdated = False
                 self._ask(connection)
@@ -290,39 +317,11 @@ class _Fetcher:
         if await start.begin(partition, log_start_offset) and self.session.find(partition.topic_id, partition.index) is not None:
             self.follow(partition.topic_id, partition.index)
 
-    async def _begin_anew(self, partition: Partition) -> bool:
-        """The leader's log begins behind the end of this one: what lies between is deleted, and so is what is here."""
-        asked = ListOffsetsTopic(
-            name=partition.topic,
-            partitions=[
-                ListOffsetsPartition(
-                    partition_index=partition.index, current_leader_epoch=partition.leader_epoch, timestamp=EARLIEST_TIMESTAMP
-                )
-            ],
-        )
-        try:
-            response = await self._parts.brokers.request(
-                self._leader,
-                ListOffsetsRequest,
-                lambda _: ListOffsetsRequest(replica_id=self._parts.node_id, topics=[asked]),
-                ListOffsetsResponse,
-                int(self._parts.limits.response_timeout_ms) / 1000,
-            )
-        except (OSError, ProtocolViolation):
-            return False
-        found = response.topics[0].partitions[0]
-        if found.error_code != ErrorCode.NONE:
-            return False
-        if found.offset <= partition.log.log_end_offset:
-            # It ends behind the leader's end: the next fetch says where the two part.
-            return False
-        log.warning(
-            "log begins anew where the leader's does",
-            extra={"partition": str(partition.topic_partition), "ended": partition.log.log_end_offset, "begins": found.offset},
-        )
-        try:
-            partition.log.truncate_fully_and_start_at(found.offset)
-        except StorageFailure as error:
-            log.error("copy of a partition failed", extra={"partition": str(partition.topic_partition), "reason": str(error)})
-            return False
-        return True
+    async def _reset_log(self, topic_id: bytes, index: int) -> None:
+        parts = self._parts
+        partition = parts.partitions.by_id(topic_id, index)
+        timeout_s = int(parts.limits.response_timeout_ms) / 1000
+        if partition is not None and await reset_to_leader(partition, self._leader, parts.brokers, timeout_s):
+            # A fetch from the old offset may be in flight. Leaving the session first makes the copier discard its response.
+            self.session.leave(topic_id, index)
+            self.follow(topic_id, index)

@@ -34,9 +34,11 @@ from odradek.replication.in_sync import Proposal
 
 log = logging.getLogger("odradek.broker.in_sync_proposals")
 
-# How often the partitions are looked at. A follower that has caught up joins within this time.
+# How often partitions with an incomplete ISR are checked. A follower that has caught up joins within this time.
 INTERVAL_S: Final = 0.5
-# The same where no partition has another replica, until there are changes of topics.
+# How often all other partitions are checked for lagging followers, per `replica.lag.time.max.ms`. Kafka checks twice.
+SCANS_PER_LAG_TIME: Final = 8
+# The interval while this node leads no replicated partition. A topic change ends it early.
 ALONE_INTERVAL_S: Final = 10.0
 # The controller knows a newer registration, which is on its way here and settles the proposal.
 _OUTDATED: Final = frozenset({ErrorCode.INVALID_UPDATE_VERSION, ErrorCode.FENCED_LEADER_EPOCH, ErrorCode.NEW_LEADER_ELECTED})
@@ -68,9 +70,11 @@ class InSyncProposals:
 
     async def run(self) -> None:
         """Propose what has to change, until cancelled."""
+        replicated: list[Partition] = []
+        incomplete: list[Partition] = []
+        next_scan_ms = 0
         while True:
-            self._wake.clear()
-            if all(partition.followers is None for partition in self._partitions):
+            if not replicated and next_scan_ms:
                 with suppress(TimeoutError):
                     async with asyncio.timeout(ALONE_INTERVAL_S):
                         await self._wake.wait()
@@ -82,11 +86,19 @@ class InSyncProposals:
                 for partition in self._partitions:
                     if partition.followers is not None:
                         partition.followers.in_sync.on_standstill(deaf_ms, now_ms)
+            checked = incomplete
+            if self._wake.is_set() or now_ms >= next_scan_ms:
+                self._wake.clear()
+                checked = replicated = [partition for partition in self._partitions if partition.followers is not None]
+                first = replicated[0].followers if replicated else None
+                next_scan_ms = now_ms + (1 if first is None else first.in_sync.lag_max_ms // SCANS_PER_LAG_TIME)
             proposals = [
                 (partition, proposal)
-                for partition in self._partitions
-                # Most partitions of a single node have none.
+                for partition in checked
                 if partition.followers is not None and (proposal := self._proposal(partition, partition.followers)) is not None
+            ]
+            incomplete = [
+                partition for partition in checked if partition.followers is not None and not partition.followers.in_sync.is_complete
             ]
             if proposals:
                 await self._send(proposals)

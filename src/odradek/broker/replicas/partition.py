@@ -388,6 +388,14 @@ class Partition:
 
     # Epochs
 
+    def starts_after(self, leader_log_start_offset: int) -> bool:
+        """Whether this log is empty, has no epoch, and starts after the leader's log.
+
+        Without an epoch the leader cannot detect divergence. After an unclean election it may have new records below this log's start.
+        """
+        log = self.log
+        return leader_log_start_offset < log.log_start_offset == log.log_end_offset and log.leader_epochs.latest_epoch == NO_LEADER_EPOCH
+
     def end_of_epoch(self, leader_epoch: int) -> tuple[int, int]:
         """The largest epoch not above `leader_epoch` that the log has, and the offset behind its last record; -1, -1 if none (KIP-320)."""
         return self.log.leader_epochs.end_offset_for(leader_epoch, self.log.log_end_offset)

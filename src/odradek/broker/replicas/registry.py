@@ -80,6 +80,7 @@ class PartitionRegistry:
         "_purgatory",
         "_waiting",
         "chosen_directories",
+        "on_offline",
     )
 
     def __init__(
@@ -109,6 +110,8 @@ class PartitionRegistry:
         self._waiting: set[tuple[str, int]] = set()
         # Where an operator wants replicas to lie that this node does not have yet.
         self.chosen_directories: dict[tuple[str, int], Uuid] = {}
+        # Called with the topic id and index of a partition whose log directory has failed.
+        self.on_offline: Callable[[bytes, int], None] | None = None
         self._image = EMPTY_IMAGE
         self._on_placement = on_placement
         self._follow_up = follow_up
@@ -184,6 +187,8 @@ class PartitionRegistry:
                 self._take_out(partition.topic, partition.index)
                 self._offline.add((partition.topic, partition.index))
                 partition.lose_directory()
+                if self.on_offline is not None:
+                    self.on_offline(partition.topic_id, partition.index)
 
     # Metadata, in detail
 
@@ -209,6 +214,8 @@ class PartitionRegistry:
             if self._node_id not in registration.replicas:
                 if self.get(topic.name, index) is not None or (topic.name, index) in self._offline:
                     self._drop(topic.name, index, has_moved=True)
+                elif is_first:
+                    self._set_stray_aside(TopicPartition(topic.name, index))
                 continue
             partition = self.get(topic.name, index)
             if partition is None:
@@ -311,6 +318,20 @@ class PartitionRegistry:
             self._logs.delete_async(name)
         except StorageFailure as error:
             log.error("log could not be deleted", extra={"partition": str(name), "reason": str(error)})
+
+    def _set_stray_aside(self, name: TopicPartition) -> None:
+        """Rename the log of a replica that was reassigned away while this node was down (`LogManager#isStrayReplica`).
+
+        The log must not be reused if the partition moves back: it has missed tombstones that the other replicas have since removed.
+        """
+        try:
+            if self._logs.get(name) is None and self._logs.open_again(name) is None:
+                return
+            self._logs.set_aside(name)
+        except StorageFailure as error:
+            log.error("stray log could not be set aside", extra={"partition": str(name), "reason": str(error)})
+            return
+        log.warning("replica was reassigned while this node was down; its log is renamed to -stray", extra={"partition": str(name)})
 
     def _remove(self, topic: str, index: int, *, has_moved: bool = False) -> None:
         partition = self._take_out(topic, index)

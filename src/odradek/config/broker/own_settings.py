@@ -25,6 +25,21 @@ FENCE_ENDED_BROKERS = boolean(
     "A broker whose process has ended is fenced at once; without it, when its session has ended (broker.session.timeout.ms).",
 )
 
+UNCLEAN_RECOVERY_TIMEOUT_MS = integer(
+    "odradek.unclean.recovery.timeout.ms",
+    30_000,
+    "How long the controller waits for missing replicas after an unclean shutdown of a whole ISR, before it elects the longest log among "
+    "the others. If the last leader has lost its log directory, the controller waits without a limit.",
+    minimum=0,
+)
+
+AUTOMATIC_REPLICATION_SETTINGS = listing(
+    "odradek.automatic.replication.settings",
+    (),
+    "Replication factor and minimum ISR settings that follow the number of registered brokers instead of their configured value: up to "
+    "three replicas, and a minimum ISR of two from three brokers on. `odradek up` lists those that you did not set.",
+)
+
 CONTROLLER_ADDRESSES = listing(
     "odradek.controller.addresses",
     (),

@@ -1,0 +1,105 @@
+"""Runs unclean recovery on the active controller: collects the log ends of leaderless partitions and triggers the elections.
+
+The decisions are in `controller.unclean_recovery`. This driver is idle while every replicated partition has a leader.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final, final
+
+from odradek.base.clock import Clock
+from odradek.base.errors import ProtocolViolation
+from odradek.broker.quorum.broker_peers import BrokerPeers
+from odradek.broker.quorum.controller_driver import ControllerDriver
+from odradek.metadata.delta import MetadataDelta
+from odradek.metadata.image import MetadataImage
+from odradek.metadata.partition_registration import NO_LEADER
+
+if TYPE_CHECKING:
+    from odradek.controller.unclean_recovery import LogQuery
+
+log = logging.getLogger("odradek.broker.unclean_recovery")
+
+# A broker opens its port and applies new metadata shortly after the controller has committed it, so the first retries are quick.
+RETRY_S_MIN: Final = 0.05
+RETRY_S_MAX: Final = 1.0
+
+
+@final
+class RecoveryDriver:
+    """A subscriber of the metadata on every controller. Only the active controller sends requests."""
+
+    __slots__ = ("_brokers", "_clock", "_driver", "_has_leaderless", "_logged_overdue", "_retry_s", "_wake")
+
+    def __init__(self, driver: ControllerDriver, brokers: BrokerPeers, clock: Clock) -> None:
+        self._driver = driver
+        self._brokers = brokers
+        self._clock = clock
+        self._wake = asyncio.Event()
+        self._retry_s = RETRY_S_MIN
+        self._has_leaderless = False
+        self._logged_overdue: dict[str, list[int]] = {}
+
+    def on_metadata_update(self, delta: MetadataDelta, image: MetadataImage) -> None:
+        """Start a round when a partition loses its leader, or when a change may let a waiting partition recover."""
+        changed = delta.topics.changed_topics.values()
+        has_progress = self._has_leaderless and bool(changed or delta.cluster.changed_brokers)
+        if has_progress or any(state.leader == NO_LEADER for topic in changed for state in topic.changed_partitions.values()):
+            self.wake()
+
+    def wake(self) -> None:
+        """Start a round now."""
+        self._retry_s = RETRY_S_MIN
+        self._wake.set()
+
+    async def run(self) -> None:
+        """Recover partitions until cancelled."""
+        while True:
+            self._wake.clear()
+            await self.collect_log_ends()
+            if self._has_leaderless and self._driver.is_active:
+                self._elect()
+            # Partitions often lose their leaders in a burst, and each round scans all partitions.
+            await asyncio.sleep(RETRY_S_MIN)
+            with suppress(TimeoutError):
+                async with asyncio.timeout(self._retry_s if self._has_leaderless else None):
+                    self._retry_s = min(2 * self._retry_s, RETRY_S_MAX)
+                    await self._wake.wait()
+
+    async def collect_log_ends(self) -> None:
+        """Query every active broker once for the log ends that are still missing."""
+        controller = self._driver.controller
+        self._has_leaderless = self._driver.is_active and controller.track_leaderless()
+        if self._has_leaderless:
+            queries = controller.recovery.queries(controller.image)
+            await asyncio.gather(*(self._query(broker_id, of_broker) for broker_id, of_broker in queries.items()))
+
+    async def _query(self, broker_id: int, queries: Sequence[LogQuery]) -> None:
+        from odradek.broker.quorum.log_end_queries import query_log_ends
+
+        try:
+            ends = await query_log_ends(self._brokers, broker_id, queries)
+        except (OSError, ProtocolViolation) as error:
+            log.debug("log end query failed", extra={"broker": broker_id, "reason": str(error) or type(error).__name__})
+            return
+        self._driver.controller.recovery.note_log_ends(broker_id, ends)
+
+    def _elect(self) -> None:
+        controller, now_ms = self._driver.controller, self._clock.monotonic_ms()
+        records = controller.recovery_elections(now_ms)
+        self._driver.write(records)
+        if records:
+            log.warning("unclean recovery elected the replicas with the longest logs", extra={"partitions": len(records)})
+            return
+        overdue = controller.recovery.overdue(controller.image, now_ms)
+        if overdue and overdue != self._logged_overdue:
+            missing = sorted({broker for brokers in overdue.values() for broker in brokers})
+            log.warning(
+                "partitions stay leaderless until the missing replicas return or an operator runs an unclean election",
+                extra={"partitions": len(overdue), "first": min(overdue), "missing_brokers": ",".join(map(str, missing))},
+            )
+        self._logged_overdue = overdue

@@ -1,0 +1,199 @@
+"""Unclean recovery: elects the replica with the longest log when no replica is known to be complete (KIP-966).
+
+A partition needs recovery when it has no leader and both its ISR and its ELR (eligible leader replicas) are empty, or when it has no leader
+and its topic allows unclean elections. The driver queries the replicas for their log ends and passes the results to `note_log_ends`.
+
+The controller elects as soon as every replica has reported. After `timeout_ms` it stops waiting for the others, but only if the last known
+leader is back with its log directory. `PartitionChange` erases the last known leader when that directory is lost, so such a partition waits
+for every replica or for an operator's unclean election.
+
+Only the reports and the timers are kept in memory. A new active controller finds the same partitions in the metadata and starts again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import field
+from typing import Final
+
+from odradek.base.identifiers import NO_LEADER_EPOCH, Uuid
+from odradek.base.quick_dataclass import dataclass
+from odradek.base.quick_tuple import NamedTuple
+from odradek.controller.leadership import Leadership, PlacedPartition
+from odradek.controller.partition_change import Election
+from odradek.metadata.image import MetadataImage
+from odradek.metadata.partition_registration import PartitionRegistration
+from odradek.protocol.internal_records.metadata import PartitionChangeRecord
+
+TIMEOUT_MS_DEFAULT: Final = 30_000
+# Limits the size of one metadata batch. The remaining partitions are elected in the next round.
+ELECTIONS_PER_ROUND_MAX: Final = 1_000
+
+
+class LogEnd(NamedTuple):
+    """The leader epoch of a log's last record (-1 if the log has none) and its log end offset."""
+
+    epoch: int
+    offset: int
+
+
+class LogQuery(NamedTuple):
+    """A replica whose log end is needed. The result is valid only for this leader epoch and this broker epoch."""
+
+    topic: str
+    topic_id: Uuid
+    partition: int
+    leader_epoch: int
+    broker_epoch: int
+
+
+def longest_log(ends: Mapping[int, LogEnd]) -> int:
+    """Return the broker with the highest last epoch, then the highest end offset. The first one wins a tie.
+
+    A log that retention has emptied has no epoch. Its end offset was committed, so it beats any log that ends earlier.
+    """
+    by_epoch = max(ends, key=ends.__getitem__)
+    without_epoch = [broker for broker, end in ends.items() if end.epoch == NO_LEADER_EPOCH]
+    return max([by_epoch, *without_epoch], key=lambda broker: ends[broker].offset)
+
+
+@dataclass(slots=True)
+class _Round:
+    """The reports for one partition in one leader epoch: the broker epoch and the log end, by broker id."""
+
+    leader_epoch: int
+    started_ms: int | None = None
+    reports: dict[int, tuple[int, LogEnd]] = field(default_factory=dict)
+
+
+class UncleanRecovery:
+    """The active controller's state for all leaderless partitions."""
+
+    __slots__ = ("_rounds", "_timeout_ms")
+
+    def __init__(self, timeout_ms: int) -> None:
+        self._timeout_ms = timeout_ms
+        self._rounds: dict[tuple[Uuid, int], _Round] = {}
+
+    def reset(self) -> None:
+        """Forget all reports and timers, because this controller has just become active."""
+        self._rounds.clear()
+
+    def track(self, leadership: Leadership) -> bool:
+        """Start tracking the leaderless partitions and stop tracking all others. Return whether there are any.
+
+        Partitions that wait for an ISR or ELR member are tracked too, so that an operator's unclean election can use their reports.
+        """
+        before, self._rounds = self._rounds, {}
+        for topic, index, registration in leadership.leaderless_partitions():
+            if len(registration.replicas) > 1:
+                known = before.get((topic.id, index))
+                is_current = known is not None and known.leader_epoch == registration.leader_epoch
+                self._rounds[topic.id, index] = known if known is not None and is_current else _Round(registration.leader_epoch)
+        return bool(self._rounds)
+
+    def queries(self, image: MetadataImage) -> dict[int, list[LogQuery]]:
+        """Return the log ends that active brokers have not reported yet, by broker id."""
+        queries: dict[int, list[LogQuery]] = {}
+        for (topic, index, registration), _ in self._tracked(image):
+            ends = self._log_ends(image, topic.id, index, registration)
+            for broker_id in registration.replicas:
+                broker = image.cluster.brokers.get(broker_id)
+                if broker is not None and broker.is_active and broker_id not in ends:
+                    query = LogQuery(topic.name, topic.id, index, registration.leader_epoch, broker.epoch)
+                    queries.setdefault(broker_id, []).append(query)
+        return queries
+
+    def note_log_ends(self, broker_id: int, ends: Mapping[LogQuery, LogEnd]) -> None:
+        """Store a broker's reports. Reports for an earlier leader epoch are dropped."""
+        for query, end in ends.items():
+            current = self._rounds.get((query.topic_id, query.partition))
+            if current is not None and current.leader_epoch == query.leader_epoch:
+                current.reports[broker_id] = (query.broker_epoch, end)
+
+    def elections(self, image: MetadataImage, leadership: Leadership, now_ms: int) -> list[PartitionChangeRecord]:
+        """Return the elections that can be decided now."""
+        records = []
+        for partition, current in self._tracked(image):
+            topic, index, registration = partition
+            is_unclean_allowed = leadership.election_of(topic) is Election.UNCLEAN
+            candidates = leadership.acceptable_leaders(registration)
+            if not candidates or not (is_unclean_allowed or registration.has_no_complete_replica):
+                current.started_ms = None
+                continue
+            if current.started_ms is None:
+                current.started_ms = now_ms
+            has_timed_out = now_ms - current.started_ms >= self._timeout_ms
+            ends = self._log_ends(image, topic.id, index, registration)
+            leader = _choose(registration, candidates, ends, is_unclean_allowed=is_unclean_allowed, has_timed_out=has_timed_out)
+            record = None if leader is None else leadership.recovered(topic, index, leader)
+            if record is not None:
+                records.append(record)
+            if len(records) == ELECTIONS_PER_ROUND_MAX:
+                break
+        return records
+
+    def best_available(self, image: MetadataImage, leadership: Leadership, partition: PlacedPartition) -> int | None:
+        """Return the leader for an operator's unclean election, which waits for no replica. None if no replica can lead."""
+        topic, index, registration = partition
+        candidates = leadership.acceptable_leaders(registration)
+        return _best_of(registration, candidates, self._log_ends(image, topic.id, index, registration)) if candidates else None
+
+    def overdue(self, image: MetadataImage, now_ms: int) -> dict[str, list[int]]:
+        """Return the partitions that are still leaderless after the timeout, each with the replicas that have not reported."""
+        overdue = {}
+        for (topic, index, registration), current in self._tracked(image):
+            if current.started_ms is not None and now_ms - current.started_ms >= self._timeout_ms:
+                ends = self._log_ends(image, topic.id, index, registration)
+                overdue[f"{topic.name}-{index}"] = [broker for broker in registration.replicas if broker not in ends]
+        return overdue
+
+    def _tracked(self, image: MetadataImage) -> list[tuple[PlacedPartition, _Round]]:
+        """Return the tracked partitions that are still in the leader epoch in which they were leaderless."""
+        tracked = []
+        for (topic_id, index), current in self._rounds.items():
+            topic = image.topics.by_id.get(topic_id)
+            registration = None if topic is None else topic.partitions.get(index)
+            if topic is not None and registration is not None and registration.leader_epoch == current.leader_epoch:
+                tracked.append((PlacedPartition(topic, index, registration), current))
+        return tracked
+
+    def _log_ends(self, image: MetadataImage, topic_id: Uuid, index: int, registration: PartitionRegistration) -> dict[int, LogEnd]:
+        """Return the valid reports in replica order. A broker that has restarted since its report may have lost records."""
+        current = self._rounds.get((topic_id, index))
+        if current is None or current.leader_epoch != registration.leader_epoch:
+            return {}
+        return {
+            broker: report[1]
+            for broker in registration.replicas
+            if (report := current.reports.get(broker)) is not None and image.cluster.can_be_in_sync(broker, report[0])
+        }
+
+
+def _choose(
+    registration: PartitionRegistration,
+    candidates: Sequence[int],
+    ends: Mapping[int, LogEnd],
+    *,
+    is_unclean_allowed: bool,
+    has_timed_out: bool,
+) -> int | None:
+    """Return the replica to elect, or None to keep waiting. `candidates` are the replicas that can lead now."""
+    if len(ends) == len(registration.replicas):
+        # The winner may not be a candidate until it has reported its new log directory. A shorter log must not overtake it.
+        return longest_log({broker: ends[broker] for broker in (*candidates, *ends)})
+    if is_unclean_allowed:
+        has_compared = all(broker in ends for broker in candidates) and any(ends[broker].offset > 0 for broker in candidates)
+        may_elect = has_compared or has_timed_out
+    else:
+        may_elect = has_timed_out and registration.last_known_leader in candidates
+    return _best_of(registration, candidates, ends) if may_elect else None
+
+
+def _best_of(registration: PartitionRegistration, candidates: Sequence[int], ends: Mapping[int, LogEnd]) -> int:
+    """Return the candidate with the longest log. If the controller could not query the last known leader, trust it, as Kafka does."""
+    last_leader = registration.last_known_leader
+    if last_leader in candidates and last_leader not in ends:
+        return last_leader
+    reported = {broker: ends[broker] for broker in candidates if broker in ends}
+    return longest_log(reported) if reported else candidates[0]
