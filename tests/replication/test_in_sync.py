@@ -111,3 +111,32 @@ def test_low_watermark_is_the_smallest_log_start_of_all_live_replicas() -> None:
 
     assert leader.low_watermark(8, lambda _: True) == 5
     assert leader.low_watermark(8, lambda replica: replica != FAR) == 8
+
+
+def test_follower_that_the_controller_removed_rejoins_only_after_a_new_fetch() -> None:
+    leader = replicas((LEADER, NEAR))
+    leader.on_fetch(NEAR, 10, 52, log_end_offset=10, now_ms=1)
+
+    leader.on_registration((LEADER, NEAR, FAR), (LEADER,))
+
+    assert leader.end_offsets(2) == []
+    assert propose(leader, 2, high_watermark=10) is None
+    leader.on_fetch(NEAR, 10, 52, log_end_offset=10, now_ms=3)
+    assert propose(leader, 4, high_watermark=10) == Proposal({LEADER: -1, NEAR: 52}, 4, 7)
+
+
+def test_follower_that_the_controller_rejected_is_not_proposed_again_without_a_new_fetch() -> None:
+    leader = replicas((LEADER,))
+    leader.on_fetch(NEAR, 10, 52, log_end_offset=10, now_ms=1)
+    assert propose(leader, 2) is not None
+
+    leader.withdraw()
+
+    assert propose(leader, 3) is None
+
+
+def test_follower_does_not_join_on_an_old_fetch() -> None:
+    leader = replicas((LEADER,))
+    leader.on_fetch(NEAR, 10, 52, log_end_offset=10, now_ms=1)
+
+    assert propose(leader, LAG_MAX_MS + 2) is None

@@ -96,7 +96,7 @@ CALLBACKS: Final[Mapping[str, Failure]] = {
     "broker.quorum.disk_work.do": Failure(AGAIN, "nothing: an error of the disk ends the node at the controller's next step"),
     "broker.quorum.raft_peers.send": Failure(GIVEN_UP, "one request to another controller, which the replica sends again"),
     "broker.access.metered_path.keep": Failure(GIVEN_UP, "one connection of a client that was too fast"),
-    "broker.authentication.doorkeeper._turn_away": Failure(GIVEN_UP, "one connection of a client that could not log in"),
+    "broker.authentication.sasl_gate._turn_away": Failure(GIVEN_UP, "one connection of a client that could not log in"),
     "broker.authentication.node_network._secured": Failure(GIVEN_UP, "one connection to another node, which is made again"),
     "broker.coordinators.driver._arm_for": Failure(AGAIN, "what was due then is done at the next deadline"),
     "broker.coordinators.driver._reload": Failure(GIVEN_UP, "one partition's groups or transactions, until this node leads it anew"),

@@ -83,6 +83,8 @@ def test_node_decides_for_the_others_while_it_still_opens_its_logs(monkeypatch: 
         await asyncio.sleep(RECOVERY_S / 3)
 
         await cluster.node(leader).crash(CrashKind.PROCESS)
+        # A request that is forwarded before the connection's end is noticed fails with REQUEST_TIMED_OUT.
+        await asyncio.sleep(0.1)
 
         async with asyncio.timeout(RECOVERY_S / 3):
             assert await active_controller(cluster, other) == 3

@@ -2,15 +2,24 @@
 
 from __future__ import annotations
 
+import asyncio
+from types import SimpleNamespace
+
 import pytest
 
+from odradek.base.error_codes import ErrorCode
+from odradek.base.identifiers import Uuid
+from odradek.broker.quorum.process_watch import ProcessWatch
+from odradek.net.peer_client import Address
+from odradek.protocol.messages.add_raft_voter import AddRaftVoterRequest, AddRaftVoterResponse, Listener
 from odradek.protocol.messages.describe_quorum import (
     DescribeQuorumRequest,
     DescribeQuorumRequestPartitionData,
     DescribeQuorumRequestTopicData,
     DescribeQuorumResponse,
 )
-from tests.broker.quorum.three_nodes import Cluster
+from tests.broker.quorum.test_dynamic_voters import GrowingCluster
+from tests.broker.quorum.three_nodes import CLUSTER_ID, Cluster
 from tests.broker.replicas.placed_topic import create_on
 from tests.simulator.machine.disk import CrashKind
 from tests.simulator.machine.world import World
@@ -54,3 +63,49 @@ def test_partition_of_a_broker_that_has_ended_is_led_by_another_at_once_or_after
     world.run(scenario())
 
     assert world.mistakes == []
+
+
+def test_mistyped_port_of_a_new_voter_does_not_fence_its_broker():
+    world = World(seed=1)
+    cluster = GrowingCluster(world)
+    for node in cluster.nodes:
+        node.configure({"controller.quorum.auto.join.enable": "false"})
+
+    async def scenario():
+        await cluster.start()
+        await create_on(cluster, 2, 1)
+        listener = Listener(name="CONTROLLER", host="node-2", port=1234)
+        request = AddRaftVoterRequest(
+            cluster_id=CLUSTER_ID, timeout_ms=3_000, voter_id=2, voter_directory_id=Uuid(b"some directory 2"), listeners=[listener]
+        )
+
+        response = await world.client("operator", cluster.node(1)).request(request, AddRaftVoterResponse, 0)
+
+        await asyncio.sleep(3)
+        assert response.error_code != ErrorCode.NONE
+        assert (await cluster.partition("orders")).leader_id == 2
+
+    world.run(scenario())
+
+    assert world.mistakes == []
+
+
+def test_proxy_that_accepts_and_closes_is_redialled_with_backoff():
+    attempts = []
+
+    async def dial(host, port, handler, on_closed):
+        attempts.append(host)
+        asyncio.get_running_loop().call_later(0.001, on_closed)
+        return SimpleNamespace()
+
+    async def scenario():
+        brokers = {2: SimpleNamespace(node_id=2, epoch=7, is_fenced=False)}
+        metadata = SimpleNamespace(image=SimpleNamespace(cluster=SimpleNamespace(brokers=brokers)))
+        peers = SimpleNamespace(address_of=lambda _: Address("proxy", 9092))
+        watching = asyncio.ensure_future(ProcessWatch(metadata, peers, SimpleNamespace(dial=dial), 1, pytest.fail).run())
+        await asyncio.sleep(10)
+        watching.cancel()
+
+    World(seed=1).run(scenario())
+
+    assert 10 <= len(attempts) <= 20

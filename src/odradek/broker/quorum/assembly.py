@@ -22,7 +22,7 @@ from odradek.broker.quorum.raft_peers import RaftPeers
 from odradek.broker.quorum.voters import bootstrap_controllers, known_addresses, local_voter, static_voters
 from odradek.config.broker import table as setting
 from odradek.config.broker.listeners import Endpoint, broker_listeners, controller_listeners
-from odradek.config.broker.own_settings import FENCE_ENDED_BROKERS, LEADER_IMBALANCE_PER_BROKER_PERCENTAGE, UNCLEAN_RECOVERY_TIMEOUT_MS
+from odradek.config.broker.own_settings import AUTOMATIC_REPLICATION_SETTINGS, FENCE_ENDED_BROKERS, LEADER_IMBALANCE_PER_BROKER_PERCENTAGE, UNCLEAN_RECOVERY_TIMEOUT_MS
 from odradek.config.broker.precedence import metadata_log_directory
 from odradek.config.broker.roles import is_controller
 from odradek.config.settings import Settings
@@ -178,6 +178,7 @@ def _controller(settings: Settings, cluster_id: str, rng: random.Random) -> Cont
             topic_defaults=TopicDefaults(
                 partition_count=settings[setting.NUM_PARTITIONS],
                 replication_factor=settings[setting.DEFAULT_REPLICATION_FACTOR],
+                is_replication_factor_automatic=setting.DEFAULT_REPLICATION_FACTOR.name in settings[AUTOMATIC_REPLICATION_SETTINGS],
                 static_min_insync_replicas=settings[setting.MIN_INSYNC_REPLICAS],
                 static_unclean_leader_election_enable=settings[setting.UNCLEAN_LEADER_ELECTION_ENABLE],
             ),
