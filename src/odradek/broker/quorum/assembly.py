@@ -22,7 +22,12 @@ from odradek.broker.quorum.raft_peers import RaftPeers
 from odradek.broker.quorum.voters import bootstrap_controllers, known_addresses, local_voter, static_voters
 from odradek.config.broker import table as setting
 from odradek.config.broker.listeners import Endpoint, broker_listeners, controller_listeners
-from odradek.config.broker.own_settings import AUTOMATIC_REPLICATION_SETTINGS, FENCE_ENDED_BROKERS, LEADER_IMBALANCE_PER_BROKER_PERCENTAGE, UNCLEAN_RECOVERY_TIMEOUT_MS
+from odradek.config.broker.own_settings import (
+    AUTOMATIC_REPLICATION_SETTINGS,
+    FENCE_ENDED_BROKERS,
+    LEADER_IMBALANCE_PER_BROKER_PERCENTAGE,
+    UNCLEAN_RECOVERY_TIMEOUT_MS,
+)
 from odradek.config.broker.precedence import metadata_log_directory
 from odradek.config.broker.roles import is_controller
 from odradek.config.settings import Settings
