@@ -80,7 +80,7 @@ async def until_voters_are(cluster: Cluster, expected: list[int]) -> dict[int, U
 
 
 def test_controllers_join_a_lone_node_which_then_leaves_the_quorum() -> None:
-    world = World(seed=5)
+    world = World(seed=4)
     cluster = GrowingCluster(world)
 
     async def scenario() -> None:
