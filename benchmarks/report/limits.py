@@ -56,6 +56,7 @@ LIMITS: Final[Mapping[str, str]] = {
     "cluster-produce-1m": "the same, and every byte is written three times",
     "cluster-produce-single": _THREE_NODES,
     "cluster-latency": _THREE_NODES,
+    "cluster-idle-partitions": "the periodic checks of all partitions; fetches read only the partition that changed",
     "tls-produce": "client and node share two processors, and each runs OpenSSL",
     "tls-fetch-1m": "OpenSSL, and the load, which has to decrypt as much with Python",
     "tls-fetch-64k": "the same, and the interpreter of the load",

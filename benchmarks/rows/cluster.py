@@ -18,6 +18,7 @@ from benchmarks.brokers.session import Session
 from benchmarks.disturbance import STOLEN
 from benchmarks.load.request_frames import batch_of_size, single_record_batch
 from benchmarks.report.comparison import less, more
+from benchmarks.rows.idle_partitions import IDLE_PARTITIONS
 from benchmarks.rows.paced import PACED_CONNECTIONS
 from benchmarks.rows.produce import BATCH_BYTES, LARGE_BATCH_BYTES, SMALL_VALUE_BYTES, latencies, produced
 from benchmarks.rows.row import MEBIBYTE, MEGABYTE, ONE_CONNECTION, OWN_LOAD, Row
@@ -212,4 +213,5 @@ ROWS: Final[Sequence[Row]] = (
         metrics=(less("p99", "ms", 0.8, 0.3), less("p50", "ms")),
         measure=_paced,
     ),
+    IDLE_PARTITIONS,
 )
