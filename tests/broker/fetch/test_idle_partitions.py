@@ -13,7 +13,7 @@ from odradek.broker.fetch.guarded_reads import GuardedReads
 from odradek.broker.fetch.path import FetchPath
 from odradek.broker.replicas.followers import FollowerWatch
 from odradek.broker.replicas.registry import PartitionRegistry
-from odradek.protocol.internal_records.metadata import AccessControlEntryRecord, PartitionChangeRecord
+from odradek.protocol.internal_records.metadata import AccessControlEntryRecord, PartitionChangeRecord, RegisterBrokerRecord
 from odradek.protocol.messages.fetch import ForgottenTopic
 from odradek.security.acl import AclOperation, ResourceKind
 from tests.broker.fetch.reader import Reader, at, by_name, values_of
@@ -204,6 +204,17 @@ def test_follower_outside_the_isr_is_read_with_every_fetch():
     for _ in range(3):
         session.poll()
         assert node.recorder.read == [5]
+
+
+def test_idle_follower_that_left_the_isr_does_not_count_as_caught_up():
+    node = Node(replicas=(NODE_ID, FOLLOWER))
+    Session(node, FOLLOWER)
+    node.replay(RegisterBrokerRecord(broker_id=FOLLOWER, fenced=False))
+
+    node.replay(PartitionChangeRecord(topic_id=node.topic_id, partition_id=5, isr=[NODE_ID]))
+    node.append("orders", b"new", index=5)
+
+    assert node.partition("orders", 5).high_watermark == 1
 
 
 def test_closed_session_watches_nothing_and_its_parked_fetch_is_answered():

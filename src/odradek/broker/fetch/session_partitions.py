@@ -102,7 +102,8 @@ class SessionPartitions:
         idle.purgatory.unwatch(idle.partition, idle)
         self._active[key] = idle.fetch
         follower = idle.follower
-        if follower is not None and follower.caught_up_at_ms < self.last_fetch_ms:
+        # The leader resets the progress of a follower that left the ISR, and these fetches must not restore it.
+        if follower is not None and follower.end_offset == idle.fetch.offset and follower.caught_up_at_ms < self.last_fetch_ms:
             follower.caught_up_at_ms = self.last_fetch_ms
         on_activated = self.on_activated
         if on_activated is not None:
