@@ -170,7 +170,7 @@ class ReplicaCopier:
         if partition.log.is_half_cut:
             self._finish_cut(followed, partition, now_ms)
             return
-        if fetched.error_code == OFFSET_OUT_OF_RANGE:
+        if fetched.error_code == OFFSET_OUT_OF_RANGE or (fetched.error_code == 0 and partition.starts_after(int(fetched.log_start_offset))):
             self._session.delay(followed, now_ms)
             self.out_of_range.append(followed)
             return
