@@ -18,6 +18,7 @@ from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
 from odradek.base.identifiers import METADATA_TOPIC_NAME, Uuid
 from odradek.base.quick_dataclass import dataclass
+from odradek.config.broker.automatic_replication import replication_factor_for
 from odradek.config.resource_type import ResourceType
 from odradek.controller.config_rules import ConfigRules
 from odradek.controller.placement import (
@@ -132,7 +133,10 @@ class CreateTopics:
             )
         if topic.num_partitions < USE_DEFAULT or topic.num_partitions == 0:
             return Refusal(ErrorCode.INVALID_PARTITIONS, "Number of partitions was set to an invalid non-positive value.")
-        factor = self.defaults.replication_factor if topic.replication_factor == USE_DEFAULT else topic.replication_factor
+        factor = topic.replication_factor
+        if factor == USE_DEFAULT:
+            is_automatic = self.defaults.is_replication_factor_automatic
+            factor = replication_factor_for(len(self.image.cluster.brokers)) if is_automatic else self.defaults.replication_factor
         return place_partitions(self.image, self._partition_count(topic), factor, self.rng)
 
     def _assigned(self, topic: CreatableTopic) -> list[PartitionRegistration] | Refusal:

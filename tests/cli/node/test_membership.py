@@ -9,12 +9,14 @@ import pytest
 
 from odradek.base.identifiers import ZERO_UUID, Uuid
 from odradek.cli.main import main
-from odradek.cli.node.joining import Invitation, invitation, member_properties
+from odradek.cli.node.joining import Invitation, invitation, join, member_properties
+from odradek.cli.node.local_cluster import automatic_replication
 from odradek.cli.node.membership import Membership
 from odradek.cli.node.quorum_growth import VOTERS_MAX, new_voters
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.client.admin.core.cluster_calls import BrokerListing, ClusterListing, QuorumDescription, QuorumReplica
 from odradek.client.connection.core.address import Address
+from odradek.config.broker.automatic_replication import AUTOMATIC_NAMES
 from odradek.config.broker.table import DEFAULT_REPLICATION_FACTOR, NODE_ID
 from tests.support.node_in_process import NodeInProcess
 
@@ -92,3 +94,28 @@ def test_directory_of_another_cluster_is_left_alone(tmp_path: Path, capsys: pyte
         assert main(["up", "--data", str(tmp_path), "--join", f"127.0.0.1:{node.port}"]) == ExitCode.REFUSED
 
     assert f"{tmp_path} has the data of node 4 of another cluster, 5L6g3nShT-eMCtK--X86sw" in capsys.readouterr().err
+
+
+def test_nodes_that_join_before_either_has_started_get_different_ids(tmp_path):
+    with NodeInProcess() as node:
+        addresses = [Address("127.0.0.1", node.port)]
+
+        assert [join(addresses, tmp_path / name, {}).node_id for name in "ab"] == [2, 3]
+
+
+def test_node_that_cannot_start_releases_its_id(tmp_path):
+    (tmp_path / "unrelated").touch()
+
+    with NodeInProcess() as node:
+        assert main(["up", "--data", str(tmp_path), "--port", "0", "--join", f"127.0.0.1:{node.port}"]) == ExitCode.REFUSED
+
+        assert join([Address("127.0.0.1", node.port)], tmp_path / "empty", {}).node_id == 2
+
+
+def test_replication_settings_of_the_user_do_not_follow_the_size_of_the_cluster():
+    chosen = {"min.insync.replicas": "1", "default.replication.factor": "3"}
+
+    (of_member,), (of_lone_node,) = automatic_replication(chosen).values(), automatic_replication(chosen, is_alone=True).values()
+
+    assert set(AUTOMATIC_NAMES) - set(of_member.split(",")) == set(chosen)
+    assert set(AUTOMATIC_NAMES) - set(of_lone_node.split(",")) == {"min.insync.replicas"}

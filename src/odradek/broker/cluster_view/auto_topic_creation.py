@@ -8,12 +8,14 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Final, cast, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
 from odradek.broker.cluster_view.deleted_topics import DeletedTopics
 from odradek.broker.cluster_view.refused_topics import RefusedTopics
+from odradek.config.broker.automatic_replication import replication_setting
 from odradek.config.broker.group_settings import (
     OFFSETS_TOPIC_NUM_PARTITIONS,
     OFFSETS_TOPIC_REPLICATION_FACTOR,
@@ -101,7 +103,8 @@ class AutoTopicCreation:
     async def _create(
         self, names: Sequence[str], context: RequestContext, ask: Callable[[CreateTopicsRequest], Awaitable[Message]]
     ) -> dict[str, ErrorCode]:
-        request = CreateTopicsRequest(topics=[automatic_topic(self._settings, name) for name in dict.fromkeys(names)])
+        brokers_count = len(self._metadata.image.cluster.brokers)
+        request = CreateTopicsRequest(topics=[automatic_topic(self._settings, name, brokers_count) for name in dict.fromkeys(names)])
         try:
             response = cast(CreateTopicsResponse, await ask(request))
         except RequestRefused:
@@ -120,7 +123,8 @@ class AutoTopicCreation:
             setting = FACTOR_SETTINGS.get(refused.name, DEFAULT_REPLICATION_FACTOR)
             sentence = f"topic that clients wait for cannot be made: set {setting.name} to the number of brokers or less"
             brokers_up = sum(not broker.is_fenced for broker in self._metadata.image.cluster.brokers.values())
-            extra |= {"replication_factor": self._settings[setting], "brokers_up": brokers_up}
+            factor = replication_setting(self._settings, setting, len(self._metadata.image.cluster.brokers))
+            extra |= {"replication_factor": factor, "brokers_up": brokers_up}
         else:
             sentence = "topic that clients wait for cannot be made"
             extra["reason"] = refused.error_message
@@ -136,36 +140,37 @@ class AutoTopicCreation:
             log.info("topic was created because a client asked for it", extra=extra)
 
 
-def automatic_topic(settings: Settings, name: str) -> CreatableTopic:
-    """The topic `name` as it is made when nobody says more."""
+def automatic_topic(settings: Settings, name: str, brokers_count: int = 1) -> CreatableTopic:
+    """The request for the topic `name` with its default settings, in a cluster with `brokers_count` registered brokers."""
+    replication = partial(replication_setting, settings, brokers_count=brokers_count)
     if name == "__consumer_offsets":
         configs = {
             "cleanup.policy": "compact",
             "compression.type": "producer",
             "segment.bytes": str(settings[OFFSETS_TOPIC_SEGMENT_BYTES]),
         }
-        return _topic(name, settings[OFFSETS_TOPIC_NUM_PARTITIONS], settings[OFFSETS_TOPIC_REPLICATION_FACTOR], configs)
+        return _topic(name, settings[OFFSETS_TOPIC_NUM_PARTITIONS], replication(OFFSETS_TOPIC_REPLICATION_FACTOR), configs)
     if name == "__transaction_state":
         configs = {
             "unclean.leader.election.enable": "false",
             "compression.type": "uncompressed",
             "cleanup.policy": "compact",
-            "min.insync.replicas": str(settings[TRANSACTION_STATE_LOG_MIN_ISR]),
+            "min.insync.replicas": str(replication(TRANSACTION_STATE_LOG_MIN_ISR)),
             "segment.bytes": str(settings[TRANSACTION_STATE_LOG_SEGMENT_BYTES]),
         }
-        return _topic(name, settings[TRANSACTION_STATE_LOG_NUM_PARTITIONS], settings[TRANSACTION_STATE_LOG_REPLICATION_FACTOR], configs)
+        return _topic(name, settings[TRANSACTION_STATE_LOG_NUM_PARTITIONS], replication(TRANSACTION_STATE_LOG_REPLICATION_FACTOR), configs)
     if name == "__share_group_state":
         configs = {
             "cleanup.policy": "delete",
             "compression.type": "producer",
-            "min.insync.replicas": str(settings[SHARE_COORDINATOR_STATE_TOPIC_MIN_ISR]),
+            "min.insync.replicas": str(replication(SHARE_COORDINATOR_STATE_TOPIC_MIN_ISR)),
             "segment.bytes": str(settings[SHARE_COORDINATOR_STATE_TOPIC_SEGMENT_BYTES]),
             "retention.ms": "-1",
         }
         partitions = settings[SHARE_COORDINATOR_STATE_TOPIC_NUM_PARTITIONS]
-        return _topic(name, partitions, settings[SHARE_COORDINATOR_STATE_TOPIC_REPLICATION_FACTOR], configs)
+        return _topic(name, partitions, replication(SHARE_COORDINATOR_STATE_TOPIC_REPLICATION_FACTOR), configs)
     partitions = settings[NUM_PARTITIONS] if settings.is_given(NUM_PARTITIONS) else USE_DEFAULT
-    factor = settings[DEFAULT_REPLICATION_FACTOR] if settings.is_given(DEFAULT_REPLICATION_FACTOR) else USE_DEFAULT
+    factor = replication(DEFAULT_REPLICATION_FACTOR) if settings.is_given(DEFAULT_REPLICATION_FACTOR) else USE_DEFAULT
     return _topic(name, partitions, factor, {})
 
 

@@ -47,6 +47,11 @@ def run(options: argparse.Namespace) -> int:
                 await admin.unregister_broker(broker_id)
         rows = [{"broker": broker_id, "result": "would be removed" if options.dry_run else "removed"} for broker_id in broker_ids]
         notes = [f"its vote is fixed: take {one}@... out of controller.quorum.voters of the other nodes" for one in fixed]
+        if quorum is not None and not options.dry_run and len(voters) > len(fixed) and (left := len(quorum.voters) - len(voters)) % 2 == 0:
+            notes.append(
+                f"the quorum has {left} voters left: a node of `odradek up --join` takes the free vote within seconds, "
+                "any other needs `odradek quorum add-voter`"
+            )
         return Report(lines_of(options.output, tuple(rows[0]), rows), done_count=len(rows), notes=notes)
 
     return change(options, effect)

@@ -12,6 +12,7 @@ from typing import Final
 
 from odradek.base.identifiers import TopicPartition
 from odradek.base.quick_dataclass import dataclass
+from odradek.cli.cluster.redundancy import redundancy_warnings
 from odradek.cli.common.cluster_command import Report, add_cluster_arguments, add_watch_argument, glance
 from odradek.cli.output.recovery_line import duration_text
 from odradek.cli.output.table import JSON, flowing_lines, table_lines, terminal_width
@@ -37,6 +38,7 @@ class ClusterStatus:
     quorum: QuorumDescription | None
     partitions_count: int
     incomplete: Sequence[tuple[TopicPartition, PartitionDescription]]
+    warnings: Sequence[str] = ()
 
     @property
     def leaderless_count(self) -> int:
@@ -62,7 +64,9 @@ async def _status(cluster: ClusterView) -> ClusterStatus:
         quorum = await cluster.describe_quorum()
     except UnsupportedByBroker:
         quorum = None
-    return ClusterStatus(listing, quorum, sum(len(topic.partitions) for topic in found.topics.values()), incomplete_partitions(found))
+    partitions_count = sum(len(topic.partitions) for topic in found.topics.values())
+    warnings = await redundancy_warnings(cluster, listing, quorum, found)
+    return ClusterStatus(listing, quorum, partitions_count, incomplete_partitions(found), warnings)
 
 
 def incomplete_partitions(cluster: Cluster) -> list[tuple[TopicPartition, PartitionDescription]]:
@@ -115,6 +119,7 @@ def status_lines(status: ClusterStatus) -> list[str]:
         *([f"quorum led by node {quorum.leader_id} in epoch {quorum.leader_epoch}"] if quorum is not None else []),
     ]
     lines = [*flowing_lines(facts, width=width), *table_lines(_NODE_COLUMNS, node_rows(status.listing, quorum), width=width)]
+    lines += [f"warning: {warning}" for warning in status.warnings]
     incomplete, leaderless = len(status.incomplete), status.leaderless_count
     if not incomplete:
         return [*lines, f"partitions {status.partitions_count}, all of them with every replica in sync"]
@@ -150,6 +155,7 @@ def status_data(status: ClusterStatus) -> dict[str, object]:
         "quorum_leader": None if quorum is None else quorum.leader_id,
         "quorum_epoch": None if quorum is None else quorum.leader_epoch,
         "nodes": [row | {"roles": str(row["roles"]).split(",")} for row in node_rows(status.listing, quorum)],
+        "warnings": list(status.warnings),
         "partitions": status.partitions_count,
         "partitions_without_leader": status.leaderless_count,
         "partitions_out_of_sync": [

@@ -45,6 +45,8 @@ class NodePlan:
     settings: Settings
     metrics: MetricsAddress | None
     prepare: Callable[[], None]
+    # Runs in the node's process once it serves. Threads belong there, because the supervisor forks.
+    on_ready: Callable[[ReadyReport], None] | None = None
 
 
 @final
@@ -211,7 +213,7 @@ class ClusterRun:
             plan = self._plans[node_id]
             plan.prepare()
             threading.Thread(target=_end_with, args=(self._lifeline,), name="odradek-lifeline", daemon=True).start()
-            code = serve(plan.settings, ready=lambda ready: _report(report, ready), metrics=plan.metrics)
+            code = serve(plan.settings, ready=lambda ready: _report(report, ready, plan), metrics=plan.metrics)
         except CommandFailed as failure:
             print(f"node {node_id}  {described(failure.what, failure.why, failure.help_line)}", file=sys.stderr)
         except (OdradekError, OSError) as error:
@@ -224,9 +226,11 @@ class ClusterRun:
             os._exit(code)
 
 
-def _report(descriptor: int, ready: ReadyReport) -> None:
+def _report(descriptor: int, ready: ReadyReport, plan: NodePlan) -> None:
     with os.fdopen(descriptor, "w") as report:
         json.dump({"client_addresses": ready.client_addresses, "metrics_address": ready.metrics_address}, report)
+    if plan.on_ready is not None:
+        plan.on_ready(ready)
 
 
 def _end_with(lifeline: int) -> None:

@@ -1,24 +1,25 @@
-"""`odradek up --join HOST:PORT`: a node that becomes a member of a cluster that is there, without a file and without formatting by hand.
+"""`odradek up --join HOST:PORT`: adds a node to a running cluster without a configuration file or manual formatting.
 
-The cluster says what the node needs: its id, which node ids are taken, and where its controllers are. The new node is broker and
-controller, without a vote at first: `quorum_growth` sees to that.
+The node gets the cluster id, a free node id and the controllers' addresses from the cluster. It runs as a broker and as a controller, and
+is an observer of the quorum until `quorum_growth` promotes it.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeVar
 
 from odradek.base.identifiers import ZERO_UUID
 from odradek.broker.loopback import is_loopback
 from odradek.cli.common.chosen_cluster import connector_with
 from odradek.cli.common.cluster_command import CLIENT_ID
 from odradek.cli.node.local_cluster import replication_properties
+from odradek.cli.node.node_id_claim import claim_node_id, release_node_id, taken_node_ids
 from odradek.cli.problems import CommandFailed
-from odradek.client.admin.admin_client import connected
+from odradek.client.admin.admin_client import AdminClient, connected
 from odradek.client.admin.core.cluster_calls import ClusterListing, QuorumDescription
 from odradek.client.connection.broker_connection import VERSION, ClientIdentity
 from odradek.client.connection.core.address import Address
@@ -27,16 +28,18 @@ from odradek.storage.directories.meta_properties import read_meta_properties
 from odradek.storage.files.filesystem import RealFileSystem
 
 JOIN_TIMEOUT_S: Final = 15.0
+T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
 class Invitation:
-    """What a cluster says to a node that wants to be a member. `node_id` is free."""
+    """What a node needs in order to join. `is_claimed` means that `node_id` has been reserved for it."""
 
     cluster_id: str
     node_id: int
     brokers_count: int
     controllers: tuple[Address, ...]
+    is_claimed: bool = False
 
 
 def ask_cluster(addresses: Sequence[Address], login: Mapping[str, str]) -> Invitation:
@@ -47,15 +50,10 @@ def ask_cluster(addresses: Sequence[Address], login: Mapping[str, str]) -> Invit
     """
     names = ", ".join(map(str, addresses))
 
-    async def ask() -> Invitation:
-        identity = ClientIdentity(CLIENT_ID, VERSION)
-        async with connected(addresses, identity, timeout_s=JOIN_TIMEOUT_S, connector=connector_with(login)) as admin:
-            return invitation(await admin.describe_cluster(), await admin.describe_quorum())
+    async def ask(admin: AdminClient) -> Invitation:
+        return invitation(await admin.describe_cluster(), await admin.describe_quorum())
 
-    try:
-        found = asyncio.run(ask())
-    except ClientError as error:
-        raise CommandFailed(f"the cluster at {names} cannot be joined: {error}", help_line="is a node running there?") from error
+    found = _on_cluster(addresses, login, ask)
     if all(is_loopback(one.host) for one in found.controllers) and not all(is_loopback(one.host) for one in addresses):
         raise CommandFailed(
             f"the cluster at {names} cannot be joined from another machine: its controllers listen at {found.controllers[0]}",
@@ -76,18 +74,20 @@ def invitation(listing: ClusterListing, quorum: QuorumDescription) -> Invitation
             help_line="`odradek feature set kraft.version=1` makes them changeable; or write a server.properties for the new "
             "node, with process.roles=broker and the same voters: docs/cluster.md",
         )
-    taken = {*listing.brokers, *quorum.voters, *quorum.observers}
+    taken = taken_node_ids(listing, quorum)
     return Invitation(listing.cluster_id, max(taken) + 1, len(listing.brokers) + 1, tuple(quorum.endpoints.values()))
 
 
-def join(addresses: Sequence[Address], directory: Path, login: Mapping[str, str]) -> Invitation:
-    """Ask the cluster behind `addresses` for what the node in `directory` needs; a member that comes again keeps its id.
+def join(addresses: Sequence[Address], directory: Path, login: Mapping[str, str], *, needs_id: bool = True) -> Invitation:
+    """Fetch what the node in `directory` needs. A returning member keeps its id; for a new one an id is reserved if it `needs_id`.
 
     Raises:
         CommandFailed: the cluster cannot be joined, or the directory belongs to another one.
     """
     found = ask_cluster(addresses, login)
     meta = read_meta_properties(RealFileSystem(), str(directory))
+    if meta is None and needs_id:
+        return replace(found, node_id=_on_cluster(addresses, login, lambda admin: claim_node_id(admin, found.node_id)), is_claimed=True)
     if meta is None:
         return found
     if meta.cluster_id != found.cluster_id:
@@ -96,6 +96,24 @@ def join(addresses: Sequence[Address], directory: Path, login: Mapping[str, str]
             help_line="join with an empty directory: --data DIR",
         )
     return replace(found, node_id=meta.node_id)
+
+
+def abandon(addresses: Sequence[Address], login: Mapping[str, str], node_id: int) -> None:
+    """Release the id that `join` reserved for a node that cannot start."""
+    _on_cluster(addresses, login, lambda admin: release_node_id(admin, node_id))
+
+
+def _on_cluster(addresses: Sequence[Address], login: Mapping[str, str], work: Callable[[AdminClient], Awaitable[T]]) -> T:
+    async def run() -> T:
+        identity = ClientIdentity(CLIENT_ID, VERSION)
+        async with connected(addresses, identity, timeout_s=JOIN_TIMEOUT_S, connector=connector_with(login)) as admin:
+            return await work(admin)
+
+    try:
+        return asyncio.run(run())
+    except ClientError as error:
+        names = ", ".join(map(str, addresses))
+        raise CommandFailed(f"the cluster at {names} cannot be joined: {error}", help_line="is a node running there?") from error
 
 
 def member_properties(found: Invitation) -> dict[str, str]:

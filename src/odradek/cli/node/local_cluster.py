@@ -27,12 +27,11 @@ from odradek.cli.node.properties import (
     with_remote_metadata,
 )
 from odradek.cli.problems import CommandFailed, ExitCode
-from odradek.config.broker.own_settings import CONTROLLER_ADDRESSES
+from odradek.config.broker.automatic_replication import AUTOMATIC_NAMES, FULL_REPLICATION_FACTOR, automatic_value
+from odradek.config.broker.own_settings import AUTOMATIC_REPLICATION_SETTINGS, CONTROLLER_ADDRESSES
 
 # More voters make every change of the metadata slower and the cluster no safer; Kafka advises three or five.
 NODES_MAX: Final = 9
-REPLICAS_MAX: Final = 3
-MIN_IN_SYNC: Final = 2
 CHOSEN_SETTINGS: Final = frozenset(
     {
         "node.id",
@@ -85,6 +84,7 @@ def cluster_properties(
     shared = {
         **SINGLE_NODE_PROPERTIES,
         **replication,
+        **(automatic_replication(given) if node_count < FULL_REPLICATION_FACTOR else {}),
         "controller.listener.names": CONTROLLER_LISTENER,
         **_quorum_properties(controllers, has_fixed_voters=has_fixed_voters),
         "controller.quorum.election.timeout.ms": str(_ELECTION_TIMEOUT_MS),
@@ -145,12 +145,15 @@ def free_ports(node_count: int) -> int:
 
 
 def replication_properties(node_count: int) -> dict[str, str]:
-    """As many replicas as there are nodes, up to three; where three hold a record, two have to before it is acknowledged."""
-    replicas = str(min(node_count, REPLICAS_MAX))
-    min_in_sync = str(MIN_IN_SYNC if node_count >= REPLICAS_MAX else 1)
-    internal = {
-        name: replicas if name.endswith(".replication.factor") else min_in_sync
-        for name in SINGLE_NODE_PROPERTIES
-        if name.endswith((".replication.factor", ".min.isr"))
-    }
-    return {**internal, "default.replication.factor": replicas, "min.insync.replicas": min_in_sync}
+    """The replication factors and minimum ISRs of a cluster with `node_count` nodes."""
+    names = [name for name in AUTOMATIC_NAMES if not name.startswith("rlmm.")]
+    return {name: str(automatic_value(name, node_count)) for name in names}
+
+
+def automatic_replication(chosen: Mapping[str, str], *, is_alone: bool = False) -> dict[str, str]:
+    """The setting that lets the replication defaults follow the cluster's size, except for those in `chosen`, which the user set.
+
+    A node that starts alone lowers values above 1, so those follow the size too.
+    """
+    names = [name for name in AUTOMATIC_NAMES if name not in chosen or (is_alone and chosen[name].strip() != "1")]
+    return {AUTOMATIC_REPLICATION_SETTINGS.name: ",".join(names)}

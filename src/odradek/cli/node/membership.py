@@ -1,13 +1,15 @@
-"""Whether `odradek up` starts a node of its own or a member of a cluster, and the settings that a member has from its cluster.
+"""Decides whether `odradek up` starts a standalone node or a member of a cluster, and keeps the settings that a member got when it joined.
 
-They are asked for once, with `--join`, and kept in `joined.properties` beside the data, so that a later `odradek up` goes on as the same
-member.
+`--join` fetches these settings once. They are stored in `joined.properties` in the data directory, so that a later `odradek up` starts
+the same member.
 """
 
 from __future__ import annotations
 
 import argparse
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -33,6 +35,18 @@ class Membership:
     directory: Path
     properties: Mapping[str, str]
     cluster_id: str | None = None
+    # Releases the node id that was reserved for this node, if one was.
+    release: Callable[[], None] | None = None
+
+    @contextmanager
+    def released_on_failure(self) -> Iterator[None]:
+        """Release the reserved node id if the block, which ends with formatting the directory, fails."""
+        try:
+            yield
+        except BaseException:
+            if self.release is not None:
+                self.release()
+            raise
 
     def remember(self) -> None:
         """Keep the settings beside the data, which is there by now."""
@@ -59,15 +73,17 @@ def membership_of(options: argparse.Namespace, file: Mapping[str, str], assignme
         )
     # Loads a client, which a node that starts alone does not need.
     from odradek.broker.authentication.own_clients import own_client_settings
-    from odradek.cli.node.joining import join, member_properties
+    from odradek.cli.node.joining import abandon, join, member_properties
 
     if is_secured(planned, directory, is_asked=options.secure):
         check_folder_of_member(directory)
         planned, _ = secured(planned, directory, options.host)
-    found = join(options.join, directory, own_client_settings(load_broker_settings(planned)))
-    # Whoever takes the place of a node that is lost names its id.
+    login = own_client_settings(load_broker_settings(planned))
+    # A node that replaces a lost one is given that node's id.
     chosen = {name: value for name, value in {**file, **assignments}.items() if name == NODE_ID.name}
-    return Membership(directory, member_properties(found) | chosen, found.cluster_id)
+    found = join(options.join, directory, login, needs_id=not chosen)
+    release = partial(abandon, options.join, login, found.node_id) if found.is_claimed else None
+    return Membership(directory, member_properties(found) | chosen, found.cluster_id, release)
 
 
 def cluster_addresses(text: str) -> Sequence[Address]:

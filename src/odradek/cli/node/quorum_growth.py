@@ -1,7 +1,8 @@
-"""Gives votes to controllers that have joined, so that the quorum grows with its cluster: from one to three, then to five.
+"""Promotes joined controllers to voters, so that the KRaft quorum grows with the cluster: from one voter to three, then to five.
 
-Two voters are worse than one, because both have to be there. So a controller waits without a vote until another one has come, and both get
-theirs. Every member looks when it starts; whatever fails is left to the next one, or to `odradek quorum add-voter`.
+Two voters are worse than one, because both must be up. A joined node therefore stays an observer until the number of voters can become
+odd: when a second observer joins, or when a lost voter is removed. It checks for that in a background thread until it is a voter. The step
+to three voters also raises the cluster's replication (`replication_growth`).
 """
 
 from __future__ import annotations
@@ -9,84 +10,119 @@ from __future__ import annotations
 import asyncio
 import logging
 import threading
-from collections.abc import Collection, Sequence
-from typing import Final
+from collections.abc import Awaitable, Callable, Collection
+from typing import Final, final
 
 from odradek.broker.authentication.own_clients import controller_client_settings, own_client_settings
 from odradek.cli.cluster.status import SILENT_MS_MIN
 from odradek.cli.common.chosen_cluster import connector_with
 from odradek.cli.common.cluster_command import CLIENT_ID
+from odradek.cli.node.node_id_claim import release_node_id
+from odradek.cli.node.replication_growth import raise_replication
 from odradek.client.admin.admin_client import AdminClient, connected
+from odradek.client.admin.core.cluster_calls import QuorumDescription
 from odradek.client.admin.core.voter_calls import NewVoter
 from odradek.client.admin.registered_controllers import registered_controllers
 from odradek.client.connection.broker_connection import VERSION, ClientIdentity
-from odradek.client.connection.connector import Connector
 from odradek.client.connection.core.address import parse_addresses
 from odradek.client.errors import ClientError
+from odradek.config.broker.automatic_replication import FULL_REPLICATION_FACTOR
 from odradek.config.broker.node_settings import NODE_ID
+from odradek.config.broker.own_settings import AUTOMATIC_REPLICATION_SETTINGS
 from odradek.config.settings import Settings
 
 log = logging.getLogger("odradek.cli")
 
-# More make every change slower and the cluster hardly safer.
+# More voters slow down every metadata change and add little safety.
 VOTERS_MAX: Final = 5
 TIMEOUT_S: Final = 30.0
-# A controller registers a moment after its node serves.
-ATTEMPTS_MAX: Final = 10
-PAUSE_S: Final = 1.0
+CHECK_INTERVAL_S: Final = 1.0
+# Single failures are normal: the quorum accepts one voter change at a time, and several nodes may try.
+FAILURES_BEFORE_WARNING: Final = 5
+_IDENTITY: Final = ClientIdentity(CLIENT_ID, VERSION)
 
 
 def grow_quorum_beside(settings: Settings, address: str) -> None:
-    """See to the votes in a thread of its own, while the node with `settings` serves at `address`."""
-    threading.Thread(target=_grow, args=(settings, address), name="odradek-quorum", daemon=True).start()
+    """Work towards a vote for the joined node with `settings`, which serves at `address`, in a background thread."""
+    _in_background(settings, address, lambda admin: _Candidate(admin, settings).run())
+
+
+def raise_replication_beside(settings: Settings, address: str, automatic_names: Collection[str]) -> None:
+    """Run `raise_replication` in a background thread, for a cluster of `up --nodes` that was restarted with three nodes or more."""
+    _in_background(settings, address, lambda admin: raise_replication(admin, automatic_names))
 
 
 def new_voters(voters_count: int, candidates: Collection[int]) -> list[int]:
-    """Which controllers get a vote: as many as lead to an odd number of voters."""
-    room = min(len(candidates), VOTERS_MAX - voters_count)
-    if (voters_count + room) % 2 == 0:
-        room -= 1
-    return sorted(candidates)[: max(room, 0)]
+    """The candidates that become voters: as many as result in an odd number of voters."""
+    count = min(len(candidates), VOTERS_MAX - voters_count)
+    if (voters_count + count) % 2 == 0:
+        count -= 1
+    return sorted(candidates)[: max(count, 0)]
 
 
-def _grow(settings: Settings, address: str) -> None:
-    node_id = settings[NODE_ID]
-    to_brokers, to_controllers = (connector_with(found(settings)) for found in (own_client_settings, controller_client_settings))
+def _in_background(settings: Settings, address: str, work: Callable[[AdminClient], Awaitable[None]]) -> None:
+    async def run() -> None:
+        connector = connector_with(own_client_settings(settings))
+        async with connected(parse_addresses(address), _IDENTITY, timeout_s=TIMEOUT_S, connector=connector) as admin:
+            await work(admin)
 
-    async def grow() -> Sequence[int]:
-        identity = ClientIdentity(CLIENT_ID, VERSION)
-        async with connected(parse_addresses(address), identity, timeout_s=TIMEOUT_S, connector=to_brokers) as admin:
-            return await _give_votes(admin, identity, to_controllers, node_id)
-
-    try:
-        added = asyncio.run(grow())
-    except ClientError as error:
-        log.warning("controller has no vote yet", extra={"node": node_id, "reason": str(error)})
-        return
-    if added:
-        log.info("controllers have a vote now", extra={"nodes": ",".join(map(str, added))})
+    threading.Thread(target=lambda: asyncio.run(run()), name="odradek-quorum", daemon=True).start()
 
 
-async def _give_votes(admin: AdminClient, identity: ClientIdentity, to_controllers: Connector, node_id: int) -> Sequence[int]:
-    for attempt in range(ATTEMPTS_MAX):
-        if attempt:
-            await asyncio.sleep(PAUSE_S)
+@final
+class _Candidate:
+    """A joined node on its way to a vote."""
+
+    def __init__(self, admin: AdminClient, settings: Settings) -> None:
+        self._admin = admin
+        self._settings = settings
+        self._node_id = settings[NODE_ID]
+        self._raising: asyncio.Task[None] | None = None
+
+    async def run(self) -> None:
+        releasing = asyncio.create_task(release_node_id(self._admin, self._node_id))
+        failures_count = 0
+        while True:
+            try:
+                if await self._step():
+                    break
+                failures_count = 0
+            except ClientError as error:
+                failures_count += 1
+                if failures_count == FAILURES_BEFORE_WARNING:
+                    log.warning("controller has no vote yet", extra={"node": self._node_id, "reason": str(error)})
+            await asyncio.sleep(CHECK_INTERVAL_S)
+        await releasing
+        if self._raising is not None:
+            await self._raising
+
+    async def _step(self) -> bool:
+        """Make the changes that are possible now. Returns whether this node is a voter."""
+        admin, node_id = self._admin, self._node_id
         quorum = await admin.describe_quorum()
-        if node_id in quorum.voters:
-            if node_id not in quorum.observers:
-                return []
-            # The vote is that of a directory that is lost; this one has taken its place.
+        if node_id in quorum.voters and node_id in quorum.observers:
+            # The vote belongs to the lost directory that this node replaces.
             await admin.remove_voter(node_id, quorum.voters[node_id].directory_id)
-            continue
-        endpoints = list(quorum.endpoints.values())
-        controllers = await registered_controllers(endpoints, identity, timeout_s=TIMEOUT_S, connector=to_controllers)
-        if node_id in controllers and node_id in quorum.observers:
-            break
-    else:
-        return []
-    alive = [one for one in quorum.observers if one in controllers and (quorum.silent_ms(one) or 0) < SILENT_MS_MIN]
-    added = new_voters(len(quorum.voters), alive)
-    for one in added:
-        listener = quorum.listener_name or "CONTROLLER"
-        await admin.add_voter(one, NewVoter(quorum.observers[one].directory_id, listener, controllers[one]))
-    return added
+            return False
+        if node_id in quorum.voters:
+            return True
+        observers = [one for one in quorum.observers if one not in quorum.voters and (quorum.silent_ms(one) or 0) < SILENT_MS_MIN]
+        if not new_voters(len(quorum.voters), observers):
+            return False
+        serving = [one for one, broker in (await admin.describe_cluster()).brokers.items() if not broker.is_fenced]
+        if self._raising is None and len(quorum.voters) < FULL_REPLICATION_FACTOR <= len(serving):
+            self._raising = asyncio.create_task(raise_replication(admin, self._settings[AUTOMATIC_REPLICATION_SETTINGS]))
+        return await self._add_voters(quorum, [one for one in observers if one in serving])
+
+    async def _add_voters(self, quorum: QuorumDescription, observers: Collection[int]) -> bool:
+        connector = connector_with(controller_client_settings(self._settings))
+        controllers = await registered_controllers(list(quorum.endpoints.values()), _IDENTITY, timeout_s=TIMEOUT_S, connector=connector)
+        added = new_voters(len(quorum.voters), [one for one in observers if one in controllers])
+        if self._node_id not in added:
+            # This keeps a waiting node from undoing `quorum remove-voter` for another node that is still running.
+            return False
+        for one in added:
+            voter = NewVoter(quorum.observers[one].directory_id, quorum.listener_name or "CONTROLLER", controllers[one])
+            await self._admin.add_voter(one, voter)
+        log.info("controllers have a vote now", extra={"nodes": ",".join(map(str, added))})
+        return True

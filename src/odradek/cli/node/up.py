@@ -19,7 +19,7 @@ from odradek.cli.node.client_listener import HOST_DEFAULT, PORT_DEFAULT
 from odradek.cli.node.cluster_folder import refuse_cluster
 from odradek.cli.node.companion_choice import add_companion_arguments, check_companions, wants_connect, wants_registry
 from odradek.cli.node.exposure import exposure_notice
-from odradek.cli.node.local_cluster import NODES_MAX
+from odradek.cli.node.local_cluster import NODES_MAX, automatic_replication
 from odradek.cli.node.membership import cluster_addresses, membership_of
 from odradek.cli.node.properties import (
     SINGLE_NODE_PROPERTIES,
@@ -75,20 +75,22 @@ def run(options: argparse.Namespace) -> int:
 
         return run_cluster(options, file, assignments)
     membership = membership_of(options, file.properties, assignments)
-    given = {**membership.properties, **file.properties}
-    properties = up_properties(
-        host=options.host, port=options.port, data=options.data, file=given, assignments=assignments, is_alone=not membership.properties
-    )
-    logins: SecurityFolder | None = None
-    if is_secured(properties, membership.directory, is_asked=options.secure):
-        properties, logins = secured(properties, membership.directory, options.host)
-    metrics = take_metrics_setting(properties)
-    settings = load_broker_settings(properties, file)
-    check_start(settings, chosen=SINGLE_NODE_PROPERTIES.keys() - file.properties.keys() - assignments.keys())
-    notice = exposure_notice(settings)
-    for path in log_directories(settings):
-        refuse_cluster(Path(path))
-    format_if_empty(settings, joined=membership.cluster_id)
+    with membership.released_on_failure():
+        automatic = automatic_replication({**file.properties, **assignments}, is_alone=not membership.properties)
+        given = {**automatic, **membership.properties, **file.properties}
+        properties = up_properties(
+            host=options.host, port=options.port, data=options.data, file=given, assignments=assignments, is_alone=not membership.properties
+        )
+        logins: SecurityFolder | None = None
+        if is_secured(properties, membership.directory, is_asked=options.secure):
+            properties, logins = secured(properties, membership.directory, options.host)
+        metrics = take_metrics_setting(properties)
+        settings = load_broker_settings(properties, file)
+        check_start(settings, chosen=SINGLE_NODE_PROPERTIES.keys() - file.properties.keys() - assignments.keys())
+        notice = exposure_notice(settings)
+        for path in log_directories(settings):
+            refuse_cluster(Path(path))
+        format_if_empty(settings, joined=membership.cluster_id)
     if membership.cluster_id is not None:
         membership.remember()
     if wants_registry(options) or wants_connect(options):

@@ -15,7 +15,8 @@ from pathlib import Path
 
 from odradek.base.structured_log import LogFormat
 from odradek.broker.metrics.address import MetricsAddress
-from odradek.cli.node.cluster_folder import format_nodes, has_fixed_voters, refuse_other_data
+from odradek.broker.ready_report import ReadyReport
+from odradek.cli.node.cluster_folder import described_cluster, format_nodes, has_fixed_voters, refuse_other_data
 from odradek.cli.node.cluster_run import ClusterRun, NodePlan, ServingNode
 from odradek.cli.node.local_cluster import cluster_properties
 from odradek.cli.node.log_lines import name_node_in_log
@@ -25,6 +26,7 @@ from odradek.cli.node.secured_node import how_clients_connect, is_secured, secur
 from odradek.cli.node.security_folder import SecurityFolder
 from odradek.cli.node.up_companions import Companions, bootstrap_of, companions_of
 from odradek.cli.problems import CommandFailed
+from odradek.config.broker.automatic_replication import AUTOMATIC_NAMES, FULL_REPLICATION_FACTOR
 from odradek.config.broker.listeners import WILDCARD_HOSTS, listeners
 from odradek.config.broker.settings_file import load_broker_settings, start_notice
 from odradek.config.properties_file import PropertiesFile
@@ -60,13 +62,24 @@ def run_cluster(options: argparse.Namespace, file: PropertiesFile, assignments: 
         log.warning("clients on other machines are told localhost for most nodes: --host NAME names this machine as they know it")
     refuse_other_data(folder, options.nodes)
     _refuse_ports_in_use(settings_by_node)
+    before = described_cluster(folder)
+    has_grown = before is not None and before.nodes_count < FULL_REPLICATION_FACTOR <= options.nodes
     _format(folder, settings_by_node)
     plans = {
         node_id: NodePlan(settings, _metrics_of(metrics, node_id), partial(_prepare, options, folder, settings_by_node, node_id))
         for node_id, settings in settings_by_node.items()
     }
     companions = companions_of(options, settings_by_node[1], logins)
+    if has_grown:
+        plans[1] = replace(plans[1], on_ready=partial(_raise_replication, settings_by_node[1], set(AUTOMATIC_NAMES) - given.keys()))
     return ClusterRun(plans, partial(_say_serving, folder, settings_by_node, companions, logins), companions).run()
+
+
+def _raise_replication(settings: Settings, automatic_names: Collection[str], report: ReadyReport) -> None:
+    # Loads the admin client, which other starts do not need.
+    from odradek.cli.node.quorum_growth import raise_replication_beside
+
+    raise_replication_beside(settings, bootstrap_of(settings, report.client_addresses), automatic_names)
 
 
 def _folder(data: Path | None) -> Path:

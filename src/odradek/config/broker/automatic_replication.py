@@ -1,0 +1,48 @@
+"""Replication defaults that follow the size of the cluster (`odradek.automatic.replication.settings`).
+
+Kafka's replication factor settings cannot change while a node runs, but a node that `odradek up` started alone keeps running while others
+join it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+from odradek.config.broker.own_settings import AUTOMATIC_REPLICATION_SETTINGS
+from odradek.config.setting import Setting
+from odradek.config.settings import Settings
+
+FULL_REPLICATION_FACTOR: Final = 3
+FULL_MIN_ISR: Final = 2
+MIN_ISR_NAME: Final = "min.insync.replicas"
+# For each internal topic, the settings with its replication factor and, if it has one, its own minimum ISR.
+INTERNAL_TOPIC_SETTINGS: Final[Mapping[str, tuple[str, str | None]]] = {
+    "__consumer_offsets": ("offsets.topic.replication.factor", None),
+    "__transaction_state": ("transaction.state.log.replication.factor", "transaction.state.log.min.isr"),
+    "__share_group_state": ("share.coordinator.state.topic.replication.factor", "share.coordinator.state.topic.min.isr"),
+    "__remote_log_metadata": ("rlmm.config.remote.log.metadata.topic.replication.factor", "rlmm.config.remote.log.metadata.topic.min.isr"),
+}
+AUTOMATIC_NAMES: Final = (
+    "default.replication.factor",
+    MIN_ISR_NAME,
+    *(name for names in INTERNAL_TOPIC_SETTINGS.values() for name in names if name is not None),
+)
+
+
+def replication_factor_for(brokers_count: int) -> int:
+    """One replica per broker, up to three."""
+    return max(1, min(brokers_count, FULL_REPLICATION_FACTOR))
+
+
+def automatic_value(name: str, brokers_count: int) -> int:
+    """The value of one of `AUTOMATIC_NAMES`. The minimum ISR is 2 only where that still tolerates the loss of a broker."""
+    if name.endswith(".replication.factor"):
+        return replication_factor_for(brokers_count)
+    return FULL_MIN_ISR if brokers_count >= FULL_REPLICATION_FACTOR else 1
+
+
+def replication_setting(settings: Settings, setting: Setting[int], brokers_count: int) -> int:
+    """The value of a replication factor or minimum ISR setting in a cluster with `brokers_count` registered brokers."""
+    is_automatic = setting.name in settings[AUTOMATIC_REPLICATION_SETTINGS]
+    return automatic_value(setting.name, brokers_count) if is_automatic else settings[setting]

@@ -1,0 +1,35 @@
+"""The warnings of `odradek cluster status` about a cluster that is less redundant than its size suggests."""
+
+import pytest
+
+from odradek.cli.cluster.redundancy import DEFAULT, warnings_for
+from odradek.client.connection.core.cluster import Cluster, PartitionDescription, TopicDescription
+
+
+def cluster(**factors):
+    def topic(name, factor):
+        return TopicDescription(name, name.startswith("__"), 0, {0: PartitionDescription(0, 1, tuple(range(1, factor + 1)), 0)})
+
+    return Cluster({}, {name: topic(name, factor) for name, factor in factors.items()})
+
+
+def test_single_node_and_full_cluster_have_no_warning():
+    assert warnings_for(1, 1, cluster(__consumer_offsets=1, orders=1), {}) == []
+    assert warnings_for(3, 3, cluster(__consumer_offsets=3, orders=2), {DEFAULT: 2, "__consumer_offsets": 2}) == []
+
+
+@pytest.mark.parametrize(
+    ("brokers_count", "voters_count", "factors", "min_isr", "expected"),
+    [
+        (3, 1, {}, {}, "quorum has 1 voter "),
+        (2, 2, {}, {}, "quorum has 2 voters "),
+        (3, 3, {"__consumer_offsets": 2, "_schemas": 1}, {}, "topic alter __consumer_offsets _schemas --replication-factor 3"),
+        (3, 3, dict.fromkeys("abcde", 1), {}, "single replica: a, b, c and 2 more"),
+        (3, 3, {}, {DEFAULT: 1}, "min.insync.replicas is 1"),
+        (3, 3, {"__transaction_state": 3}, {"__transaction_state": 1}, "topic alter __transaction_state --set min.insync.replicas=2"),
+    ],
+)
+def test_each_weakness_is_reported(brokers_count, voters_count, factors, min_isr, expected):
+    (warning,) = warnings_for(brokers_count, voters_count, cluster(**factors), min_isr)
+
+    assert expected in warning
