@@ -15,10 +15,15 @@ from odradek.security.jaas import LoginModule, parse_login_module
         (' a.b.PlainLoginModule  REQUIRED\n  username=bob\n  password="a \\"b\\" \\\\;" ; ', {"username": "bob", "password": 'a "b" \\;'}),
         ("PlainLoginModule required user_anna='=,';", {"user_anna": "=,"}),
         ("PlainLoginModule required;", {}),
+        ('PlainLoginModule required "user_anna@example.com"="x" \'user_b c\'=y;', {"user_anna@example.com": "x", "user_b c": "y"}),
+        ('/* a */ PlainLoginModule required // b="1"\n c=d/* e="2" */ f="//g"; // h', {"c": "d", "f": "//g"}),
+        (r'PlainLoginModule required password="a\tb\101\q";', {"password": "a\tbAq"}),
     ],
 )
 def test_login_module_is_read_as_java_reads_it(text: str, options: dict[str, str]) -> None:
-    assert parse_login_module(text) == LoginModule("PlainLoginModule", options)
+    module = parse_login_module(text)
+
+    assert (module.name, module.options) == ("PlainLoginModule", options)
 
 
 @pytest.mark.parametrize(

@@ -22,12 +22,15 @@ from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import Misuse, ProtocolViolation, RequestRefused
 from odradek.broker.background import Tasks
 from odradek.broker.handlers import unsupported as refusals
-from odradek.broker.handlers.by_key import Handler, handler_on
+from odradek.broker.handlers.by_key import handler_on
+from odradek.broker.handlers.signature import Handler
 from odradek.broker.node import Node
 from odradek.broker.requests.context import RequestContext, context_of
 from odradek.broker.requests.frame_path import FramePath
+from odradek.broker.requests.named_things import NamesLimit
 from odradek.broker.requests.response_frame import encode_response
 from odradek.broker.requests.same_turn import PROMPT_APIS, Handling, drive
+from odradek.config.broker.own_settings import REQUEST_MAX_NAMES
 from odradek.net.frame_connection import FrameConnection, FrameHandler
 from odradek.net.output import HeldResponse
 from odradek.protocol import apis
@@ -71,12 +74,13 @@ def served_apis(paths: Mapping[int, FramePath], *, is_controller: bool) -> list[
 class Dispatcher:
     """Responds to frames. One per node; `tasks` owns the requests that wait for something."""
 
-    __slots__ = ("_handlers", "_node", "_on_broker", "_on_controller", "_tasks", "controller_listeners")
+    __slots__ = ("_handlers", "_names_limit", "_node", "_on_broker", "_on_controller", "_tasks", "controller_listeners")
 
     def __init__(self, node: Node, paths: Mapping[int, FramePath], tasks: Tasks, controller_listeners: frozenset[str]) -> None:
         """`paths` has, by API key, those that serve the broker's clients without message objects."""
         self._node = node
         self._tasks = tasks
+        self._names_limit = NamesLimit(node.settings[REQUEST_MAX_NAMES], REQUEST_MAX_NAMES.default)
         self._handlers: dict[int, Handler] = {}
         self._on_broker = served_apis(paths, is_controller=False)
         self._on_controller = served_apis({}, is_controller=True)
@@ -109,6 +113,8 @@ class Dispatcher:
             self._refuse_version(connection, data, start, end, api_key, api_version, api.name)
             return
         try:
+            if end - start > self._names_limit.names_max:
+                self._names_limit.check(data, start, end, api_key, api_version, served is self._on_controller)
             path = api.path
             if path is not None and path.handle(connection, data, start, end):
                 return

@@ -27,11 +27,9 @@ from odradek.broker.produce.path import ProducePath
 from odradek.broker.produce.slow_path import ProduceSlowPath
 from odradek.broker.replicas.replication_throttle import ReplicationThrottle
 from odradek.broker.requests.frame_path import FramePath
-from odradek.broker.requests.named_things import BEGIN_WITH_NAMES, NamesLimit
 from odradek.broker.transactions.path import AddPartitionsToTxnPath, EndTxnPath
 from odradek.broker.transactions.transactional_produce import TransactionalProduce
 from odradek.config.broker import table as setting
-from odradek.config.broker.own_settings import REQUEST_MAX_NAMES
 from odradek.net.frame_connection import FrameConnection
 from odradek.protocol import api_keys
 from odradek.protocol.apis import API_BY_KEY
@@ -44,12 +42,10 @@ if TYPE_CHECKING:
 def frame_paths(node: Node, parts: CoordinatorParts, conversions: Conversions) -> dict[int, FramePath]:
     """The paths of `node`, whose coordinators are there already, by API key."""
     produce, fetch = _produce_path(node, parts, conversions), _fetch_path(node, parts)
-    limited: dict[int, FramePath] = dict.fromkeys(BEGIN_WITH_NAMES, NamesLimit(parts.settings[REQUEST_MAX_NAMES]))
     if node.access is not None:
         # The others know no rights: their frames go to the handlers, which have a guard.
-        return {**limited, api_keys.PRODUCE: GuardedProducePath(produce, node.access), api_keys.FETCH: fetch}
+        return {api_keys.PRODUCE: GuardedProducePath(produce, node.access), api_keys.FETCH: fetch}
     return {
-        **limited,
         api_keys.PRODUCE: produce,
         api_keys.FETCH: fetch,
         api_keys.LIST_OFFSETS: ListOffsetsPath(parts.partitions),

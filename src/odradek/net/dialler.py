@@ -5,13 +5,16 @@ For exchanges that never end, such as copying a leader. Whoever asks something n
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable
 from typing import Final, final
 
+from odradek.base.errors import ProtocolViolation
 from odradek.net.frame_connection import FrameConnection, FrameHandler
 from odradek.net.frame_exchange import FRAME_BYTES_MAX
 from odradek.net.network import Network
 from odradek.net.readiness import Readiness
+from odradek.net.sasl_session import SaslFrames, SaslSession, connect_with_session
 from odradek.net.socket_transport import SocketTransport
 from odradek.net.tls_stream import TlsStream
 from odradek.net.turn import Turn
@@ -34,11 +37,15 @@ class Dialler:
     async def dial(self, host: str, port: int, handler: FrameHandler, on_closed: Callable[[], None]) -> SocketTransport:
         """A connection whose frames go to `handler`; `on_closed` is called once, whoever ends it.
 
+        The caller keeps at most one request in flight, so that the connection can re-authenticate between requests.
+
         Raises:
             ConnectionRefusedError: nobody listens there.
             OSError: there is no way to the machine, or nobody knows its name.
         """
-        connected = await self._network.connect(host, port)
+        connected, session = await connect_with_session(self._network, host, port)
+        if session is not None:
+            handler = _Reauthentication(session, handler).on_frame
         # Behind TLS, plaintext may wait that only the stream knows of.
         readiness = connected if isinstance(connected, TlsStream) else self._readiness
         transport = SocketTransport(readiness, connected, self._turn, self._receive_buffer, lambda _: on_closed())
@@ -53,3 +60,46 @@ class Dialler:
         )
         transport.start(connection)
         return transport
+
+
+@final
+class _Reauthentication:
+    """Renews a SASL session between two requests. It holds a response back meanwhile, so the owner sends no new request."""
+
+    __slots__ = ("_frames", "_handler", "_held", "_session", "_starting")
+
+    def __init__(self, session: SaslSession, handler: FrameHandler) -> None:
+        self._session = session
+        self._handler = handler
+        self._held = b""
+        self._frames: SaslFrames | None = None
+        # The event loop keeps only weak references to tasks.
+        self._starting: asyncio.Task[None] | None = None
+
+    def on_frame(self, connection: FrameConnection, data: bytes, start: int, end: int) -> None:
+        if self._frames is not None:
+            self._continue(connection, self._frames, data[start:end])
+        elif self._session.is_due():
+            self._held = data[start:end]
+            self._starting = asyncio.create_task(self._start(connection), name="re-authentication")
+        else:
+            self._handler(connection, data, start, end)
+
+    async def _start(self, connection: FrameConnection) -> None:
+        try:
+            self._frames = await self._session.authentication()
+        except ProtocolViolation as violation:
+            connection.close(f"re-authentication failed: {violation}")
+        else:
+            connection.send(next(self._frames))
+
+    def _continue(self, connection: FrameConnection, frames: SaslFrames, response: bytes) -> None:
+        try:
+            connection.send(frames.send(response))
+            return
+        except ProtocolViolation as violation:
+            connection.close(f"re-authentication failed: {violation}")
+            return
+        except StopIteration:
+            held, self._held, self._frames = self._held, b"", None
+        self._handler(connection, held, 0, len(held))

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Final, final
 
 from odradek.base.errors import ProtocolViolation
 from odradek.net.network import Socket, until_ready
+from odradek.net.sasl_session import SaslSession
 
 # `socket.request.max.bytes`: no node sends more to another.
 FRAME_BYTES_MAX: Final = 100 << 20
@@ -45,6 +47,14 @@ class FrameExchange:
         if not 0 <= size <= FRAME_BYTES_MAX:
             raise ProtocolViolation(f"a frame of {size} bytes is no response of Kafka")
         return await self._receive(size)
+
+    async def authenticate(self, session: SaslSession) -> None:
+        """Authenticate or re-authenticate the connection. Raises like `exchange`, and ProtocolViolation if the peer rejects it."""
+        frames = await session.authentication()
+        with suppress(StopIteration):
+            frame = next(frames)
+            while True:
+                frame = frames.send(await self.exchange(frame))
 
     def rest(self, on_end: Callable[[], None]) -> None:
         """Nothing is asked for until `resume`. What comes now can only be the end of the connection, and `on_end` should close this end.

@@ -17,6 +17,7 @@ from odradek.base.errors import ProtocolViolation
 from odradek.base.quick_tuple import NamedTuple
 from odradek.net.frame_exchange import FrameExchange
 from odradek.net.network import Network
+from odradek.net.sasl_session import SaslSession, connect_with_session
 from odradek.protocol import apis
 from odradek.protocol.headers import RequestHeader, decode_response_header, encode_request_header
 from odradek.protocol.message import Message
@@ -38,10 +39,11 @@ class Address(NamedTuple):
 
 @final
 class _Connection:
-    __slots__ = ("exchange", "version_max_by_key")
+    __slots__ = ("exchange", "session", "version_max_by_key")
 
-    def __init__(self, exchange: FrameExchange) -> None:
+    def __init__(self, exchange: FrameExchange, session: SaslSession | None) -> None:
         self.exchange = exchange
+        self.session = session
         self.version_max_by_key: dict[int, int] = {}
 
 
@@ -99,6 +101,8 @@ class PeerClient:
     ) -> ResponseType:
         connection = await self._connection_to(address)
         try:
+            if connection.session is not None and connection.session.is_due():
+                await connection.exchange.authenticate(connection.session)
             version = connection.version_max_by_key.get(api.API_KEY, -1)
             if version_max is not None:
                 version = min(version, version_max)
@@ -131,7 +135,8 @@ class PeerClient:
             connection = idle.pop()
             connection.exchange.resume()
             return connection
-        connection = _Connection(FrameExchange(await self._network.connect(address.host, address.port)))
+        connected, session = await connect_with_session(self._network, address.host, address.port)
+        connection = _Connection(FrameExchange(connected), session)
         try:
             request = ApiVersionsRequest(client_software_name="odradek-node", client_software_version="1")
             response = await self._exchange(connection, request, API_VERSIONS_VERSION, ApiVersionsResponse)

@@ -25,6 +25,7 @@ from odradek.net.network import Socket
 from odradek.net.output import FileRange, OutputPiece, SentMark
 from odradek.net.readiness import Readiness
 from odradek.net.send_room import ROOM_BYTES
+from odradek.net.tls_refusal import TlsFailure
 from odradek.net.turn import Turn
 from odradek.net.unsent_responses import UnsentResponses
 
@@ -153,7 +154,9 @@ class SocketTransport:
         except (BlockingIOError, InterruptedError):
             return
         except OSError as error:
-            self._end(f"receiving failed: {error.strerror or error}")
+            self._end(
+                f"receiving failed: {error.strerror or error}", level=logging.WARNING if isinstance(error, TlsFailure) else logging.INFO
+            )
             return
         if size == 0:
             self._on_peer_ended()
@@ -439,6 +442,10 @@ class SocketTransport:
     def abort(self, reason: str) -> None:
         """Close now, whatever waits to be sent."""
         self._end(reason)
+
+    def abort_over_limit(self, reason: str) -> None:
+        """Like `abort`, for a client that exceeded a limit; the reason is logged as a warning."""
+        self._end(reason, level=logging.WARNING)
 
     @property
     def is_waited_for(self) -> bool:

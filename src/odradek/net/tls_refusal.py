@@ -32,6 +32,10 @@ _SENTENCES: Final[Mapping[str, str]] = {
 }
 
 
+class TlsFailure(ConnectionError):
+    """One side rejected the other. A peer that just closes the connection, as TCP health checks do, is not such a failure."""
+
+
 def clock_hint(error: ssl.SSLCertVerificationError) -> str:
     """What else may be wrong where a certificate is not valid now."""
     return "; if it should be, compare the clocks of both machines" if error.verify_code in _NOT_NOW else ""
@@ -40,8 +44,8 @@ def clock_hint(error: ssl.SSLCertVerificationError) -> str:
 def refusal_of(error: ssl.SSLError) -> ConnectionError:
     """The error that a transport logs."""
     if isinstance(error, ssl.SSLCertVerificationError):
-        return ConnectionError(f"the certificate of the peer is not accepted: {error.verify_message}{clock_hint(error)}")
+        return TlsFailure(f"the certificate of the peer is not accepted: {error.verify_message}{clock_hint(error)}")
     if isinstance(error, ssl.SSLEOFError):
         return ConnectionError("the peer ended the connection before TLS was agreed on: it may not accept our certificate")
     reason = error.reason or ""
-    return ConnectionError(f"no TLS: {_SENTENCES.get(reason, reason.lower().replace('_', ' ') or str(error))}")
+    return TlsFailure(f"no TLS: {_SENTENCES.get(reason, reason.lower().replace('_', ' ') or str(error))}")

@@ -17,7 +17,7 @@ UNLIMITED: Final = -1
 class Holder(Protocol):
     """A connection with responses that wait."""
 
-    def abort(self, reason: str) -> None: ...
+    def abort_over_limit(self, reason: str) -> None: ...
 
 
 @final
@@ -40,4 +40,6 @@ class UnsentResponses:
         while 0 <= self.size_max < self.size:
             greediest = max(self._sizes, key=self._sizes.__getitem__)
             self.size -= self._sizes.pop(greediest)
-            greediest.abort(f"its client does not read {self.size_max} bytes of responses, with others: odradek.unsent.responses.max.bytes")
+            greediest.abort_over_limit(
+                f"its client does not read {self.size_max} bytes of responses, with others: odradek.unsent.responses.max.bytes"
+            )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ssl
 from http.client import HTTPException
 from typing import Final
 
@@ -16,7 +17,7 @@ FORWARDED: Final = "X-Forward"
 HANDED_ON: Final = ("content-type", "accept", "authorization", "confluent-accept-unknown-properties")
 
 
-async def forwarded(request: Request, url: str) -> Reply:
+async def forwarded(request: Request, url: str, tls: ssl.SSLContext | None = None) -> Reply:
     """The leader's response.
 
     Raises:
@@ -30,6 +31,6 @@ async def forwarded(request: Request, url: str) -> Reply:
     target = request.scope["path"] + (f"?{query}" if query else "")
     body: bytes = getattr(request.state, "body", b"")
     try:
-        return await exchanged(url, request.method, target, body, headers)
+        return await exchanged(url, request.method, target, body, headers, tls=tls)
     except (OSError, HTTPException) as error:
         raise Refusal(Code.FORWARDING_FAILED, f"Error while forwarding the request to the leader at {url}: {error}") from error

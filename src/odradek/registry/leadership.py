@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import ssl
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, replace
 from typing import Final, final
@@ -42,14 +43,17 @@ class ElectionSettings:
     session_s: float = 10.0
     # How long a request waits for a leader to be elected.
     wait_s: float = 15.0
+    # Verifies the leader's certificate when a write is forwarded; None uses the system's certificate authorities.
+    leader_tls: ssl.SSLContext | None = None
 
 
 @final
 class LedElsewhere(Exception):
     """Another registry writes; `url` is its address."""
 
-    def __init__(self, url: str, catch_up: Callable[[], Awaitable[None]]) -> None:
+    def __init__(self, url: str, catch_up: Callable[[], Awaitable[None]], tls: ssl.SSLContext | None = None) -> None:
         super().__init__(url)
+        self.tls = tls
         self.url = url
         self.catch_up = catch_up
 
@@ -118,7 +122,7 @@ class Leadership:
             raise Refusal(Code.LEADER_UNKNOWN, "Leader not known: no registry can write now; try again") from None
         if not self._is_elected:
             assert self._leader is not None
-            raise LedElsewhere(self._leader.url, self._catch_up)
+            raise LedElsewhere(self._leader.url, self._catch_up, self._settings.leader_tls)
 
     async def run(self, access: GroupAccess, identity: Identity, settled: Callable[[], Awaitable[None]]) -> None:
         """Be a member until cancelled. `settled` waits for the end of what is being written."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import ssl
 import threading
 from collections.abc import Mapping
 from contextlib import suppress
@@ -25,8 +26,11 @@ async def exchanged(
     *,
     timeout_s: float = TIMEOUT_S,
     handed_on: tuple[str, ...] = (),
+    tls: ssl.SSLContext | None = None,
 ) -> Reply:
     """The response of the server at `url` to a request for `target`, with those of its headers that are `handed_on`.
+
+    `tls` verifies an HTTPS server; by default the system's certificate authorities do.
 
     Raises:
         OSError, HTTPException: it cannot be reached, or is no HTTP server.
@@ -46,7 +50,7 @@ async def exchanged(
     def run() -> None:
         reply, error = None, None
         try:
-            reply = _exchange(url, method, target, body, headers, timeout_s, handed_on)
+            reply = _exchange(url, method, target, body, headers, timeout_s, handed_on, tls)
         except Exception as raised:  # told to whoever waits
             error = raised
         # The loop may end at any moment, and then nobody wants to know.
@@ -59,11 +63,21 @@ async def exchanged(
 
 
 def _exchange(
-    url: str, method: str, target: str, body: bytes, headers: Mapping[str, str], timeout_s: float, handed_on: tuple[str, ...]
+    url: str,
+    method: str,
+    target: str,
+    body: bytes,
+    headers: Mapping[str, str],
+    timeout_s: float,
+    handed_on: tuple[str, ...],
+    tls: ssl.SSLContext | None,
 ) -> Reply:
     address = urlsplit(url)
-    connection_type = HTTPSConnection if address.scheme == "https" else HTTPConnection
-    connection = connection_type(address.hostname or "", address.port, timeout=timeout_s)
+    connection: HTTPConnection
+    if address.scheme == "https":
+        connection = HTTPSConnection(address.hostname or "", address.port, timeout=timeout_s, context=tls)
+    else:
+        connection = HTTPConnection(address.hostname or "", address.port, timeout=timeout_s)
     try:
         connection.request(method, target, body or None, dict(headers))
         response = connection.getresponse()

@@ -21,6 +21,26 @@ _INT16 = Struct(">h")
 _INT32 = Struct(">i")
 
 
+class LimitedFrame(bytes):
+    """A frame with a limit on the objects that decoding it may create. It can be decoded once.
+
+    Array elements and tagged fields count. The limit is checked when a count is read, before anything is allocated.
+    """
+
+    array_max: int
+    entries_left: int
+
+    def spend(self, count: int) -> None:
+        """Raises TooManyEntries if `count` more entries exceed a limit."""
+        self.entries_left -= count
+        if count > self.array_max or self.entries_left < 0:
+            raise TooManyEntries("it has too many entries")
+
+
+class TooManyEntries(ProtocolViolation):
+    """A `LimitedFrame` exceeds its limit."""
+
+
 def _truncated(position: int, size: int, length: int) -> ProtocolViolation:
     return ProtocolViolation(f"{size} bytes announced at {position}, {length - position} are left")
 
@@ -115,6 +135,8 @@ def _check_count(data: bytes, position: int, count: int, element_size_min: int) 
         raise ProtocolViolation(
             f"{count} elements of at least {element_size_min} bytes announced at {position}, {len(data) - position} bytes are left"
         )
+    if type(data) is LimitedFrame:
+        data.spend(count)
 
 
 def read_count(data: bytes, position: int, element_size_min: int) -> tuple[int, int]:
@@ -201,6 +223,8 @@ def read_compact_string_elements(data: bytes, position: int, count: int) -> tupl
 
 def read_tag(data: bytes, position: int) -> tuple[int, int, int]:
     """The number of one tagged field, where its value begins, and where it ends; the end lies inside the data."""
+    if type(data) is LimitedFrame:
+        data.spend(1)
     tag, position = read_unsigned_varint(data, position)
     size, position = read_unsigned_varint(data, position)
     end = position + size

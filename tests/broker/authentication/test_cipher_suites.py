@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from odradek.base.errors import SettingError
-from odradek.broker.authentication.cipher_suites import openssl_name
 from odradek.broker.authentication.tls_contexts import listener_context
 from odradek.config.broker.table import BROKER_SETTINGS
 from odradek.config.settings import Settings
+from odradek.net.cipher_suites import openssl_name
 from tests.support.certificates import Authority
 
 AUTHORITY = Authority()

@@ -20,6 +20,7 @@ from odradek.cli.node.exposure import exposure_notice
 from odradek.cli.node.secured_node import is_secured, reached_by
 from odradek.cli.node.security_folder import SecurityFolder, complete_folder, security_folder_of
 from odradek.cli.problems import CommandFailed
+from odradek.config.broker.security_settings import STANDARD_AUTHORIZER
 from odradek.config.broker.table import BROKER_SETTINGS
 from odradek.config.settings import Settings
 
@@ -100,7 +101,10 @@ def test_node_goes_on_with_logins_while_their_folder_is_there(tmp_path: Path) ->
     files = {path.name: path.read_bytes() for path in folder.directory.iterdir()}
 
     assert is_secured(open_node, data, is_asked=False)
-    assert not is_secured({"listeners": "SASL_SSL://localhost:9092"}, data, is_asked=False)
+    own = {"listeners": "SASL_SSL://localhost:9092", "authorizer.class.name": STANDARD_AUTHORIZER}
+    assert not is_secured(own, data, is_asked=False)
+    assert is_secured(own | {"authorizer.class.name": ""}, data, is_asked=False)
+    assert is_secured(own | {"listeners": "SASL_SSL://localhost:9092,PLAINTEXT://localhost:9093"}, data, is_asked=False)
     assert complete_folder(folder, ["localhost"]) == made
     assert {path.name: path.read_bytes() for path in folder.directory.iterdir()} == files
     assert {name for name in files if stat.S_IMODE((folder.directory / name).stat().st_mode) != 0o600} == {"certificate.pem"}
@@ -137,3 +141,25 @@ def test_node_without_the_folder_of_its_cluster_is_told_where_to_get_it(tmp_path
     err = capsys.readouterr().err
     assert f"{tmp_path}/data.security is missing" in err
     assert "scp -r" in err
+
+
+@pytest.mark.parametrize("setting", ["ssl.keystore.location=own.pem", "sasl.enabled.mechanisms=SCRAM-SHA-512", "ssl.keystore.type=PKCS12"])
+def test_secured_node_does_not_restart_in_plaintext(tmp_path: Path, capsys: pytest.CaptureFixture[str], setting: str) -> None:
+    complete_folder(security_folder_of(tmp_path / "data"), ["localhost"])
+
+    assert main(["up", "--data", str(tmp_path / "data"), "--port", "0", "--set", setting]) == 2
+    assert f"{setting.partition('=')[0]} conflicts" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("option", ["--registry-port", "--connect-port"])
+def test_registry_and_connect_need_users_on_a_node_with_acls(tmp_path: Path, capsys: pytest.CaptureFixture[str], option: str) -> None:
+    command = ["up", "--data", str(tmp_path / "data"), "--port", "0", "--set", f"authorizer.class.name={STANDARD_AUTHORIZER}"]
+
+    assert main([*command, option, "0"]) == 2
+    assert "need --users" in capsys.readouterr().err
+
+
+def test_open_controller_listener_is_reported() -> None:
+    given = {"listeners": "SASL_SSL://:9092,CONTROLLER://:9093", "controller.listener.names": "CONTROLLER"}
+
+    assert "listener CONTROLLER" in str(exposure_notice(Settings.of(BROKER_SETTINGS, given)))

@@ -59,3 +59,11 @@ def test_signed_token_is_not_taken_for_an_unsigned_one(text: str) -> None:
 
 def test_message_that_is_no_token_is_refused() -> None:
     assert isinstance(BearerExchange(unsigned_claims, TokenRules()).step(b"\0anna\0secret", NOW_MS), Rejected)
+
+
+@pytest.mark.timeout(20)
+def test_long_malformed_message_is_rejected_in_linear_time() -> None:
+    # Quadratic parsing takes hours for this size.
+    message = b"n,,\x01" + b"auth=Bearer a\x01" * 500_000 + b"x"
+
+    assert isinstance(BearerExchange(unsigned_claims, TokenRules()).step(message, NOW_MS), Rejected)

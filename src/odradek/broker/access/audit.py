@@ -1,12 +1,13 @@
-"""The audit of a node: who did what to which resource from where, and whether he might, as a JSON object a line.
+"""The audit log: one JSON object per line for each authorization decision that `security.audit` selects.
 
-Lines gather for a moment and are written together: to a file, which is opened anew each time so that it can be rotated, and to a topic, as
-clients do it. Nobody waits for either. What could not be written is counted, and the next line says how many are missing.
+Lines are batched and written to a file, which is reopened each time so that it can be rotated, and to a topic. No request waits for
+either. Lines that could not be written are counted, and the next batch reports their number.
 """
 
 from __future__ import annotations
 
 import asyncio
+import itertools
 import json
 import logging
 import os
@@ -24,13 +25,16 @@ from odradek.security.audit import AuditChoice
 from odradek.security.sentences import sentence
 
 if TYPE_CHECKING:
-    from odradek.broker.access.permissions import AccessEvent
+    from odradek.broker.access.permissions import Access, AccessEvent
 
 log = logging.getLogger("odradek.audit")
 
 # What gathers while the disk or the topic takes its time.
 LINES_MAX: Final = 10_000
 PAUSE_S: Final = 0.2
+ROUNDS_PER_CACHE_CLEAR: Final = 5
+# Clients choose names and client ids of up to 32 kB. A valid topic name is never truncated.
+NAME_LENGTH_MAX: Final = 512
 # Readable for the node's user alone: it names everybody.
 FILE_MODE: Final = 0o600
 
@@ -41,7 +45,7 @@ Publish = Callable[[str, list[bytes]], Awaitable[None]]
 class AuditTrail:
     """Takes the verdicts of `Access`, and writes them."""
 
-    __slots__ = ("_choice", "_clock", "_file", "_has_failed", "_lines", "_node_id", "_pool", "_publish", "_topic")
+    __slots__ = ("_access", "_choice", "_clock", "_file", "_has_failed", "_lines", "_node_id", "_pool", "_publish", "_topic")
 
     def __init__(self, settings: Settings, clock: Clock, pool: Executor, publish: Publish) -> None:
         """`publish` writes values to a topic; it raises OSError where they are not there for certain."""
@@ -54,11 +58,18 @@ class AuditTrail:
         self._publish = publish
         self._lines: list[bytes] = []
         self._has_failed = False
+        self._access: Access | None = None
+
+    def watch(self, access: Access) -> None:
+        """Record the decisions of `access`."""
+        self._access = access
+        access.on_event = self.note
 
     def note(self, event: AccessEvent) -> None:
         """Keep a verdict, if it is one that the audit has."""
         identity = event.identity
-        action = (identity.principal, identity.host, event.operation, event.resource, event.name)
+        name = _shortened(event.name)
+        action = (identity.principal, identity.host, event.operation, event.resource, name)
         is_own = event.resource is ResourceKind.TOPIC and event.name == self._topic and event.verdict.is_allowed
         if is_own or not self._choice.takes(action, is_allowed=event.verdict.is_allowed, now_ms=self._clock.monotonic_ms()):
             return
@@ -70,11 +81,11 @@ class AuditTrail:
             principal=identity.principal,
             host=identity.host,
             listener=identity.listener_name,
-            client_id=event.client_id,
+            client_id=event.client_id and _shortened(event.client_id),
             request=event.api,
             operation=event.operation.name,
             resource=event.resource.name,
-            name=None if event.resource is ResourceKind.CLUSTER and event.name == CLUSTER_NAME else event.name,
+            name=None if event.resource is ResourceKind.CLUSTER and event.name == CLUSTER_NAME else name,
             allowed=event.verdict.is_allowed,
             reason=event.verdict.reason.value,
             entry=None if entry is None else sentence(entry),
@@ -82,8 +93,11 @@ class AuditTrail:
 
     async def run(self) -> None:
         """Write what has gathered, again and again."""
-        while True:
+        for round_number in itertools.count(1):
             await asyncio.sleep(PAUSE_S)
+            if self._access is not None and round_number % ROUNDS_PER_CACHE_CLEAR == 0:
+                # Cached decisions do not reach the audit log, so a steady producer or consumer would appear only once.
+                self._access.clear_cache()
             if self._lines:
                 await self._write()
 
@@ -118,6 +132,10 @@ class AuditTrail:
         told = {name: value for name, value in fields.items() if value is not None}
         line = json.dumps({"time": moment.replace("+00:00", "Z"), "node": self._node_id, **told}, ensure_ascii=False)
         self._lines.append(line.encode("utf-8", "backslashreplace") + b"\n")
+
+
+def _shortened(text: str) -> str:
+    return text if len(text) <= NAME_LENGTH_MAX else f"{text[:NAME_LENGTH_MAX]}..."
 
 
 def _append(path: str, data: bytes) -> None:

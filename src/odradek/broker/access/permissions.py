@@ -1,9 +1,8 @@
-"""Who may do what on this node: the entries of the metadata log, and what was found out by them about clients that come again and again.
+"""Authorization on one node: the ACLs from the metadata log, and a cache of decisions for Produce and Fetch.
 
-A node without an authorizer has no `Access`, and nothing asks. Verdicts about reading and writing topics are kept by client and topic,
-because every fetch and every produce needs them; they are forgotten as soon as an entry changes. All others are found anew each time.
-
-Until the metadata log was read, super users alone may do anything.
+A node without an authorizer has no `Access`. Only permissions for existing topics are cached, so a client cannot fill the cache with names
+that it makes up, and every denial reaches the audit log. The cache is cleared when an ACL changes, when it is full, and regularly while
+the audit log is on. Until the metadata log has been read, only super users are allowed anything.
 
 mypyc compiles this module; it also runs as it stands.
 """
@@ -18,15 +17,15 @@ from odradek.protocol.apis import API_BY_KEY
 from odradek.security.acl import CLUSTER_NAME, Acl, AclOperation, ResourceKind
 from odradek.security.authorizer import Authorizer, Reason, Verdict
 from odradek.security.client_identity import ClientIdentity
+from odradek.wire.frame_cursor import text_of
 
 if TYPE_CHECKING:
     from odradek.broker.requests.context import RequestContext
     from odradek.metadata.delta import MetadataDelta
     from odradek.metadata.image import MetadataImage
 
-# Clients and their topics that are remembered; with one more all are forgotten, and found out again.
-CLIENTS_MAX: Final = 10_000
-TOPICS_MAX: Final = 10_000
+# The most clients and permissions that are cached, all together.
+CACHED_MAX: Final = 100_000
 
 _NOT_READY: Final = Verdict(False, Reason.NO_ENTRY)
 _READ: Final = AclOperation.READ
@@ -68,34 +67,31 @@ class TopicRights:
     def __init__(self, access: Access, identity: ClientIdentity) -> None:
         self._access = access
         self._identity = identity
-        self._readable: dict[str, bool] = {}
-        # By the name in UTF-8, as it stands in the request; and by the id.
-        self._writable: dict[bytes, bool] = {}
-        self._writable_by_id: dict[bytes, bool] = {}
+        self._readable: set[str] = set()
+        # Names in UTF-8, as they appear in the request.
+        self._writable: set[bytes] = set()
+        self._writable_by_id: set[bytes] = set()
 
     def may_read(self, topic: str, client_id: str | None) -> bool:
         """Whether the client may fetch records of `topic`."""
-        is_allowed = self._readable.get(topic)
-        if is_allowed is None or not is_allowed:
-            # A refusal is found again each time, so that the audit has each one.
-            is_allowed = self._access.decide(self._identity, client_id, "Fetch", _READ, _TOPIC, topic)
-            if len(self._readable) >= TOPICS_MAX:
-                self._readable.clear()
-            self._readable[topic] = is_allowed
+        if topic in self._readable:
+            return True
+        is_allowed = self._access.decide(self._identity, client_id, "Fetch", _READ, _TOPIC, topic)
+        if is_allowed and self._access.reserve_cache_entry(topic):
+            self._readable.add(topic)
         return is_allowed
 
     def may_write(self, topic: bytes, client_id: str | None, is_id: bool) -> bool:
-        """Whether the client may produce to `topic`. There is nothing to decide about an id that nobody knows."""
+        """Whether the client may produce to `topic`. An unknown id passes, and is rejected later as unknown."""
         known = self._writable_by_id if is_id else self._writable
-        is_allowed = known.get(topic)
-        if is_allowed is None or not is_allowed:
-            name = self._access.topic_name(topic) if is_id else topic.decode()
-            if name is None:
-                return True
-            is_allowed = self._access.decide(self._identity, client_id, "Produce", _WRITE, _TOPIC, name)
-            if len(known) >= TOPICS_MAX:
-                known.clear()
-            known[topic] = is_allowed
+        if topic in known:
+            return True
+        name = self._access.topic_name(topic) if is_id else text_of(topic)
+        if name is None:
+            return True
+        is_allowed = self._access.decide(self._identity, client_id, "Produce", _WRITE, _TOPIC, name)
+        if is_allowed and self._access.reserve_cache_entry(name):
+            known.add(topic)
         return is_allowed
 
 
@@ -103,7 +99,7 @@ class TopicRights:
 class Access:
     """The access control of one node."""
 
-    __slots__ = ("_acl_by_id", "_authorizer", "_image", "_is_ready", "_rights_by_client", "_super_users", "on_event")
+    __slots__ = ("_acl_by_id", "_authorizer", "_cached_count", "_image", "_is_ready", "_rights_by_client", "_super_users", "on_event")
 
     def __init__(self, super_users: frozenset[str], is_open_without_entries: bool) -> None:
         """`is_open_without_entries` is the setting `allow.everyone.if.no.acl.found`."""
@@ -113,6 +109,7 @@ class Access:
         self._image: MetadataImage | None = None
         self._is_ready = False
         self._rights_by_client: dict[tuple[str, str], TopicRights] = {}
+        self._cached_count = 0
         # Hears of each verdict that was not kept from before; None where nobody listens.
         self.on_event: Callable[[AccessEvent], None] | None = None
 
@@ -131,15 +128,31 @@ class Access:
             if acl is not None:
                 self._acl_by_id[new] = acl
                 self._authorizer.add(acl)
+        self.clear_cache()
+
+    def clear_cache(self) -> None:
+        """Decide the next Produce and Fetch of every client again."""
         self._rights_by_client.clear()
+        self._cached_count = 0
+
+    def reserve_cache_entry(self, topic: str) -> bool:
+        """Whether a permission for `topic` may be cached. If so, it counts towards `CACHED_MAX`."""
+        if self._image is None or topic not in self._image.topics.by_name:
+            return False
+        self._count_cache_entry()
+        return True
+
+    def _count_cache_entry(self) -> None:
+        if self._cached_count >= CACHED_MAX:
+            self.clear_cache()
+        self._cached_count += 1
 
     def of_topics(self, identity: ClientIdentity) -> TopicRights:
         """What a client may do with topics, as of now."""
         key = (identity.principal, identity.host)
         rights = self._rights_by_client.get(key)
         if rights is None:
-            if len(self._rights_by_client) >= CLIENTS_MAX:
-                self._rights_by_client.clear()
+            self._count_cache_entry()
             rights = self._rights_by_client[key] = TopicRights(self, identity)
         return rights
 
@@ -157,6 +170,12 @@ class Access:
     def suffices(self, context: RequestContext, operation: AclOperation, resource: ResourceKind, name: str = CLUSTER_NAME) -> bool:
         """As `may`, where another right would do as well: the audit does not hear that this one is missing."""
         return self.can(context, operation, resource, name) and self.may(context, operation, resource, name)
+
+    def audit_cluster_permission(self, context: RequestContext, operation: AclOperation, resource: ResourceKind, names: list[str]) -> None:
+        """Record the resources that a request names when a permission on the cluster covers all of them."""
+        verdict = self._verdict(context.identity, operation, ResourceKind.CLUSTER, CLUSTER_NAME)
+        for name in names:
+            self._tell(context.identity, context.client_id, _api_name(context.api_key), operation, resource, name, verdict)
 
     def can(self, context: RequestContext, operation: AclOperation, resource: ResourceKind, name: str = CLUSTER_NAME) -> bool:
         """As `may`, where nothing is refused for it: what a client is told of, and which of its rights it is told."""

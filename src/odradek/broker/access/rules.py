@@ -88,7 +88,9 @@ RULES: Final[Mapping[int, Rule]] = {
         each="CREATE TOPIC topics.name", instead="CREATE CLUSTER", by_handler="DESCRIBE_CONFIGS TOPIC for the settings in the response"
     ),
     api_keys.DELETE_TOPICS: _rule(
-        each="DELETE TOPIC topics", instead="DELETE CLUSTER", by_handler="DESCRIBE TOPIC for the name behind an id"
+        each="DELETE TOPIC topics",
+        instead="DELETE CLUSTER",
+        by_handler="DESCRIBE TOPIC for one given by name, and for the name behind an id",
     ),
     api_keys.DELETE_RECORDS: _rule(each="DELETE TOPIC topics.name"),
     api_keys.INIT_PRODUCER_ID: _rule(
@@ -145,7 +147,7 @@ RULES: Final[Mapping[int, Rule]] = {
     api_keys.LIST_TRANSACTIONS: _rule(shown="DESCRIBE TRANSACTIONAL_ID transaction_states.transactional_id"),
     api_keys.ALLOCATE_PRODUCER_IDS: _BETWEEN_NODES,
     api_keys.CONSUMER_GROUP_HEARTBEAT: _rule("READ GROUP group_id", by_handler="DESCRIBE TOPIC for all that are subscribed to by name"),
-    api_keys.CONSUMER_GROUP_DESCRIBE: _rule(each="DESCRIBE GROUP group_ids", by_handler="DESCRIBE TOPIC for all of a group"),
+    api_keys.CONSUMER_GROUP_DESCRIBE: _rule(each="DESCRIBE GROUP group_ids", by_handler="DESCRIBE TOPIC for all that are assigned"),
     api_keys.CONTROLLER_REGISTRATION: _BETWEEN_NODES,
     api_keys.GET_TELEMETRY_SUBSCRIPTIONS: _EVERYBODY,
     api_keys.PUSH_TELEMETRY: _EVERYBODY,

@@ -14,6 +14,7 @@ from odradek.broker.authentication.own_clients import own_client_settings
 from odradek.broker.authentication.sasl_gate import Doorkeeper
 from odradek.broker.authentication.tls_contexts import TlsContexts, listener_context
 from odradek.config.broker.listeners import listeners
+from odradek.config.broker.security_support import is_security_name
 from odradek.config.settings import Settings
 from odradek.metadata.image import MetadataImage
 from odradek.net.listener import FrameDispatcher
@@ -35,7 +36,7 @@ class Entrance:
         readiness: Readiness,
     ) -> None:
         """Raises SettingError where what the listeners of others want is not set."""
-        self.to_controllers, self.to_brokers = node_networks(network, readiness, settings_now)
+        self.to_controllers, self.to_brokers = node_networks(network, readiness, settings_now, clock)
         self.tls_of = TlsContexts(settings_now, clock).terms_of
         self._settings = settings = settings_now()
         self._settings_now = settings_now
@@ -79,4 +80,4 @@ class Entrance:
 
 
 def _of_security(settings: Settings) -> dict[str, str]:
-    return {name: text for name, text in settings.given.items() if ".ssl." in f".{name}" or ".sasl." in f".{name}"}
+    return {name: text for name, text in settings.given.items() if is_security_name(name)}

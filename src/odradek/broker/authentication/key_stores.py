@@ -6,7 +6,6 @@ Java's own format (JKS) is one that only Java reads: the refusal has the command
 from __future__ import annotations
 
 import os
-import re
 import ssl
 import tempfile
 from dataclasses import dataclass
@@ -27,13 +26,12 @@ from odradek.config.broker.table import (
 )
 from odradek.config.setting import Setting
 from odradek.config.settings import Settings
+from odradek.security.pem import certificates_in, private_key_in
 
 _TYPES: Final = ("PEM", "PKCS12", "JKS")
 _JKS_MAGIC: Final = (b"\xfe\xed\xfe\xed", b"\xce\xce\xce\xce")
 _PKCS12_MAGIC: Final = b"\x30"
 _PEM_MARK: Final = "-----BEGIN "
-_CERTIFICATE: Final = re.compile(r"-----BEGIN CERTIFICATE-----.*?-----END CERTIFICATE-----", re.DOTALL)
-_KEY: Final = re.compile(r"-----BEGIN [A-Z ]*PRIVATE KEY-----.*?-----END [A-Z ]*PRIVATE KEY-----", re.DOTALL)
 
 
 @final
@@ -81,12 +79,16 @@ def key_store(settings: Settings, listener_name: str) -> KeyStore | None:
     key_password = settings.of_listener(listener_name, SSL_KEY_PASSWORD)
     path = settings.of_listener(listener_name, SSL_KEYSTORE_LOCATION)
     kind = _kind(settings.of_listener(listener_name, SSL_KEYSTORE_TYPE), SSL_KEYSTORE_TYPE)
-    if path is not None:
+    key = settings.of_listener(listener_name, SSL_KEYSTORE_KEY) or None
+    chain = settings.of_listener(listener_name, SSL_KEYSTORE_CERTIFICATE_CHAIN) or None
+    if key is None and chain is None:
         store_password = settings.of_listener(listener_name, SSL_KEYSTORE_PASSWORD)
-        return _read(path, SSL_KEYSTORE_LOCATION, kind, store_password, key_password)
-    key = settings.of_listener(listener_name, SSL_KEYSTORE_KEY)
-    chain = settings.of_listener(listener_name, SSL_KEYSTORE_CERTIFICATE_CHAIN)
-    return None if key is None or chain is None else KeyStore(chain, key, key_password, "")
+        return _read(path, SSL_KEYSTORE_LOCATION, kind, store_password, key_password) if path else None
+    if path:
+        raise SettingError(_both(listener_name, SSL_KEYSTORE_LOCATION, SSL_KEYSTORE_KEY if key else SSL_KEYSTORE_CERTIFICATE_CHAIN))
+    if key is None or chain is None:
+        raise SettingError(f"Listener {listener_name} needs both {SSL_KEYSTORE_KEY.name} and {SSL_KEYSTORE_CERTIFICATE_CHAIN.name}")
+    return KeyStore(_inline_certificates(chain, SSL_KEYSTORE_CERTIFICATE_CHAIN), private_key_in(key), key_password, "")
 
 
 def trust_store(settings: Settings, listener_name: str) -> KeyStore | None:
@@ -97,10 +99,24 @@ def trust_store(settings: Settings, listener_name: str) -> KeyStore | None:
     """
     path = settings.of_listener(listener_name, SSL_TRUSTSTORE_LOCATION)
     kind = _kind(settings.of_listener(listener_name, SSL_TRUSTSTORE_TYPE), SSL_TRUSTSTORE_TYPE)
-    if path is not None:
-        return _read(path, SSL_TRUSTSTORE_LOCATION, kind, settings.of_listener(listener_name, SSL_TRUSTSTORE_PASSWORD), None)
     text = settings.of_listener(listener_name, SSL_TRUSTSTORE_CERTIFICATES)
-    return None if text is None else KeyStore(text, "", None, "")
+    if path and text:
+        raise SettingError(_both(listener_name, SSL_TRUSTSTORE_LOCATION, SSL_TRUSTSTORE_CERTIFICATES))
+    if path:
+        return _read(path, SSL_TRUSTSTORE_LOCATION, kind, settings.of_listener(listener_name, SSL_TRUSTSTORE_PASSWORD), None)
+    # An empty value is an error: it must not fall back to the system's certificate authorities.
+    return None if path is None and text is None else KeyStore(_inline_certificates(text or "", SSL_TRUSTSTORE_CERTIFICATES), "", None, "")
+
+
+def _both(listener_name: str, location: Setting[str | None], inline: Setting[str | None]) -> str:
+    return f"Listener {listener_name} has both {location.name} and {inline.name}; remove one, or set it to an empty value for this listener"
+
+
+def _inline_certificates(text: str, setting: Setting[str | None]) -> str:
+    certificates = certificates_in(text)
+    if not certificates:
+        raise SettingError(f"{setting.name} has no certificate in PEM format")
+    return certificates
 
 
 def _kind(text: str, setting: Setting[str]) -> str:
@@ -117,10 +133,10 @@ def _read(path: str, setting: Setting[str | None], kind: str, store_password: st
         raise SettingError(f"{setting.name}={path} cannot be read: {(error.strerror or str(error)).lower()}") from error
     text = data.decode("utf-8-sig", "replace")
     if _PEM_MARK in text:
-        certificates, key = "\n".join(_CERTIFICATE.findall(text)), _KEY.search(text)
+        certificates = certificates_in(text)
         if not certificates:
             raise SettingError(f"{setting.name}={path} has no certificate")
-        return KeyStore(certificates, key[0] if key else "", key_password, path)
+        return KeyStore(certificates, private_key_in(text), key_password, path)
     if data.startswith(_JKS_MAGIC):
         raise SettingError(
             f"{setting.name}={path} is a Java keystore (JKS), which only Java reads. Convert it: "

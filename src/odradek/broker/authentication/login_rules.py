@@ -1,4 +1,4 @@
-"""How clients log in at each listener, from the node's settings: `sasl.enabled.mechanisms`, and what each mechanism compares with."""
+"""Builds each listener's SASL mechanisms from `sasl.enabled.mechanisms` and the settings of each mechanism."""
 
 from __future__ import annotations
 
@@ -10,25 +10,18 @@ from typing import Final, final
 
 from odradek.base.clock import Clock
 from odradek.base.errors import Misuse, SettingError
+from odradek.broker.authentication.login_modules import jaas_name, login_options
 from odradek.broker.authentication.sasl_gate import LoginRules
+from odradek.broker.authentication.token_validation import OAUTHBEARER, TokenValidators
 from odradek.config.broker.listeners import security_protocols
 from odradek.config.broker.table import (
     CONNECTION_FAILED_AUTHENTICATION_DELAY_MS,
     CONNECTIONS_MAX_REAUTH_MS,
     SASL_ENABLED_MECHANISMS,
-    SASL_JAAS_CONFIG,
     SASL_KERBEROS_PRINCIPAL_TO_LOCAL_RULES,
-    SASL_OAUTHBEARER_CLOCK_SKEW_SECONDS,
-    SASL_OAUTHBEARER_EXPECTED_AUDIENCE,
-    SASL_OAUTHBEARER_EXPECTED_ISSUER,
-    SASL_OAUTHBEARER_JWKS_ENDPOINT_REFRESH_MS,
-    SASL_OAUTHBEARER_JWKS_ENDPOINT_URL,
-    SASL_OAUTHBEARER_SUB_CLAIM_NAME,
     SOCKET_REQUEST_MAX_BYTES,
 )
-from odradek.config.settings import LISTENER_PREFIX, Settings
-from odradek.security.jaas import LoginModule, parse_login_module
-from odradek.security.sasl.bearer import BearerExchange, Claims, TokenRules, unsigned_claims
+from odradek.config.settings import Settings
 from odradek.security.sasl.exchange import Mechanism
 from odradek.security.sasl.plain import PlainExchange, passwords_of
 from odradek.security.sasl.scram import ScramExchange, TokenCredential
@@ -37,7 +30,6 @@ from odradek.security.sasl.scram_credential import DIGEST_BY_MECHANISM, ScramCre
 log = logging.getLogger("odradek.broker.authentication")
 
 PLAIN: Final = "PLAIN"
-OAUTHBEARER: Final = "OAUTHBEARER"
 GSSAPI: Final = "GSSAPI"
 SUPPORTED: Final = (PLAIN, *DIGEST_BY_MECHANISM, OAUTHBEARER, GSSAPI)
 SECRET_SIZE: Final = 32
@@ -46,8 +38,6 @@ SECRET_SIZE: Final = 32
 FindCredential = Callable[[str, str], ScramCredential | None]
 # The same for a delegation token, by its id.
 FindToken = Callable[[str, str], TokenCredential | None]
-# What a token says, once its signature was checked.
-ClaimsOf = Callable[[str], Claims]
 
 
 @final
@@ -55,15 +45,13 @@ class ListenerLogins:
     """The rules of every listener, made anew when the settings have changed. `settings_now` has them as they are."""
 
     __slots__ = (
-        "_claims_of",
-        "_clock",
         "_find_credential",
         "_find_token",
-        "_in_background",
         "_rules_before",
         "_rules_by_listener",
         "_settings",
         "_settings_now",
+        "_validators",
     )
 
     def __init__(
@@ -75,9 +63,7 @@ class ListenerLogins:
         in_background: Callable[[Callable[[], None]], object],
     ) -> None:
         """`in_background` runs what may take seconds."""
-        self._clock = clock
-        self._in_background = in_background
-        self._claims_of: ClaimsOf | None = None
+        self._validators = TokenValidators(clock, in_background)
         self._find_credential = find_credential
         self._find_token = find_token
         self._settings_now = settings_now
@@ -113,26 +99,11 @@ class ListenerLogins:
         return rules
 
     def _rules(self, settings: Settings, listener_name: str) -> LoginRules | None:
-        return login_rules(settings, listener_name, self._find_credential, self._find_token, lambda: self._token_check(settings))
-
-    def _token_check(self, settings: Settings) -> ClaimsOf:
-        """Made once, because it fetches keys and its settings do not change."""
-        if self._claims_of is None:
-            url = settings[SASL_OAUTHBEARER_JWKS_ENDPOINT_URL]
-            if url is None:
-                log.warning("OAUTHBEARER takes tokens that nobody has signed")
-                self._claims_of = unsigned_claims
-            else:
-                # A node without tokens does not load what fetches keys.
-                from odradek.broker.authentication.token_keys import TokenKeys
-
-                refresh_ms = settings[SASL_OAUTHBEARER_JWKS_ENDPOINT_REFRESH_MS]
-                self._claims_of = TokenKeys(url, refresh_ms, self._clock, self._in_background).claims_of
-        return self._claims_of
+        return login_rules(settings, listener_name, self._find_credential, self._find_token, self._validators)
 
 
 def login_rules(
-    settings: Settings, listener_name: str, find_credential: FindCredential, find_token: FindToken, token_check: Callable[[], ClaimsOf]
+    settings: Settings, listener_name: str, find_credential: FindCredential, find_token: FindToken, validators: TokenValidators
 ) -> LoginRules | None:
     """The rules of one listener; None where clients do not log in.
 
@@ -144,7 +115,7 @@ def login_rules(
     names = [name.upper() for name in settings.of_listener(listener_name, SASL_ENABLED_MECHANISMS)]
     sessions = {name: settings.of_listener(listener_name, CONNECTIONS_MAX_REAUTH_MS, name) for name in names}
     return LoginRules(
-        mechanisms={name: _mechanism(settings, listener_name, name, find_credential, find_token, token_check) for name in names},
+        mechanisms={name: _mechanism(settings, listener_name, name, find_credential, find_token, validators) for name in names},
         session_ms_max={name: lifetime_ms for name, lifetime_ms in sessions.items() if lifetime_ms > 0},
         failure_delay_ms=settings[CONNECTION_FAILED_AUTHENTICATION_DELAY_MS],
         frame_size_max=settings[SOCKET_REQUEST_MAX_BYTES],
@@ -157,28 +128,27 @@ def _mechanism(
     name: str,
     find_credential: FindCredential,
     find_token: FindToken,
-    token_check: Callable[[], ClaimsOf],
+    validators: TokenValidators,
 ) -> Mechanism:
     if name not in SUPPORTED:
         raise SettingError(
             f"Invalid value {name} for configuration {SASL_ENABLED_MECHANISMS.name}: listener {listener_name} cannot offer it; "
             f"there are {', '.join(SUPPORTED)}"
         )
-    module = _login_module(settings, listener_name, name)
+    options = login_options(settings, listener_name, name)
     if name in DIGEST_BY_MECHANISM:
         secret = secrets.token_bytes(SECRET_SIZE)
         users, tokens = partial(find_credential, name), partial(find_token, name)
         return lambda: ScramExchange(name, users, secrets.token_urlsafe(SECRET_SIZE), secret, tokens)
     if name == OAUTHBEARER:
-        claims_of, rules = token_check(), _token_rules(settings)
-        return lambda: BearerExchange(claims_of, rules)
+        return validators.mechanism(settings, listener_name)
     if name == GSSAPI:
-        return _kerberos(settings, listener_name, module.options if module is not None else {})
-    passwords = passwords_of(module.options if module is not None else {})
+        return _kerberos(settings, listener_name, options)
+    passwords = passwords_of(options)
     if not passwords:
         raise SettingError(
             f"Nobody can log in by PLAIN at listener {listener_name}: give each user a password with "
-            f'{_jaas_name(listener_name, name)}=PlainLoginModule required user_anna="...";'
+            f'{jaas_name(listener_name, name)}=PlainLoginModule required user_anna="...";'
         )
     return lambda: PlainExchange(passwords)
 
@@ -193,7 +163,7 @@ def _kerberos(settings: Settings, listener_name: str, options: Mapping[str, str]
         service, realm = KerberosService(Keytab.named_in(options)), default_realm()
     except Misuse as error:
         raise SettingError(
-            f"Nobody can log in by GSSAPI at listener {listener_name}: {error}. {_jaas_name(listener_name, GSSAPI)} names a keytab, as in: "
+            f"Nobody can log in by GSSAPI at listener {listener_name}: {error}. {jaas_name(listener_name, GSSAPI)} names a keytab, as in: "
             'Krb5LoginModule required useKeyTab=true keyTab="..." principal="kafka/HOST@REALM";'
         ) from error
     try:
@@ -201,26 +171,3 @@ def _kerberos(settings: Settings, listener_name: str, options: Mapping[str, str]
     except Misuse as error:
         raise SettingError(f"Invalid value for configuration {SASL_KERBEROS_PRINCIPAL_TO_LOCAL_RULES.name}: {error}") from error
     return lambda: KerberosExchange(service.begin, names)
-
-
-def _token_rules(settings: Settings) -> TokenRules:
-    return TokenRules(
-        user_claim=settings[SASL_OAUTHBEARER_SUB_CLAIM_NAME],
-        issuer=settings[SASL_OAUTHBEARER_EXPECTED_ISSUER],
-        audiences=frozenset(settings[SASL_OAUTHBEARER_EXPECTED_AUDIENCE]),
-        clock_skew_ms=settings[SASL_OAUTHBEARER_CLOCK_SKEW_SECONDS] * 1000,
-    )
-
-
-def _login_module(settings: Settings, listener_name: str, mechanism: str) -> LoginModule | None:
-    text = settings.of_listener(listener_name, SASL_JAAS_CONFIG, mechanism)
-    if text is None:
-        return None
-    try:
-        return parse_login_module(text)
-    except Misuse as error:
-        raise SettingError(f"Invalid value [hidden] for configuration {_jaas_name(listener_name, mechanism)}: {error}") from error
-
-
-def _jaas_name(listener_name: str, mechanism: str) -> str:
-    return f"{LISTENER_PREFIX}{listener_name.lower()}.{mechanism.lower()}.{SASL_JAAS_CONFIG.name}"

@@ -1,7 +1,7 @@
-"""Connections of this node to others where their listeners want TLS or a login: a network whose connections are ready for requests.
+"""Connections from this node to listeners of other nodes that require TLS or SASL. They are ready for requests when they are returned.
 
-One for the listeners of brokers and one for those of controllers, because a cluster may secure them differently. Whoever exchanges frames
-over such a connection knows nothing of it.
+There is one network for controllers and one for brokers, because a cluster may secure them differently. New connections use renewed
+certificates and changed credentials. Callers retry silently, so authentication failures are logged here.
 """
 
 from __future__ import annotations
@@ -9,72 +9,51 @@ from __future__ import annotations
 import asyncio
 import logging
 import ssl
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass
-from functools import partial
+from collections.abc import Callable
 from typing import Final, final
 
-from odradek.base.error_codes import ErrorCode
-from odradek.base.errors import Misuse, ProtocolViolation, SettingError
-from odradek.broker.authentication.tls_contexts import dialling_context
+from odradek.base.clock import Clock
+from odradek.base.errors import ProtocolViolation, SettingError
+from odradek.broker.authentication.node_login import NodeLogin, NodeSession, node_login
+from odradek.broker.authentication.tls_contexts import TlsContexts, dialling_context
 from odradek.config.broker.listeners import SecurityProtocol, inter_broker_listener_name, security_protocols
-from odradek.config.broker.table import (
-    CONTROLLER_LISTENER_NAMES,
-    SASL_JAAS_CONFIG,
-    SASL_KERBEROS_SERVICE_NAME,
-    SASL_MECHANISM_CONTROLLER_PROTOCOL,
-    SASL_MECHANISM_INTER_BROKER_PROTOCOL,
-    SSL_ENDPOINT_IDENTIFICATION_ALGORITHM,
-)
+from odradek.config.broker.table import CONTROLLER_LISTENER_NAMES, SASL_MECHANISM_CONTROLLER_PROTOCOL, SASL_MECHANISM_INTER_BROKER_PROTOCOL
 from odradek.config.settings import Settings
 from odradek.net.frame_exchange import FrameExchange
 from odradek.net.network import Network, Socket
 from odradek.net.readiness import Readiness
+from odradek.net.sasl_session import SaslSession
+from odradek.net.tls_refusal import TlsFailure
 from odradek.net.tls_stream import TlsStream
 from odradek.net.turn import Turn
-from odradek.protocol.headers import RequestHeader, encode_request_header
-from odradek.protocol.message import Message
-from odradek.protocol.messages.sasl_authenticate import SaslAuthenticateRequest, SaslAuthenticateResponse
-from odradek.protocol.messages.sasl_handshake import SaslHandshakeRequest, SaslHandshakeResponse
-from odradek.security.jaas import parse_login_module
-from odradek.security.sasl.proofs import Dialogue, plain, scram
-from odradek.security.sasl.scram_credential import DIGEST_BY_MECHANISM
 
 log = logging.getLogger("odradek.broker.authentication")
 
-HANDSHAKE_VERSION: Final = 1
-AUTHENTICATE_VERSION: Final = 1
-# Behind the size of a frame and the correlation id.
-BODY_POSITION: Final = 4
+FAILURE_LOG_INTERVAL_MS: Final = 60_000
 
-
-@dataclass(frozen=True, slots=True)
-class NodeLogin:
-    """As whom this node logs in at others."""
-
-    mechanism: str
-    # With the host of the other node.
-    begin: Callable[[str], Dialogue]
-    # Whether the first message may need a third party, which takes time.
-    is_slow: bool = False
-
-
-@dataclass(frozen=True, slots=True)
-class NodeTerms:
-    """What a listener of others wants of this node."""
-
-    context: ssl.SSLContext | None
-    login: NodeLogin | None
+# Returns the name of the other nodes' listener, and the SASL mechanism to use there.
+Target = Callable[[Settings], tuple[str, str]]
 
 
 @final
 class SecuredNetwork:
-    """`network` with TLS, a login, or both on each connection that is made."""
+    """Adds TLS, SASL or both to each connection of `network`."""
 
-    def __init__(self, network: Network, readiness: Readiness, terms_now: Callable[[], NodeTerms]) -> None:
+    def __init__(self, network: Network, readiness: Readiness, settings_now: Callable[[], Settings], target: Target, clock: Clock) -> None:
+        """Raises SettingError if the certificates or credentials are missing or unusable."""
         self._network = network
         self._readiness = readiness
-        self._terms_now = terms_now
+        self._settings_now = settings_now
+        self._target = target
+        self._clock = clock
+        self._settings = settings_now()
+        self._listener_name, _ = target(self._settings)
+        self._contexts: TlsContexts | None = None
+        if _protocol(self._settings, target).has_tls:
+            self._contexts = TlsContexts(settings_now, clock, dialling_context)
+            self._contexts.context_of(self._listener_name)
+        self._login = _login(self._settings, target)
+        self._failure_logged_ms: dict[str, int] = {}
 
     def listen(self, host: str, port: int, *, backlog: int) -> Socket:
         return self._network.listen(host, port, backlog=backlog)
@@ -86,21 +65,46 @@ class SecuredNetwork:
         return self._network.readiness(loop, turn)
 
     async def connect(self, host: str, port: int) -> Socket:
-        """As `Network.connect`; also raises OSError where one side does not accept the other, and says why."""
-        terms = self._terms_now()
+        """Like `Network.connect`. Also raises OSError, with the reason, if either side rejects the other."""
+        connected, _ = await self.connect_with_session(host, port)
+        return connected
+
+    async def connect_with_session(self, host: str, port: int) -> tuple[Socket, SaslSession | None]:
+        """Like `connect`, for callers that re-authenticate."""
         connected = await self._network.connect(host, port)
+        session = NodeSession(self._login_now, host, self._clock)
         try:
-            if terms.context is not None:
-                connected = await self._secured(connected, terms.context, host)
-            if terms.login is not None:
-                await _log_in(FrameExchange(connected), terms.login, host)
-        except ProtocolViolation as violation:
+            if self._contexts is not None:
+                connected = await self._secured(connected, self._contexts.context_of(self._listener_name), host)
+            if self._login is not None:
+                await FrameExchange(connected).authenticate(session)
+        except (ProtocolViolation, TlsFailure) as failure:
             connected.close()
-            raise ConnectionError(f"no login at {host}:{port}: {violation}") from violation
+            self._log_failure(f"{host}:{port}", str(failure))
+            raise ConnectionError(f"authentication with {host}:{port} failed: {failure}") from failure
         except BaseException:
             connected.close()
             raise
-        return connected
+        return connected, None if session.renew_at_ms is None else session
+
+    def _login_now(self) -> NodeLogin:
+        settings = self._settings_now()
+        if settings is not self._settings:
+            self._settings = settings
+            try:
+                self._login = _login(settings, self._target)
+            except SettingError as error:
+                log.error("this node goes on to log in at others as before", extra={"reason": str(error)})
+        assert self._login is not None, "a listener's security protocol cannot change while the node runs"
+        return self._login
+
+    def _log_failure(self, address: str, reason: str) -> None:
+        now_ms = self._clock.monotonic_ms()
+        self._failure_logged_ms = {one: ms for one, ms in self._failure_logged_ms.items() if now_ms - ms < FAILURE_LOG_INTERVAL_MS}
+        if address not in self._failure_logged_ms:
+            self._failure_logged_ms[address] = now_ms
+            extra = {"address": address, "listener": self._listener_name, "reason": reason}
+            log.warning("authentication with another node failed", extra=extra)
 
     async def _secured(self, plain_socket: Socket, context: ssl.SSLContext, host: str) -> TlsStream:
         loop = asyncio.get_running_loop()
@@ -115,132 +119,40 @@ class SecuredNetwork:
         return stream
 
 
-def node_networks(network: Network, readiness: Readiness, settings_now: Callable[[], Settings]) -> tuple[Network, Network]:
-    """How this node reaches controllers, and how brokers.
+def node_networks(network: Network, readiness: Readiness, settings_now: Callable[[], Settings], clock: Clock) -> tuple[Network, Network]:
+    """Return the networks for connections to controllers and to brokers.
 
     Raises:
-        SettingError: what their listeners want is not set.
+        SettingError: the certificates or credentials for their listeners are missing or unusable.
     """
-    return _node_network(network, readiness, settings_now, _controller_terms), _node_network(
-        network, readiness, settings_now, _broker_terms
-    )
+
+    def network_to(target: Target) -> Network:
+        is_open = _protocol(settings_now(), target) is SecurityProtocol.PLAINTEXT
+        return network if is_open else SecuredNetwork(network, readiness, settings_now, target, clock)
+
+    return network_to(_controllers), network_to(_brokers)
 
 
 def check_node_networks(settings: Settings) -> None:
-    """Raises SettingError where this node could not reach others with `settings`."""
-    _controller_terms(settings)
-    _broker_terms(settings)
+    """Raises SettingError if this node could not connect to others with `settings`."""
+    for target in (_controllers, _brokers):
+        if _protocol(settings, target).has_tls:
+            dialling_context(settings, target(settings)[0])
+        _login(settings, target)
 
 
-def _node_network(
-    network: Network, readiness: Readiness, settings_now: Callable[[], Settings], terms_of: Callable[[Settings], NodeTerms]
-) -> Network:
-    """`network` itself where the listeners of others are without TLS and logins, which does not change while this node runs."""
-    made_of = settings_now()
-    terms = terms_of(made_of)
-
-    def terms_now() -> NodeTerms:
-        nonlocal made_of, terms
-        settings = settings_now()
-        if settings is not made_of:
-            made_of = settings
-            try:
-                terms = terms_of(settings)
-            except SettingError as error:
-                log.error("this node goes on to log in at others as before", extra={"reason": str(error)})
-        return terms
-
-    return network if terms.context is None and terms.login is None else SecuredNetwork(network, readiness, terms_now)
+def _controllers(settings: Settings) -> tuple[str, str]:
+    return next(iter(settings[CONTROLLER_LISTENER_NAMES]), ""), settings[SASL_MECHANISM_CONTROLLER_PROTOCOL]
 
 
-def _controller_terms(settings: Settings) -> NodeTerms:
-    controllers = settings[CONTROLLER_LISTENER_NAMES]
-    return _terms(settings, controllers[0], settings[SASL_MECHANISM_CONTROLLER_PROTOCOL]) if controllers else NodeTerms(None, None)
+def _brokers(settings: Settings) -> tuple[str, str]:
+    return inter_broker_listener_name(settings), settings[SASL_MECHANISM_INTER_BROKER_PROTOCOL]
 
 
-def _broker_terms(settings: Settings) -> NodeTerms:
-    return _terms(settings, inter_broker_listener_name(settings), settings[SASL_MECHANISM_INTER_BROKER_PROTOCOL])
+def _protocol(settings: Settings, target: Target) -> SecurityProtocol:
+    return security_protocols(settings).get(target(settings)[0], SecurityProtocol.PLAINTEXT)
 
 
-def _terms(settings: Settings, listener_name: str, mechanism: str) -> NodeTerms:
-    """Raises SettingError where what the listener wants is not set."""
-    protocol = security_protocols(settings).get(listener_name, SecurityProtocol.PLAINTEXT)
-    context = dialling_context(settings, listener_name) if protocol.has_tls else None
-    if context is not None:
-        context.check_hostname = bool(settings.of_listener(listener_name, SSL_ENDPOINT_IDENTIFICATION_ALGORITHM))
-    return NodeTerms(context, node_login(settings, listener_name, mechanism.upper()) if protocol.has_sasl else None)
-
-
-def node_login(settings: Settings, listener_name: str, mechanism: str) -> NodeLogin:
-    """Raises SettingError where user and password are missing."""
-    if mechanism == "GSSAPI":
-        options = node_login_options(settings, listener_name, mechanism)
-        service = settings.of_listener(listener_name, SASL_KERBEROS_SERVICE_NAME, mechanism)
-        return NodeLogin(mechanism, partial(_kerberos, options, service), is_slow=True)
-    user, password = node_credentials(settings, listener_name, mechanism)
-    if mechanism in DIGEST_BY_MECHANISM:
-        return NodeLogin(mechanism, lambda host: scram(mechanism, user, password))
-    if mechanism == "PLAIN":
-        return NodeLogin(mechanism, lambda host: plain(user, password))
-    raise SettingError(f"Nodes do not log in by {mechanism}; there are PLAIN, {', '.join(DIGEST_BY_MECHANISM)}, GSSAPI")
-
-
-def _kerberos(options: Mapping[str, str], service: str | None, host: str) -> Dialogue:
-    from odradek.net.kerberos import SERVICE_DEFAULT, SERVICE_OPTION, Keytab, ask_in
-    from odradek.security.sasl.kerberos import tickets
-
-    try:
-        context = ask_in(service or options.get(SERVICE_OPTION, SERVICE_DEFAULT), host, Keytab.named_in(options))
-    except Misuse as error:
-        raise ProtocolViolation(str(error)) from error
-    yield from tickets(context)
-
-
-def node_credentials(settings: Settings, listener_name: str, mechanism: str) -> tuple[str, str]:
-    """User and password of this node. Raises SettingError where they are missing."""
-    options = node_login_options(settings, listener_name, mechanism)
-    user, password = options.get("username"), options.get("password")
-    if user is None or password is None:
-        name = _jaas_name(listener_name, mechanism)
-        raise SettingError(f"This node logs in at listener {listener_name} of others: {name} needs username and password for that")
-    return user, password
-
-
-def node_login_options(settings: Settings, listener_name: str, mechanism: str) -> Mapping[str, str]:
-    """What the login module of this node says. Raises SettingError where it cannot be read."""
-    text = settings.of_listener(listener_name, SASL_JAAS_CONFIG, mechanism)
-    try:
-        return {} if text is None else parse_login_module(text).options
-    except Misuse as error:
-        raise SettingError(f"Invalid value [hidden] for configuration {_jaas_name(listener_name, mechanism)}: {error}") from error
-
-
-def _jaas_name(listener_name: str, mechanism: str) -> str:
-    return f"listener.name.{listener_name.lower()}.{mechanism.lower()}.{SASL_JAAS_CONFIG.name}"
-
-
-async def _log_in(exchange: FrameExchange, login: NodeLogin, host: str) -> None:
-    """Raises ProtocolViolation with what the other node says."""
-    body = await exchange.exchange(_framed(SaslHandshakeRequest(mechanism=login.mechanism), HANDSHAKE_VERSION))
-    handshake, _ = SaslHandshakeResponse.decode(body, BODY_POSITION, HANDSHAKE_VERSION)
-    if handshake.error_code != ErrorCode.NONE:
-        raise ProtocolViolation(f"{login.mechanism} is not offered there, but {', '.join(handshake.mechanisms) or 'nothing'}")
-    dialogue = login.begin(host)
-    message = await asyncio.get_running_loop().run_in_executor(None, next, dialogue) if login.is_slow else next(dialogue)
-    while True:
-        body = await exchange.exchange(_framed(SaslAuthenticateRequest(auth_bytes=message), AUTHENTICATE_VERSION))
-        response, _ = SaslAuthenticateResponse.decode(body, BODY_POSITION, AUTHENTICATE_VERSION)
-        if response.error_code != ErrorCode.NONE:
-            raise ProtocolViolation(response.error_message or ErrorCode(response.error_code).name)
-        try:
-            message = dialogue.send(response.auth_bytes)
-        except StopIteration:
-            return
-
-
-def _framed(request: Message, version: int) -> bytes:
-    out = bytearray(4)
-    encode_request_header(out, RequestHeader(request.API_KEY, version, 0, "node"))
-    request.encode(out, version)
-    out[:4] = (len(out) - 4).to_bytes(4, "big")
-    return bytes(out)
+def _login(settings: Settings, target: Target) -> NodeLogin | None:
+    listener_name, mechanism = target(settings)
+    return node_login(settings, listener_name, mechanism.upper()) if _protocol(settings, target).has_sasl else None

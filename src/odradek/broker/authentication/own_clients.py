@@ -6,7 +6,7 @@ The settings have a password in them: they are handed on where nobody else reads
 from __future__ import annotations
 
 from odradek.broker.authentication.key_stores import key_store, trust_store
-from odradek.broker.authentication.node_network import node_credentials
+from odradek.broker.authentication.node_login import node_credentials
 from odradek.config.broker.listeners import SecurityProtocol, broker_listeners, security_protocols
 from odradek.config.broker.own_listener import own_listener
 from odradek.config.broker.table import (

@@ -1,7 +1,7 @@
-"""TLS of each listener, from the files that its settings name; a renewed certificate is taken without a restart.
+"""Builds the TLS contexts of a node, and reloads renewed certificates without a restart.
 
-Files are looked at again when somebody connects, at most once in `LOOKED_AT_INTERVAL_MS`. While the new ones cannot be used, the old ones
-go on serving, and an error is logged once.
+The files are checked when a connection is made, at most once in `LOOKED_AT_INTERVAL_MS`. If the new files are unusable, the node logs
+one error and keeps the old context.
 """
 
 from __future__ import annotations
@@ -16,12 +16,20 @@ from typing import Final, final
 
 from odradek.base.clock import Clock
 from odradek.base.errors import Misuse, ProtocolViolation, SettingError
-from odradek.broker.authentication.cipher_suites import limit_suites
 from odradek.broker.authentication.key_stores import KeyStore, key_store, trust_store
 from odradek.config.broker.listeners import Endpoint, security_protocols
-from odradek.config.broker.table import SSL_CIPHER_SUITES, SSL_CLIENT_AUTH, SSL_ENABLED_PROTOCOLS, SSL_PRINCIPAL_MAPPING_RULES
+from odradek.config.broker.table import (
+    SSL_CIPHER_SUITES,
+    SSL_CLIENT_AUTH,
+    SSL_ENABLED_PROTOCOLS,
+    SSL_ENDPOINT_IDENTIFICATION_ALGORITHM,
+    SSL_PRINCIPAL_MAPPING_RULES,
+    SSL_PROTOCOL,
+)
 from odradek.config.settings import LISTENER_PREFIX, Settings
+from odradek.net.cipher_suites import limit_suites, limit_versions
 from odradek.net.listener import TlsTerms
+from odradek.net.tls_refusal import TlsFailure
 from odradek.security.certificate_subject import certificate_subject
 from odradek.security.client_identity import ANONYMOUS, USER_TYPE
 from odradek.security.principal_mapping import PrincipalMapping
@@ -29,7 +37,6 @@ from odradek.security.principal_mapping import PrincipalMapping
 log = logging.getLogger("odradek.broker.tls")
 
 LOOKED_AT_INTERVAL_MS: Final = 5_000
-_VERSIONS: Final = {"TLSv1.2": ssl.TLSVersion.TLSv1_2, "TLSv1.3": ssl.TLSVersion.TLSv1_3}
 _CLIENT_AUTHENTICATION: Final = {"none": ssl.CERT_NONE, "requested": ssl.CERT_OPTIONAL, "required": ssl.CERT_REQUIRED}
 
 
@@ -52,36 +59,34 @@ def listener_context(settings: Settings, listener_name: str) -> tuple[ssl.SSLCon
     if wanted is not ssl.CERT_NONE:
         _trust(context, trusted)
     context.verify_mode = wanted
-    return context, tuple(store.path for store in (own, trusted) if store is not None and store.path)
+    return context, _files(own, trusted)
 
 
-def dialling_context(settings: Settings, listener_name: str) -> ssl.SSLContext:
-    """How this node connects to `listener_name` of another.
+def dialling_context(settings: Settings, listener_name: str) -> tuple[ssl.SSLContext, tuple[str, ...]]:
+    """Return the context for connections to `listener_name` of other nodes, and the files that it was read from.
 
     Raises:
         SettingError: a file cannot be used.
     """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname = bool(settings.of_listener(listener_name, SSL_ENDPOINT_IDENTIFICATION_ALGORITHM))
     _limit(context, settings, listener_name)
-    _trust(context, trust_store(settings, listener_name))
-    own = key_store(settings, listener_name)
+    if settings.of_listener(listener_name, SSL_PROTOCOL) == "TLSv1.2" and context.minimum_version <= ssl.TLSVersion.TLSv1_2:
+        context.maximum_version = ssl.TLSVersion.TLSv1_2
+    trusted, own = trust_store(settings, listener_name), key_store(settings, listener_name)
+    _trust(context, trusted)
     if own is not None:
         own.load_into(context)
-    return context
+    return context, _files(own, trusted)
+
+
+def _files(*stores: KeyStore | None) -> tuple[str, ...]:
+    return tuple(store.path for store in stores if store is not None and store.path)
 
 
 def _limit(context: ssl.SSLContext, settings: Settings, listener_name: str) -> None:
     limit_versions(context, settings.of_listener(listener_name, SSL_ENABLED_PROTOCOLS))
     limit_suites(context, settings.of_listener(listener_name, SSL_CIPHER_SUITES))
-
-
-def limit_versions(context: ssl.SSLContext, names: tuple[str, ...]) -> None:
-    """Raises SettingError for a version that is not safe any more, or does not exist."""
-    for name in names:
-        if name not in _VERSIONS:
-            raise SettingError(f"Invalid value {name} for configuration {SSL_ENABLED_PROTOCOLS.name}: there are {', '.join(_VERSIONS)}")
-    versions = [_VERSIONS[name] for name in names] or list(_VERSIONS.values())
-    context.minimum_version, context.maximum_version = min(versions), max(versions)
 
 
 def _client_authentication(settings: Settings, listener_name: str) -> str:
@@ -96,7 +101,15 @@ def _trust(context: ssl.SSLContext, trusted: KeyStore | None) -> None:
     if trusted is None:
         context.load_default_certs()
     else:
-        context.load_verify_locations(cadata=trusted.certificates)
+        try:
+            context.load_verify_locations(cadata=trusted.certificates)
+        except (ssl.SSLError, TypeError) as error:
+            raise SettingError(f"The truststore {trusted.path or 'in the settings'} has a damaged certificate") from error
+        # As in Java, every certificate in the truststore is a trust anchor, whether it is self-signed or not.
+        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+
+
+BuildContext = Callable[[Settings, str], tuple[ssl.SSLContext, tuple[str, ...]]]
 
 
 @dataclass(slots=True)
@@ -110,11 +123,12 @@ class _Loaded:
 
 @final
 class TlsContexts:
-    """The contexts of all listeners, as they are now."""
+    """The current context for each listener name. `build` is `listener_context` or `dialling_context`."""
 
-    __slots__ = ("_clock", "_loaded", "_settings_now")
+    __slots__ = ("_build", "_clock", "_loaded", "_settings_now")
 
-    def __init__(self, settings_now: Callable[[], Settings], clock: Clock) -> None:
+    def __init__(self, settings_now: Callable[[], Settings], clock: Clock, build: BuildContext = listener_context) -> None:
+        self._build = build
         self._settings_now = settings_now
         self._clock = clock
         self._loaded: dict[str, _Loaded] = {}
@@ -131,7 +145,7 @@ class TlsContexts:
         if endpoint.security_protocol.has_sasl:
             # Who the client is comes out of its login.
             return TlsTerms(partial(self.context_of, endpoint.name), lambda _: ANONYMOUS)
-        return TlsTerms(partial(self.context_of, endpoint.name), principal_source(self._settings_now()))
+        return TlsTerms(partial(self.context_of, endpoint.name), principal_source(self._settings_now(), endpoint.name))
 
     def context_of(self, name: str) -> ssl.SSLContext:
         """What the next connection to a listener gets.
@@ -153,7 +167,7 @@ class TlsContexts:
         return self._loaded[name].context
 
     def _load(self, settings: Settings, name: str, now_ms: int) -> _Loaded:
-        context, files = listener_context(settings, name)
+        context, files = self._build(settings, name)
         return _Loaded(settings, context, files, _state(files), now_ms)
 
     def _renew(self, settings: Settings, name: str, now_ms: int, *, is_renewed: bool) -> None:
@@ -166,14 +180,14 @@ class TlsContexts:
             log.info("certificates were read again", extra={"listener": name})
 
 
-def principal_source(settings: Settings) -> Callable[[bytes], str]:
+def principal_source(settings: Settings, listener_name: str) -> Callable[[bytes], str]:
     """What makes a principal of a certificate.
 
     Raises:
         SettingError: `ssl.principal.mapping.rules` cannot be read.
     """
     try:
-        mapping = PrincipalMapping(settings[SSL_PRINCIPAL_MAPPING_RULES])
+        mapping = PrincipalMapping(settings.of_listener(listener_name, SSL_PRINCIPAL_MAPPING_RULES))
     except Misuse as error:
         raise SettingError(f"Invalid value for configuration {SSL_PRINCIPAL_MAPPING_RULES.name}: {error}") from error
 
@@ -181,10 +195,10 @@ def principal_source(settings: Settings) -> Callable[[bytes], str]:
         try:
             subject = certificate_subject(certificate)
         except ProtocolViolation as violation:
-            raise ConnectionError(str(violation)) from violation
+            raise TlsFailure(str(violation)) from violation
         name = mapping.name_of(subject)
         if name is None:
-            raise ConnectionError(f"no rule of {SSL_PRINCIPAL_MAPPING_RULES.name} is about the certificate of {subject}")
+            raise TlsFailure(f"no rule of {SSL_PRINCIPAL_MAPPING_RULES.name} is about the certificate of {subject}")
         return f"{USER_TYPE}:{name}"
 
     return principal_of

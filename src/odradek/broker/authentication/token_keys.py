@@ -1,7 +1,7 @@
-"""The keys by which tokens are signed, from `sasl.oauthbearer.jwks.endpoint.url`: a file, or what an identity provider publishes.
+"""Verifies token signatures with the keys at `sasl.oauthbearer.jwks.endpoint.url`, a file or an identity provider's endpoint.
 
-They are fetched at the start, and again in the background when they are old or a token names a key that is not among them. Meanwhile the
-old ones hold. Needs the library `joserfc`.
+The keys are fetched at startup, and again in the background when they are old or a signature does not verify. The old keys stay in use
+until a fetch succeeds. Requires `joserfc`.
 """
 
 from __future__ import annotations
@@ -23,6 +23,7 @@ log = logging.getLogger("odradek.broker.authentication")
 
 FETCH_TIMEOUT_S: Final = 10.0
 KEYS_SIZE_MAX: Final = 1 << 20
+HEADER_SIZE_MAX: Final = 64 << 10
 # Whoever invents names of keys must not keep the provider busy.
 FETCH_INTERVAL_MS_MIN: Final = 10_000
 # Signatures that only the provider can make: with a shared secret every node could issue tokens.
@@ -53,18 +54,26 @@ class TokenKeys:
         Raises:
             Misuse: none of the keys has signed it.
         """
-        from joserfc import jwt
-        from joserfc.errors import JoseError
+        from joserfc import jws, jwt
+        from joserfc.errors import DecodeError, ExceededSizeError, JoseError
 
         age_ms = self._clock.monotonic_ms() - self._fetched_at_ms
         if age_ms >= self._refresh_ms:
             self._fetch_again()
+        # RFC 7515 allows private header fields, and a certificate chain in `x5c` takes several kilobytes.
+        registry = jws.JWSRegistry(algorithms=ALGORITHMS, strict_check_header=False)
+        registry.max_header_length = HEADER_SIZE_MAX
         try:
-            return jwt.decode(token, self._keys, algorithms=ALGORITHMS).claims
+            claims = jwt.decode(token, self._keys, registry=registry).claims
+        except (TypeError, AttributeError, KeyError, RecursionError, DecodeError, ExceededSizeError) as error:
+            raise Misuse("it is not a well-formed JWT") from error
         except (JoseError, ValueError) as error:
             if age_ms >= FETCH_INTERVAL_MS_MIN:
                 self._fetch_again()
             raise Misuse("its signature is not one of the provider's") from error
+        if not isinstance(claims, dict):
+            raise Misuse("it is not a well-formed JWT")
+        return claims
 
     def _fetch_again(self) -> None:
         self._fetched_at_ms = self._clock.monotonic_ms()

@@ -6,6 +6,7 @@ carries out changes of log levels, which are never stored. Whatever it has an ou
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import Protocol, TypeVar
 
@@ -144,17 +145,19 @@ def _changed_list(config: incremental_alter_configs.AlterableConfig, before: str
     elements = [element for element in (before if before is not None else setting.default_text or "").split(",") if element]
     operands = (config.value or "").split(",")
     if is_append:
-        return ",".join([*elements, *(operand for operand in operands if operand not in elements)])
-    return ",".join(element for element in elements if element not in operands)
+        present = set(elements)
+        return ",".join([*elements, *(operand for operand in operands if operand not in present)])
+    removed = set(operands)
+    return ",".join(element for element in elements if element not in removed)
 
 
 def _outcomes(resources: Sequence[AnyResource], settle: Callable[[AnyResource], bool]) -> dict[int, Outcome]:
     """`settle` raises its refusal, or returns whether the controller need not see the resource."""
-    names = [(resource.resource_type, resource.resource_name) for resource in resources]
+    counts = Counter((resource.resource_type, resource.resource_name) for resource in resources)
     outcomes: dict[int, Outcome] = {}
     for position, resource in enumerate(resources):
         try:
-            if names.count(names[position]) > 1:
+            if counts[resource.resource_type, resource.resource_name] > 1:
                 raise RequestRefused(ErrorCode.INVALID_REQUEST, "Each resource must appear at most once.")
             if len({config.name for config in resource.configs}) < len(resource.configs):
                 raise RequestRefused(ErrorCode.INVALID_REQUEST, "Error due to duplicate config keys")

@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 import importlib
-from collections.abc import Callable
-from typing import Any, cast
+from typing import cast
 
 from odradek.broker.handlers import forwarding, quorum
 from odradek.broker.handlers import unsupported as refusals
+from odradek.broker.handlers.signature import Handler
 from odradek.broker.node import Node
-from odradek.broker.requests.context import RequestContext
 from odradek.protocol import apis
-
-Handler = Callable[[Node, Any, RequestContext], Any]
 
 
 def handler_of(api_key: int) -> Handler:

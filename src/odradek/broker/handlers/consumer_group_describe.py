@@ -39,14 +39,11 @@ async def handle(node: Node, request: ConsumerGroupDescribeRequest, context: Req
 
 
 def _as_allowed(access: Access, group: DescribedGroup, context: RequestContext) -> DescribedGroup:
-    """A group is shown whole or not at all: its members have topics."""
+    """Hide the whole group unless the client may describe every assigned topic. As in Kafka, subscriptions do not count."""
     topics = {
-        name
+        assigned.topic_name
         for member in group.members
-        for name in (
-            *member.subscribed_topic_names,
-            *(it.topic_name for it in (*member.assignment.topic_partitions, *member.target_assignment.topic_partitions)),
-        )
+        for assigned in (*member.assignment.topic_partitions, *member.target_assignment.topic_partitions)
     }
     if all(access.can(context, AclOperation.DESCRIBE, ResourceKind.TOPIC, name) for name in topics):
         return group

@@ -1,7 +1,7 @@
-"""Has a request pass the rule of its API (`access.rules`) before its handler sees it, on nodes with an authorizer.
+"""Applies the ACL rule of an API (`access.rules`) to a request before its handler runs, on nodes with an authorizer.
 
-Who may not do what the whole request is about gets a refusal. Where single topics, groups or settings are refused, the handler gets the
-request without them, and each of them has its error in the response. So handlers know of no rights but those that the rule leaves to them.
+A missing permission for the whole request rejects it. Denied topics, groups or config resources are removed from the request, and each
+gets its error in the response. Handlers check only the permissions that the rule leaves to them.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from odradek.security.acl import CLUSTER_NAME, AclOperation, ResourceKind
 
 if TYPE_CHECKING:
     from odradek.broker.access.permissions import Access
-    from odradek.broker.handlers.by_key import Handler
+    from odradek.broker.handlers.signature import Handler
     from odradek.broker.node import Node
     from odradek.broker.requests.context import RequestContext
     from odradek.protocol.message import Message
@@ -69,6 +69,8 @@ def guarded(access: Access, api_key: int, handler: Handler) -> Handler:
                 refused = _take_out(access, node, applied.each, request, context)
         elif applied.shown is not None:
             applied = Rule()
+        elif access.on_event is not None and api_key in (api_keys.CREATE_TOPICS, api_keys.DELETE_TOPICS):
+            _audit_topics(access, node, applied, request, context)
         if not refused and applied.shown is None and api_key != api_keys.CREATE_TOPICS:
             return handler(node, request, context)
         return _respond(access, node, request, context, handler, applied, refused)
@@ -117,26 +119,44 @@ def _tell_of_stranger(context: RequestContext) -> None:
 def _take_out(access: Access, node: Node, need: Need, request: Message, context: RequestContext) -> list[Message]:
     """Take out of `request` what its client may not; the responses that say so, one for each code."""
     refused: dict[ErrorCode, list[object]] = {}
-    list_name = guarded_topics.list_of_deleted(context) if context.api_key == api_keys.DELETE_TOPICS else need.path[0]
+    list_name = _list_name(need, context)
     kept = []
     for element in getattr(request, list_name) or ():
         kind, name = _subject(node, need, element)
-        if kind is None or name is None or access.may(context, need.operation, kind, name):
+        if kind is None or name is None:
+            code = ErrorCode.NONE
+        elif context.api_key == api_keys.DELETE_TOPICS and (isinstance(element, str) or element.name):
+            code = guarded_topics.deletion_by_name(access, node, name, context)
+        else:
+            code = ErrorCode.NONE if access.may(context, need.operation, kind, name) else CODE_BY_RESOURCE[kind]
+        if code is ErrorCode.NONE:
             kept.append(element)
         else:
-            refused.setdefault(CODE_BY_RESOURCE[kind], []).append(element)
+            refused.setdefault(code, []).append(element)
     if not refused:
         return []
     responses = []
     for code, elements in refused.items():
         only_refused = copy.copy(request)
         setattr(only_refused, list_name, elements)
-        response = refusals.refusal_of_items(only_refused, context, code, REFUSED)
+        message = None if code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION else REFUSED
+        response = refusals.refusal_of_items(only_refused, context, code, message)
         if context.api_key == api_keys.DELETE_TOPICS:
             guarded_topics.name_known(access, node, response, context)
         responses.append(response)
     setattr(request, list_name, kept)
     return responses
+
+
+def _list_name(need: Need, context: RequestContext) -> str:
+    return guarded_topics.list_of_deleted(context) if context.api_key == api_keys.DELETE_TOPICS else need.path[0]
+
+
+def _audit_topics(access: Access, node: Node, rule: Rule, request: Message, context: RequestContext) -> None:
+    need = rule.each
+    assert need is not None, "the rules for creating and deleting topics name them"
+    names = (_subject(node, need, element)[1] for element in getattr(request, _list_name(need, context)) or ())
+    access.audit_cluster_permission(context, need.operation, ResourceKind.TOPIC, [name for name in names if name is not None])
 
 
 def _subject(node: Node, need: Need, element: Any) -> tuple[ResourceKind | None, str | None]:

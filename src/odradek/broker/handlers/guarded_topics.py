@@ -24,6 +24,19 @@ def list_of_deleted(context: RequestContext) -> str:
     return "topics" if context.api_version >= DELETE_TOPICS_TOPICS_SINCE else "topic_names"
 
 
+def deletion_by_name(access: Access, node: Node, name: str, context: RequestContext) -> ErrorCode:
+    """Authorize deleting a topic by name, in Kafka's order: DESCRIBE, then whether the topic exists, then DELETE."""
+    if not access.can(context, AclOperation.DESCRIBE, ResourceKind.TOPIC, name):
+        # Record the permission that is missing in the audit log.
+        has_delete = access.can(context, AclOperation.DELETE, ResourceKind.TOPIC, name)
+        access.may(context, AclOperation.DESCRIBE if has_delete else AclOperation.DELETE, ResourceKind.TOPIC, name)
+        return ErrorCode.TOPIC_AUTHORIZATION_FAILED
+    if access.may(context, AclOperation.DELETE, ResourceKind.TOPIC, name):
+        return ErrorCode.NONE
+    # An unknown topic is not passed on to the controller, where it might exist by then.
+    return ErrorCode.TOPIC_AUTHORIZATION_FAILED if name in node.image.topics.by_name else ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+
+
 def hide_settings(access: Access, response: Message, context: RequestContext) -> None:
     """Who made a topic and may not see its settings does not see them now either."""
     for topic in cast(CreateTopicsResponse, response).topics:

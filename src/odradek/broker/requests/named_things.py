@@ -1,7 +1,10 @@
-"""How many topics, groups or others one request may name (`odradek.request.max.names`).
+"""Enforces `odradek.request.max.names` for every API, before a request is decoded or served.
 
-A hundred megabytes of names are thirty million objects, and seconds in which nobody else is served. The requests that begin with such a
-list are looked at before they become objects; one with more than may be ends its connection, as any that cannot be read.
+A 100 MB request can hold thirty million names, which would block the event loop for many seconds. No list in a request may have more
+entries than the limit, and all lists and tagged fields together no more than twice as many: one partition for each topic. A request that
+exceeds this closes its connection. Lowering the limit does not affect requests between nodes, which keep the default.
+
+mypyc compiles this module; it also runs as it stands.
 """
 
 from __future__ import annotations
@@ -11,48 +14,95 @@ from typing import Final, final
 from mypy_extensions import i64
 
 from odradek.base.errors import ProtocolViolation
-from odradek.broker.requests.frame_path import FramePath
-from odradek.net.frame_connection import FrameConnection
-from odradek.protocol import api_keys
-from odradek.protocol.apis import request_header_version
-from odradek.wire.frame_cursor import FrameCursor
+from odradek.base.identifiers import UUID_SIZE
+from odradek.protocol import apis
+from odradek.protocol.api_keys import FETCH, PRODUCE
+from odradek.protocol.field_versions import PRODUCE_FLEXIBLE_SINCE, PRODUCE_TOPIC_ID_SINCE
+from odradek.protocol.messages.fetch import FetchRequest
+from odradek.wire.frame_cursor import CLIENT_ID_POSITION, FrameCursor
+from odradek.wire.reading import LimitedFrame, TooManyEntries
 
 FLEXIBLE_HEADER: Final = 2
-# Their bodies begin with the list, in every version.
-BEGIN_WITH_NAMES: Final = (
-    api_keys.METADATA,
-    api_keys.DESCRIBE_GROUPS,
-    api_keys.CREATE_TOPICS,
-    api_keys.DELETE_TOPICS,
-    api_keys.DELETE_RECORDS,
-    api_keys.DESCRIBE_CONFIGS,
-    api_keys.CREATE_PARTITIONS,
-    api_keys.DELETE_GROUPS,
-    api_keys.DESCRIBE_PRODUCERS,
-    api_keys.DESCRIBE_TRANSACTIONS,
-    api_keys.CONSUMER_GROUP_DESCRIBE,
-    api_keys.DESCRIBE_TOPIC_PARTITIONS,
-)
+ENTRIES_PER_NAME: Final = 2
+# A topic of a Fetch request takes at least this many bytes.
+FETCH_ENTRY_SIZE_MIN: Final = 3
 
 
 @final
-class NamesLimit(FramePath):
-    """Serves nothing: it leaves every frame to the handler, or refuses it."""
+class NamesLimit:
+    """The limit of one node. A frame of at most `names_max` bytes cannot exceed it, and needs no check."""
 
-    __slots__ = ("_names_max",)
+    __slots__ = ("_of_nodes", "names_max")
 
-    def __init__(self, names_max: int) -> None:
-        self._names_max = names_max
+    def __init__(self, names_max: int, default: int) -> None:
+        self.names_max = names_max
+        self._of_nodes = max(names_max, default)
 
-    def handle(self, connection: FrameConnection, data: bytes, start: i64, end: i64) -> bool:
-        cursor = FrameCursor(data, start, end)
-        is_flexible = request_header_version(int(cursor.i16()), int(cursor.i16())) == FLEXIBLE_HEADER
-        cursor.i32()
-        cursor.nullable_string(is_flexible=False)
+    def check(self, data: bytes, start: i64, end: i64, api_key: int, api_version: int, is_on_controller: bool) -> None:
+        """Raises ProtocolViolation if the request in `data[start:end]` exceeds the limit or is malformed."""
+        limit = self._of_nodes if is_on_controller else self.names_max
+        if api_key == FETCH and end - start <= limit * FETCH_ENTRY_SIZE_MIN:
+            return
+        cursor = FrameCursor(data, start + CLIENT_ID_POSITION, end)
+        try:
+            cursor.skip_client_id()
+            left: i64 = limit * ENTRIES_PER_NAME
+            if apis.request_header_version(api_key, api_version) == FLEXIBLE_HEADER:
+                left = _skip_tagged_fields(cursor, left)
+            if api_key == PRODUCE:
+                _check_produce(cursor, api_version, limit, left)
+                return
+            body = data[cursor.position : end]
+            if api_key != FETCH:
+                apis.request_type(api_key).decode(_limited(body, limit), 0, api_version)
+                return
+            fetch, _ = FetchRequest.decode(_limited(body, self._of_nodes), 0, api_version)
+            if limit < self._of_nodes and fetch.replica_id < 0 and fetch.replica_state.replica_id < 0:
+                FetchRequest.decode(_limited(body, limit), 0, api_version)
+        except TooManyEntries:
+            raise ProtocolViolation(f"it has more entries than odradek.request.max.names={limit} allows") from None
+
+
+def _limited(body: bytes, limit: int) -> bytes:
+    frame = LimitedFrame(body)
+    frame.array_max, frame.entries_left = limit, limit * ENTRIES_PER_NAME
+    return frame
+
+
+def _check_produce(cursor: FrameCursor, version: i64, limit: i64, left: i64) -> None:
+    """Walk the request in place: large Produce requests are common, and decoding would copy their records."""
+    is_flexible = version >= PRODUCE_FLEXIBLE_SINCE
+    cursor.take(max(cursor.string_size(is_flexible), 0))  # transactional id
+    cursor.i16()  # acks
+    cursor.i32()  # timeout
+    topics = cursor.array_length(is_flexible)
+    left = _spend(left, topics, limit)
+    while topics > 0:
+        cursor.take(UUID_SIZE if version >= PRODUCE_TOPIC_ID_SINCE else cursor.string_size(is_flexible))
+        partitions = cursor.array_length(is_flexible)
+        left = _spend(left, partitions, limit)
+        while partitions > 0:
+            cursor.i32()
+            cursor.take(max(cursor.unsigned_varint() - 1 if is_flexible else cursor.i32(), 0))
+            if is_flexible:
+                left = _skip_tagged_fields(cursor, left)
+            partitions -= 1
         if is_flexible:
-            cursor.skip_tagged_fields()
-        # Not `array_length`, which takes no null: here that may mean all there are.
-        count = cursor.unsigned_varint() - 1 if is_flexible else cursor.i32()
-        if count > self._names_max:
-            raise ProtocolViolation(f"it names {count} things, and odradek.request.max.names={self._names_max}")
-        return False
+            left = _skip_tagged_fields(cursor, left)
+        topics -= 1
+    if is_flexible:
+        _skip_tagged_fields(cursor, left)
+
+
+def _skip_tagged_fields(cursor: FrameCursor, left: i64) -> i64:
+    position = cursor.position
+    left = _spend(left, cursor.unsigned_varint(), left)
+    cursor.position = position
+    cursor.skip_tagged_fields()
+    return left
+
+
+def _spend(left: i64, count: i64, count_max: i64) -> i64:
+    if count > count_max or count > left:
+        raise TooManyEntries("it has too many entries")
+    return left - count

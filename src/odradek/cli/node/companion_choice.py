@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import argparse
+from pathlib import Path
 
 from odradek.cli.connect import PORT_DEFAULT as CONNECT_PORT_DEFAULT
 from odradek.cli.connect import run as connect_run
 from odradek.cli.node.client_listener import HOST_DEFAULT
 from odradek.cli.node.properties import port_number
 from odradek.cli.node.run import refuse_ports_in_use
-from odradek.cli.problems import CommandFailed
+from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.cli.registry import run as registry
 from odradek.config.broker.listeners import Endpoint
 
@@ -29,6 +30,7 @@ def add_companion_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="PORT",
         help=f"the same, at this port; default: {CONNECT_PORT_DEFAULT}; 0 takes any free one",
     )
+    parser.add_argument("--users", type=Path, metavar="FILE", help="the users of the registry and Connect; default with --secure: admin")
 
 
 def wants_registry(options: argparse.Namespace) -> bool:
@@ -53,6 +55,8 @@ def check_companions(options: argparse.Namespace) -> None:
     Raises:
         CommandFailed: a library is missing, or a port is in use.
     """
+    if options.users is not None and not (wants_registry(options) or wants_connect(options)):
+        raise CommandFailed("--users applies only to --registry and --connect", code=ExitCode.WRONG_USAGE)
     if wants_registry(options):
         registry.require_libraries("--registry")
         _refuse_port_in_use(options, "schemas", registry_port(options), "--registry-port")

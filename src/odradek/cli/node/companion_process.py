@@ -36,7 +36,7 @@ def main() -> int:
     add_arguments(parser)
     options = parser.parse_args(words)
     choose_cluster(options)
-    options.client_settings |= json.loads(sys.stdin.readline() or "{}")
+    options.client_settings = json.loads(sys.stdin.readline() or "{}") or options.client_settings
     start_logging(options)
 
     def say_serving(url: str) -> None:

@@ -1,10 +1,10 @@
-"""Who can reach a node that `odradek up` starts: one sentence where that is more than this machine and nobody has to log in."""
+"""Warns when other machines can reach a listener of `odradek up` without authenticating. Controller listeners count too."""
 
 from __future__ import annotations
 
 from ipaddress import ip_address
 
-from odradek.config.broker.listeners import LOCALHOST, Endpoint, SecurityProtocol, broker_listeners
+from odradek.config.broker.listeners import LOCALHOST, Endpoint, SecurityProtocol, listeners
 from odradek.config.broker.table import SSL_CLIENT_AUTH
 from odradek.config.settings import Settings
 
@@ -12,7 +12,7 @@ from odradek.config.settings import Settings
 def exposure_notice(settings: Settings) -> str | None:
     """A warning; None where only this machine reaches the node, or everybody says who they are."""
     open_listeners = [
-        endpoint for endpoint in broker_listeners(settings) if _is_far_reaching(endpoint.host) and _is_open(settings, endpoint)
+        endpoint for endpoint in listeners(settings) if _is_far_reaching(endpoint.host) and not requires_authentication(settings, endpoint)
     ]
     if not open_listeners:
         return None
@@ -24,11 +24,10 @@ def exposure_notice(settings: Settings) -> str | None:
     )
 
 
-def _is_open(settings: Settings, endpoint: Endpoint) -> bool:
-    if endpoint.security_protocol.has_sasl:
-        return False
-    is_encrypted = endpoint.security_protocol is SecurityProtocol.SSL
-    return not is_encrypted or settings.of_listener(endpoint.name, SSL_CLIENT_AUTH) != "required"
+def requires_authentication(settings: Settings, endpoint: Endpoint) -> bool:
+    """Whether clients of a listener must use SASL or present a certificate."""
+    is_tls_only = endpoint.security_protocol is SecurityProtocol.SSL
+    return endpoint.security_protocol.has_sasl or (is_tls_only and settings.of_listener(endpoint.name, SSL_CLIENT_AUTH) == "required")
 
 
 def _is_far_reaching(host: str) -> bool:

@@ -1,7 +1,7 @@
-"""`odradek up --secure`: nodes that speak TLS and want a login, from clients and from each other, without a configuration file.
+"""`odradek up --secure`: TLS, SASL and ACLs for clients and between nodes, without a configuration file.
 
-Whoever logs in as `admin`, or as a node, may do everything; all others are users that the cluster keeps (SCRAM), or bearers of delegation
-tokens, and may do what access control lists allow. `security_folder` has the files.
+`admin` and the nodes are super users. All other clients authenticate with SCRAM or a delegation token and need ACLs. A node that was
+secured once never falls back to plaintext while its `security_folder` exists: settings that conflict with it stop the start.
 """
 
 from __future__ import annotations
@@ -9,45 +9,70 @@ from __future__ import annotations
 import socket
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Final
+from typing import Final, NoReturn
 
+from odradek.base.errors import SettingError
+from odradek.cli.node.exposure import requires_authentication
 from odradek.cli.node.security_folder import USER, SecurityFolder, complete_folder, security_folder_of
 from odradek.cli.problems import CommandFailed, ExitCode
-from odradek.config.broker.listeners import WILDCARD_HOSTS
-from odradek.config.broker.security_settings import STANDARD_AUTHORIZER
+from odradek.config.broker.listeners import WILDCARD_HOSTS, listeners
+from odradek.config.broker.security_settings import AUTHORIZER_CLASS_NAME, STANDARD_AUTHORIZER
+from odradek.config.broker.table import BROKER_SETTINGS
+from odradek.config.settings import Settings
 
 LISTENER: Final = "SASL_SSL"
 PLAIN_LISTENER: Final = "PLAINTEXT"
 NODE_USER: Final = "node"
 NODE_MECHANISM: Final = "PLAIN"
 MECHANISMS: Final = ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512")
-# What the options would have to agree on with `--secure`.
+# `--secure` generates these settings, so the operator cannot set them too.
 OWN_SETTINGS: Final = (
     "listener.security.protocol.map",
     "sasl.enabled.mechanisms",
     "ssl.keystore.location",
+    "ssl.truststore.location",
     "security.inter.broker.protocol",
 )
 
 
 def is_secured(properties: Mapping[str, str], data: Path, *, is_asked: bool) -> bool:
-    """Whether a node has logins: `--secure` asks for them, and holds until the folder is taken away or the settings have others."""
-    return is_asked or (security_folder_of(data).authority.exists() and _is_open(properties))
+    """Whether `secured` applies: with `--secure`, and afterwards until the folder is removed or `properties` fully replace it."""
+    folder = security_folder_of(data)
+    was_secured = any(path.exists() for path in (folder.authority, folder.secrets, folder.node))
+    return is_asked or (was_secured and not _has_own_security(properties))
 
 
-def _is_open(properties: Mapping[str, str]) -> bool:
-    return not any(name in properties for name in OWN_SETTINGS) and f"{PLAIN_LISTENER}://" in properties["listeners"]
+def _has_own_security(properties: Mapping[str, str]) -> bool:
+    """Whether `properties` set an authorizer, and require TLS and authentication on every listener."""
+    try:
+        settings = Settings.of(BROKER_SETTINGS, properties)
+        is_closed = all(one.security_protocol.has_tls and requires_authentication(settings, one) for one in listeners(settings))
+    except SettingError:
+        return False
+    return is_closed and bool(settings[AUTHORIZER_CLASS_NAME])
+
+
+def _refuse_conflict(name: str, data: Path) -> NoReturn:
+    folder = security_folder_of(data).directory
+    raise CommandFailed(
+        f"{name} conflicts with the settings that --secure generates",
+        help_line=f"remove it. To configure security yourself, omit --secure, and either move {folder} away "
+        "or set an authorizer, TLS and authentication for every listener (docs/security.md)",
+        code=ExitCode.WRONG_USAGE,
+    )
 
 
 def secured(properties: Mapping[str, str], data: Path, host: str | None) -> tuple[dict[str, str], SecurityFolder]:
-    """`properties` of a node with logins, and where clients find theirs. `data` is the directory that the folder with them stands beside.
+    """Return `properties` with TLS, SASL and an authorizer added, and the security folder next to the `data` directory.
 
     Raises:
-        CommandFailed: the settings are secured in another way already, or the folder cannot be used.
+        CommandFailed: a setting conflicts with the generated ones, or the folder cannot be used.
     """
-    if not _is_open(properties):
-        what = next((name for name in OWN_SETTINGS if name in properties), "listeners")
-        raise CommandFailed(f"--secure makes the settings of the listeners itself, and {what} is set", code=ExitCode.WRONG_USAGE)
+    for name in OWN_SETTINGS:
+        if name in properties:
+            _refuse_conflict(name, data)
+    if f"{PLAIN_LISTENER}://" not in properties["listeners"]:
+        _refuse_conflict("listeners", data)
     folder = security_folder_of(data)
     known = complete_folder(folder, reached_by(host, properties.get("advertised.listeners", "")))
     login = (
@@ -56,7 +81,7 @@ def secured(properties: Mapping[str, str], data: Path, host: str | None) -> tupl
     )
     controllers = [name.strip() for name in properties["controller.listener.names"].split(",")]
     super_users = [f"User:{USER}", f"User:{NODE_USER}", properties.get("super.users", "")]
-    return {
+    completed = {
         "authorizer.class.name": STANDARD_AUTHORIZER,
         "delegation.token.secret.key": known.token_secret,
         **properties,
@@ -72,7 +97,11 @@ def secured(properties: Mapping[str, str], data: Path, host: str | None) -> tupl
         "ssl.keystore.location": str(folder.node),
         "ssl.truststore.type": "PEM",
         "ssl.truststore.location": str(folder.certificate),
-    }, folder
+    }
+    for name, text in properties.items():
+        if name.startswith(("ssl.", "sasl.", "listener.name.")) and completed[name] != text:
+            _refuse_conflict(name, data)
+    return completed, folder
 
 
 def check_folder_of_member(data: Path) -> None:
@@ -103,5 +132,5 @@ def reached_by(host: str | None, advertised: str = "") -> list[str]:
     return list(dict.fromkeys(bare for name in names if (bare := name.strip().strip("[]"))))
 
 
-def _with_logins(listeners: str) -> str:
-    return listeners.replace(f"{PLAIN_LISTENER}://", f"{LISTENER}://")
+def _with_logins(text: str) -> str:
+    return text.replace(f"{PLAIN_LISTENER}://", f"{LISTENER}://")

@@ -14,6 +14,7 @@ import subprocess
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from functools import partial
+from pathlib import Path
 from typing import Final, final
 
 from odradek.base.own_program import own_program
@@ -22,13 +23,16 @@ from odradek.broker.metrics.address import MetricsAddress
 from odradek.cli.node.client_listener import HOST_DEFAULT
 from odradek.cli.node.cluster_run import ClusterRun, NodePlan, ServingNode
 from odradek.cli.node.companion_choice import connect_port, registry_port, wants_connect, wants_registry
+from odradek.cli.node.exposure import requires_authentication
 from odradek.cli.node.run import print_line, ready_line, start_logging
 from odradek.cli.node.secured_node import how_clients_connect
 from odradek.cli.node.security_folder import SecurityFolder
+from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.config.broker.listeners import broker_listeners
 from odradek.config.broker.node_settings import NODE_ID
 from odradek.config.broker.own_listener import own_address
 from odradek.config.broker.precedence import log_directories
+from odradek.config.broker.security_settings import AUTHORIZER_CLASS_NAME
 from odradek.config.settings import Settings
 
 log = logging.getLogger("odradek.cli")
@@ -115,7 +119,11 @@ class Companions:
 
 
 def companions_of(options: argparse.Namespace, settings: Settings, logins: SecurityFolder | None = None) -> Companions | None:
-    """The servers that the options of `odradek up` ask for, beside a node with `settings`; with `logins` they want one, too."""
+    """Return the servers that the options request next to a node with `settings`. `logins` is the folder of `--secure`.
+
+    Raises:
+        CommandFailed: the node restricts access, and the servers would not.
+    """
     login = own_client_settings(settings)
     log_words = ["--log-format", options.log_format, *(word for level in options.log_level for word in ("--log-level", level))]
     ports = {}
@@ -123,22 +131,33 @@ def companions_of(options: argparse.Namespace, settings: Settings, logins: Secur
         ports[REGISTRY] = registry_port(options)
     if wants_connect(options):
         ports[CONNECT] = connect_port(options)
+    users = options.users or (None if logins is None else logins.users)
+    if ports and users is None and _restricts_access(settings):
+        raise CommandFailed(
+            "--registry and --connect need --users on a node with authentication or ACLs",
+            help_line="they act with the node's own permissions, so their callers must authenticate: pass --users FILE (docs/security.md)",
+            code=ExitCode.WRONG_USAGE,
+        )
     servers = [
-        ServerBeside(kind, [*_listening(kind, options.host or HOST_DEFAULT, logins), "--port", str(port), *log_words], login)
+        ServerBeside(kind, [*_listening(kind, options.host or HOST_DEFAULT, users, logins), "--port", str(port), *log_words], login)
         for kind, port in ports.items()
     ]
     return Companions(servers) if servers else None
 
 
-def _listening(kind: str, host: str, logins: SecurityFolder | None) -> list[str]:
-    """Where a server listens, and whom it lets in."""
-    if logins is None:
+def _restricts_access(settings: Settings) -> bool:
+    return bool(settings[AUTHORIZER_CLASS_NAME]) or any(requires_authentication(settings, one) for one in broker_listeners(settings))
+
+
+def _listening(kind: str, host: str, users: Path | None, logins: SecurityFolder | None) -> list[str]:
+    """Return a server's arguments for its address, its users and TLS."""
+    if users is None:
         return ["--host", host]
-    users = ["--users", str(logins.users)]
-    if kind == REGISTRY:
-        return ["--host", host, *users, "--tls-certificate", str(logins.node), "--tls-key", str(logins.node)]
-    # A worker has no TLS, and its passwords shall not cross a network in the clear.
-    return ["--host", HOST_DEFAULT, *users]
+    if kind == REGISTRY and logins is not None:
+        tls = ["--tls-certificate", str(logins.node), "--tls-key", str(logins.node), "--tls-ca", str(logins.certificate)]
+        return ["--host", host, "--users", str(users), *tls]
+    # Without TLS the server stays on loopback, so that passwords do not cross a network in clear text.
+    return ["--host", HOST_DEFAULT, "--users", str(users)]
 
 
 def bootstrap_of(settings: Settings, client_addresses: Sequence[str]) -> str:

@@ -39,6 +39,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument("--tls-certificate", type=Path, metavar="FILE", help="serve HTTPS with this certificate (PEM, with its chain)")
     parser.add_argument("--tls-key", type=Path, metavar="FILE", help="its key, if that is in a file of its own")
+    parser.add_argument("--tls-ca", type=Path, metavar="FILE", help="the CAs of the other registries (PEM); default: the system's")
     parser.add_argument("--users", type=Path, metavar="FILE", help="let only these in, with Basic or Bearer login; default: everybody")
     parser.add_argument("--advertised-host", metavar="HOST", help="where other registries of the same topic reach this one")
     parser.add_argument("--requests-per-second", type=_rate, metavar="N", help="refuse what one address asks beyond; default: no limit")

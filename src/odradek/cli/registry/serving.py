@@ -5,8 +5,11 @@ from __future__ import annotations
 import argparse
 import asyncio
 import gc
+import ssl
 from collections.abc import Callable
+from pathlib import Path
 
+from odradek.base.errors import StartRefused
 from odradek.cli.node.run import print_line
 from odradek.cli.problems import ExitCode
 from odradek.registry.leadership import ElectionSettings
@@ -28,11 +31,13 @@ def run_registry(options: argparse.Namespace, on_serving: Callable[[str], None] 
         StartRefused: the address or the topic is not as it has to be.
     """
     certificate, key = options.tls_certificate, options.tls_key
+    if key is not None and certificate is None:
+        raise StartRefused("--tls-key needs --tls-certificate")
     settings = RegistrySettings(
         topic=TopicSettings(bootstrap=options.bootstrap, topic=options.topic, client=options.client_settings),
         address=ServerAddress(options.host, options.port),
         rules=Rules(level=CompatibilityLevel(options.compatibility)),
-        election=ElectionSettings(host=options.advertised_host),
+        election=ElectionSettings(host=options.advertised_host, leader_tls=_trusting(options.tls_ca)),
         login=None if options.users is None else UserFile.read(options.users, has_resources=True),
         limits=Limits(requests_per_second=options.requests_per_second),
         tls=None if certificate is None else TlsFiles(certificate=str(certificate), key=None if key is None else str(key)),
@@ -42,6 +47,17 @@ def run_registry(options: argparse.Namespace, on_serving: Callable[[str], None] 
     finally:
         gc.enable()
     return ExitCode.DONE
+
+
+def _trusting(authorities: Path | None) -> ssl.SSLContext | None:
+    if authorities is None:
+        return None
+    try:
+        context = ssl.create_default_context(cafile=authorities)
+    except OSError as error:
+        raise StartRefused(f"--tls-ca {authorities} cannot be used: {error.strerror or error}") from error
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+    return context
 
 
 async def _serve(settings: RegistrySettings, on_serving: Callable[[str], None] | None) -> None:

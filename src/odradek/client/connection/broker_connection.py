@@ -22,7 +22,8 @@ from odradek.client.connection.core.address import Address
 from odradek.client.connection.core.negotiation import VERSION as VERSION
 from odradek.client.connection.core.negotiation import BrokerVersions, first_release_with, version_to_ask_again
 from odradek.client.connection.frame_receiver import SIZE_BYTES, Frame, FrameReceiver
-from odradek.client.errors import ConnectionLost, Refused, RequestTimedOut, UnsupportedByBroker
+from odradek.client.connection.streams import SaslStreamReader
+from odradek.client.errors import ClientError, ConnectionLost, Refused, RequestTimedOut, UnsupportedByBroker
 from odradek.net.tls_refusal import refusal_of
 from odradek.protocol import apis
 from odradek.protocol.api_keys import FETCH
@@ -75,6 +76,9 @@ class Connection:
         self._versions: BrokerVersions | None = None
         self._lost_because: str | None = None
         self._ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        # Only a SASL session that expires is kept.
+        self._session = reader if isinstance(reader, SaslStreamReader) and reader.renew_at is not None else None
+        self._reauthenticating = asyncio.Lock()
         FrameReceiver(writer, self._take, self._end)
 
     @property
@@ -140,6 +144,9 @@ class Connection:
         """
         version = self._version_of(request, 0, version_max)
         try:
+            if self._session is not None:
+                async with asyncio.timeout(timeout_s):
+                    await self._reauthenticate_if_due(self._session)
             self._writer.write(self._framed(request, version, next(self._correlation_ids) & 0x7FFFFFFF))
             async with asyncio.timeout(timeout_s):
                 await self._writer.drain()
@@ -180,6 +187,8 @@ class Connection:
         try:
             async with asyncio.timeout(timeout_s):
                 async with self._room:
+                    if self._session is not None:
+                        await self._reauthenticate_if_due(self._session)
                     response = self._send(request, version)
                     await self._writer.drain()
                     return await response
@@ -189,6 +198,21 @@ class Connection:
         except OSError as error:
             self._lose(reason_of(error))
             raise ConnectionLost(f"{self.address}: {self._lost_because}") from error
+
+    async def _reauthenticate_if_due(self, session: SaslStreamReader) -> None:
+        """Every request passes through the lock, which is first in, first out, so re-authentication does not reorder requests."""
+        async with self._reauthenticating:
+            if not session.is_due:
+                return
+            try:
+                await session.authenticate(self._send)
+            except (ClientError, ProtocolViolation) as error:
+                # If the credentials are no longer valid, the next connection reports that to the application.
+                self._lose(f"re-authentication failed: {error}")
+                raise ConnectionLost(f"{self.address}: {self._lost_because}") from error
+            except BaseException:
+                self._lose("re-authentication was interrupted")
+                raise
 
     def _send(self, request: Message, version: int) -> asyncio.Future[_Frame]:
         if self._lost_because is not None:

@@ -4,23 +4,26 @@ from __future__ import annotations
 
 import asyncio
 import os
-import re
 import ssl
+from collections.abc import Mapping
 from functools import partial
 from typing import Final, final
 
 from odradek.base.error_codes import ErrorCode
-from odradek.base.errors import Misuse, ProtocolViolation
-from odradek.client.connection.connector import Connector, TokenSource, without_delay
+from odradek.base.errors import Misuse, ProtocolViolation, SettingError
 from odradek.client.connection.core.address import Address
 from odradek.client.connection.sasl import AuthenticationFailed, bearer, kerberos
+from odradek.client.connection.streams import Connector, Exchange, SaslStreamReader, TokenSource, without_delay
 from odradek.config.client import security_settings as setting
 from odradek.config.settings import Settings
+from odradek.net.cipher_suites import limit_suites, limit_versions
 from odradek.net.tls_refusal import clock_hint
 from odradek.protocol.headers import RequestHeader, encode_request_header
 from odradek.protocol.message import Message
 from odradek.protocol.messages.sasl_authenticate import SaslAuthenticateRequest, SaslAuthenticateResponse
 from odradek.protocol.messages.sasl_handshake import SaslHandshakeRequest, SaslHandshakeResponse
+from odradek.security.jaas import parse_login_module
+from odradek.security.pem import certificates_in, private_key_in
 from odradek.security.sasl.proofs import Dialogue, plain, scram
 from odradek.security.sasl.scram_credential import DIGEST_BY_MECHANISM
 
@@ -41,40 +44,64 @@ def secure_connector_for(settings: Settings, token: TokenSource | None) -> Conne
     """
     protocol = settings[setting.SECURITY_PROTOCOL].upper()
     context = tls_context(settings) if protocol.endswith("SSL") else None
-    is_naming_host = bool(settings[setting.SSL_ENDPOINT_IDENTIFICATION_ALGORITHM])
     if not protocol.startswith("SASL"):
-        return partial(_connect, context, is_naming_host, None)
+        return partial(_connect, context, None)
     mechanism = settings[setting.SASL_MECHANISM].upper()
     if mechanism not in _MECHANISMS:
         raise Misuse(f"sasl.mechanism={mechanism} is not supported; there are {', '.join(_MECHANISMS)}")
-    return partial(_connect, context, is_naming_host, _Sasl(mechanism, settings, token))
+    return partial(_connect, context, _Sasl(mechanism, settings, token))
 
 
 def tls_context(settings: Settings) -> ssl.SSLContext:
-    """Whom this client trusts, and its own certificate if it has one.
+    """Build a client's TLS context. As in Java, a truststore replaces the system's certificate authorities.
 
     Raises:
-        Misuse: a file cannot be read, or is no PEM file.
+        Misuse: a file cannot be read or is not in PEM format, or the settings contradict each other.
     """
-    context = ssl.create_default_context()
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = bool(settings[setting.SSL_ENDPOINT_IDENTIFICATION_ALGORITHM])
-    trusted = settings[setting.SSL_TRUSTSTORE_LOCATION]
     try:
-        if trusted is not None:
-            _check_pem(trusted, setting.SSL_TRUSTSTORE_LOCATION.name)
-            context.load_verify_locations(cafile=trusted)
-        elif (text := settings[setting.SSL_TRUSTSTORE_CERTIFICATES]) is not None:
-            context.load_verify_locations(cadata=text)
-        own = settings[setting.SSL_KEYSTORE_LOCATION]
-        key, chain = settings[setting.SSL_KEYSTORE_KEY], settings[setting.SSL_KEYSTORE_CERTIFICATE_CHAIN]
-        if own is not None:
-            _check_pem(own, setting.SSL_KEYSTORE_LOCATION.name)
-            context.load_cert_chain(own, password=settings[setting.SSL_KEY_PASSWORD])
-        elif key is not None and chain is not None:
-            _load_own(context, f"{key}\n{chain}\n", settings[setting.SSL_KEY_PASSWORD])
+        limit_versions(context, settings[setting.SSL_ENABLED_PROTOCOLS])
+        limit_suites(context, settings[setting.SSL_CIPHER_SUITES])
+        _load_truststore(context, settings)
+        _load_keystore(context, settings)
+    except SettingError as error:
+        raise Misuse(str(error)) from error
     except ssl.SSLError as error:
         raise Misuse(f"the certificates cannot be used: {error.reason or error}") from error
     return context
+
+
+def _load_truststore(context: ssl.SSLContext, settings: Settings) -> None:
+    path, text = settings[setting.SSL_TRUSTSTORE_LOCATION], settings[setting.SSL_TRUSTSTORE_CERTIFICATES]
+    if path is None and text is None:
+        context.load_default_certs()
+        return
+    if path and text:
+        raise Misuse("ssl.truststore.location and ssl.truststore.certificates are both set; remove one")
+    if path:
+        _check_pem(path, setting.SSL_TRUSTSTORE_LOCATION.name)
+        context.load_verify_locations(cafile=path)
+    elif certificates := certificates_in(text or ""):
+        context.load_verify_locations(cadata=certificates)
+    else:
+        raise Misuse("the truststore has no certificate in PEM format; check ssl.truststore.certificates or ssl.truststore.location")
+    # Every certificate in the truststore is a trust anchor, whether it is self-signed or not.
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+
+
+def _load_keystore(context: ssl.SSLContext, settings: Settings) -> None:
+    path, password = settings[setting.SSL_KEYSTORE_LOCATION], settings[setting.SSL_KEY_PASSWORD]
+    key, chain = settings[setting.SSL_KEYSTORE_KEY], settings[setting.SSL_KEYSTORE_CERTIFICATE_CHAIN]
+    if path and (key or chain):
+        raise Misuse("ssl.keystore.location and an inline key or certificate chain are both set; remove one")
+    if path:
+        _check_pem(path, setting.SSL_KEYSTORE_LOCATION.name)
+        context.load_cert_chain(path, password=password)
+    elif key and chain:
+        _load_own(context, private_key_in(key) + certificates_in(chain), password)
+    elif key or chain:
+        raise Misuse("ssl.keystore.key and ssl.keystore.certificate.chain must be set together")
 
 
 def _check_pem(path: str, name: str) -> None:
@@ -104,19 +131,24 @@ def _load_own(context: ssl.SSLContext, text: str, password: str | None) -> None:
 
 
 async def _connect(
-    context: ssl.SSLContext | None, is_naming_host: bool, sasl: _Sasl | None, address: Address
+    context: ssl.SSLContext | None, sasl: _Sasl | None, address: Address
 ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    loop = asyncio.get_running_loop()
+    reader = asyncio.StreamReader() if sasl is None else SaslStreamReader(partial(sasl.authenticate, address.host))
     try:
-        reader, writer = await asyncio.open_connection(address.host, address.port, ssl=context)
+        transport, protocol = await loop.create_connection(
+            lambda: asyncio.StreamReaderProtocol(reader), address.host, address.port, ssl=context
+        )
     except ssl.SSLCertVerificationError as error:
         help_line = (
             "; ssl.endpoint.identification.algorithm= switches the check off" if "Hostname" in error.verify_message else clock_hint(error)
         )
         raise AuthenticationFailed(f"{address}: the broker's certificate is not accepted: {error.verify_message}{help_line}") from error
+    writer = asyncio.StreamWriter(transport, protocol, reader, loop)
     without_delay(writer)
-    if sasl is not None:
+    if isinstance(reader, SaslStreamReader):
         try:
-            await sasl.authenticate(reader, writer, address.host)
+            await reader.authenticate(partial(_exchange, reader, writer))
         except asyncio.IncompleteReadError:
             writer.close()
             raise AuthenticationFailed(f"{address}: the broker ended the connection during SASL; does this port speak it?") from None
@@ -140,24 +172,24 @@ class _Sasl:
         elif mechanism != "GSSAPI":
             self._username, self._password = credentials(settings)
 
-    async def authenticate(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, host: str) -> None:
-        """Raises AuthenticationFailed when the broker says no."""
-        body = await _exchange(reader, writer, SaslHandshakeRequest(mechanism=self._mechanism), HANDSHAKE_VERSION)
-        handshake, _ = SaslHandshakeResponse.decode(body, 0, HANDSHAKE_VERSION)
+    async def authenticate(self, host: str, exchange: Exchange) -> int:
+        """Return the session's lifetime in milliseconds, or 0. Raises AuthenticationFailed if the broker rejects the client."""
+        body = await exchange(SaslHandshakeRequest(mechanism=self._mechanism), HANDSHAKE_VERSION)
+        handshake, _ = SaslHandshakeResponse.decode(*body, HANDSHAKE_VERSION)
         if handshake.error_code != ErrorCode.NONE:
             raise AuthenticationFailed(f"the broker does not offer {self._mechanism}, but {', '.join(handshake.mechanisms) or 'nothing'}")
         dialogue = await self._dialogue(host)
         # Kerberos may ask its own server for a ticket.
         message = await asyncio.to_thread(next, dialogue)
         while True:
-            body = await _exchange(reader, writer, SaslAuthenticateRequest(auth_bytes=message), AUTHENTICATE_VERSION)
-            response, _ = SaslAuthenticateResponse.decode(body, 0, AUTHENTICATE_VERSION)
+            body = await exchange(SaslAuthenticateRequest(auth_bytes=message), AUTHENTICATE_VERSION)
+            response, _ = SaslAuthenticateResponse.decode(*body, AUTHENTICATE_VERSION)
             if response.error_code != ErrorCode.NONE:
                 raise AuthenticationFailed(response.error_message or f"the broker refuses this client ({self._mechanism})")
             try:
                 message = dialogue.send(response.auth_bytes)
             except StopIteration:
-                return
+                return response.session_lifetime_ms
             except ProtocolViolation as error:
                 raise AuthenticationFailed(str(error)) from error
 
@@ -194,8 +226,7 @@ def credentials(settings: Settings) -> tuple[str, str]:
         Misuse: they are missing.
     """
     username, password = settings[setting.SASL_USERNAME], settings[setting.SASL_PASSWORD]
-    jaas = settings[setting.SASL_JAAS_CONFIG] or ""
-    found = {name: value.replace('\\"', '"') for name, value in re.findall(r'(\w+)\s*=\s*"((?:[^"\\]|\\.)*)"', jaas)}
+    found = _jaas_options(settings)
     username, password = username or found.get("username"), password if password is not None else found.get("password")
     if username is None or password is None:
         raise Misuse("SASL needs sasl.username and sasl.password, or both in sasl.jaas.config")
@@ -204,10 +235,18 @@ def credentials(settings: Settings) -> tuple[str, str]:
 
 def _is_token(settings: Settings) -> bool:
     """Whether user and password are those of a delegation token, which Java's notation says."""
-    return re.search(r'\btokenauth\s*=\s*"?true\b', settings[setting.SASL_JAAS_CONFIG] or "", re.IGNORECASE) is not None
+    return _jaas_options(settings).get("tokenauth", "").lower() == "true"
 
 
-async def _exchange(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, request: Message, version: int) -> bytes:
+def _jaas_options(settings: Settings) -> Mapping[str, str]:
+    text = settings[setting.SASL_JAAS_CONFIG]
+    try:
+        return parse_login_module(text, needs_semicolon=False).options if text else {}
+    except Misuse as error:
+        raise Misuse(f"sasl.jaas.config is invalid: {error}") from error
+
+
+async def _exchange(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, request: Message, version: int) -> tuple[bytes, int]:
     """One request before the connection belongs to its user. Both APIs have the oldest headers."""
     out = bytearray(4)
     encode_request_header(out, RequestHeader(request.API_KEY, version, 0, CLIENT_ID))
@@ -218,4 +257,4 @@ async def _exchange(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, 
     size = int.from_bytes(await reader.readexactly(4), "big")
     if not 4 <= size <= FRAME_BYTES_MAX:
         raise ProtocolViolation(f"a frame of {size} bytes is no response of Kafka")
-    return (await reader.readexactly(size))[4:]
+    return await reader.readexactly(size), 4

@@ -19,9 +19,11 @@ from odradek.config.broker import log_settings as log
 from odradek.config.broker import network_settings as network
 from odradek.config.broker import node_settings as node
 from odradek.config.broker.contradictions import refuse_contradictions
+from odradek.config.broker.listener_overrides import parse_listener_override
 from odradek.config.broker.own_settings import OWN_SETTINGS
 from odradek.config.broker.precedence import SYNONYMS, retention_ms
 from odradek.config.broker.replication_settings import NUM_REPLICA_FETCHERS
+from odradek.config.broker.security_support import is_security_name, settings_of_unknown_listeners, unsupported_security_setting
 from odradek.config.broker.table import BROKER_SETTINGS
 from odradek.config.declaration import long
 from odradek.config.setting import DynamicScope, Effect, Setting
@@ -154,12 +156,16 @@ def _complaint(name: str, text: str, *, is_per_broker: bool) -> str | None:
         return f"{name} can be set for one broker only"
     try:
         _parse(name, text)
+        return unsupported_security_setting(name, text, _TABLE)
     except SettingError as error:
         return str(error)
-    return None
 
 
 def _is_read_only(name: str) -> bool:
+    override = parse_listener_override(name)
+    if override is not None and is_security_name(name) and override.setting is not network.CONNECTIONS_MAX_REAUTH_MS:
+        # Kafka stores these until the next restart. Here a listener reads them before the metadata log, so they would never apply.
+        return not override.setting.is_dynamic
     return name in BROKER_SETTINGS and name not in DYNAMIC_SETTINGS
 
 
@@ -202,6 +208,9 @@ def check_broker_change(
     _refuse_unsupported(after)
     merged = merged_settings(static, other_layer, after) if is_per_broker else merged_settings(static, after, other_layer)
     refuse_contradictions(merged)
+    for name, sentence in settings_of_unknown_listeners(merged):
+        if name in after:
+            raise SettingError(sentence)
     for setting in _POOL_SIZES:
         _check_pool_size(setting, current[setting], merged[setting])
     _check_local_share(log.LOG_LOCAL_RETENTION_BYTES, merged, merged[log.LOG_RETENTION_BYTES], log.LOG_RETENTION_BYTES.name)
@@ -240,6 +249,9 @@ def _refuse_names(names: Iterable[str], sentence: str) -> None:
 
 def _refuse_unsupported(after: Mapping[str, str]) -> None:
     for name, text in after.items():
+        unsupported = unsupported_security_setting(name, text, _TABLE)
+        if unsupported is not None:
+            raise SettingError(unsupported)
         base = base_name(name)
         setting = DYNAMIC_SETTINGS.get(base)
         if setting is None:

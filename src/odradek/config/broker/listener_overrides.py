@@ -1,4 +1,4 @@
-"""Settings of one listener: `listener.name.<listener in lower case>.<setting>`, for SASL with the mechanism before the setting."""
+"""Per-listener settings: `listener.name.<listener>.<setting>` and `listener.name.<listener>.<mechanism>.<setting>`, in lower case."""
 
 from __future__ import annotations
 
@@ -14,6 +14,14 @@ from odradek.config.broker.security_settings import (
     SASL_JAAS_CONFIG,
     SASL_KERBEROS_PRINCIPAL_TO_LOCAL_RULES,
     SASL_KERBEROS_SERVICE_NAME,
+    SASL_OAUTHBEARER_CLOCK_SKEW_SECONDS,
+    SASL_OAUTHBEARER_EXPECTED_AUDIENCE,
+    SASL_OAUTHBEARER_EXPECTED_ISSUER,
+    SASL_OAUTHBEARER_JWKS_ENDPOINT_REFRESH_MS,
+    SASL_OAUTHBEARER_JWKS_ENDPOINT_URL,
+    SASL_OAUTHBEARER_JWT_VALIDATOR_CLASS,
+    SASL_OAUTHBEARER_SUB_CLAIM_NAME,
+    SASL_SERVER_CALLBACK_HANDLER_CLASS,
     SSL_CIPHER_SUITES,
     SSL_CLIENT_AUTH,
     SSL_ENABLED_PROTOCOLS,
@@ -24,6 +32,8 @@ from odradek.config.broker.security_settings import (
     SSL_KEYSTORE_LOCATION,
     SSL_KEYSTORE_PASSWORD,
     SSL_KEYSTORE_TYPE,
+    SSL_PRINCIPAL_MAPPING_RULES,
+    SSL_PROTOCOL,
     SSL_TRUSTSTORE_CERTIFICATES,
     SSL_TRUSTSTORE_LOCATION,
     SSL_TRUSTSTORE_PASSWORD,
@@ -33,15 +43,23 @@ from odradek.config.broker.table import BROKER_SETTINGS
 from odradek.config.setting import Setting
 from odradek.config.settings import LISTENER_PREFIX
 
-# These come once for each SASL mechanism (`listener.name.<listener>.<mechanism>.sasl.jaas.config`).
-MECHANISM_SETTINGS = (
-    "sasl.jaas.config",
-    "sasl.login.callback.handler.class",
-    "sasl.login.class",
-    "sasl.server.callback.handler.class",
-    "connections.max.reauth.ms",
+MECHANISMS = ("plain", "scram-sha-256", "scram-sha-512", "oauthbearer", "gssapi")
+_OF_OAUTHBEARER = (
+    SASL_OAUTHBEARER_CLOCK_SKEW_SECONDS,
+    SASL_OAUTHBEARER_EXPECTED_AUDIENCE,
+    SASL_OAUTHBEARER_EXPECTED_ISSUER,
+    SASL_OAUTHBEARER_JWKS_ENDPOINT_REFRESH_MS,
+    SASL_OAUTHBEARER_JWKS_ENDPOINT_URL,
+    SASL_OAUTHBEARER_JWT_VALIDATOR_CLASS,
+    SASL_OAUTHBEARER_SUB_CLAIM_NAME,
 )
-# What each listener may have for itself; any other setting acts for the whole node only.
+# The settings that take effect under a mechanism prefix, and the mechanisms for which they do.
+MECHANISMS_BY_SETTING = {
+    **dict.fromkeys((SASL_JAAS_CONFIG.name, SASL_SERVER_CALLBACK_HANDLER_CLASS.name, CONNECTIONS_MAX_REAUTH_MS.name), MECHANISMS),
+    **{row.name: ("oauthbearer",) for row in _OF_OAUTHBEARER},
+    SASL_KERBEROS_SERVICE_NAME.name: ("gssapi",),
+}
+# The settings that take effect under a listener prefix. All others apply to the whole node.
 OF_EACH_LISTENER = frozenset(
     row.name
     for row in (
@@ -53,6 +71,10 @@ OF_EACH_LISTENER = frozenset(
         SASL_JAAS_CONFIG,
         SASL_KERBEROS_PRINCIPAL_TO_LOCAL_RULES,
         SASL_KERBEROS_SERVICE_NAME,
+        *_OF_OAUTHBEARER,
+        SASL_SERVER_CALLBACK_HANDLER_CLASS,
+        SSL_PRINCIPAL_MAPPING_RULES,
+        SSL_PROTOCOL,
         SSL_CLIENT_AUTH,
         SSL_KEYSTORE_LOCATION,
         SSL_KEYSTORE_PASSWORD,
@@ -72,23 +94,30 @@ OF_EACH_LISTENER = frozenset(
 
 
 class ListenerOverride(NamedTuple):
-    """The name that was given, the listener it is for, and the setting it overrides there."""
+    """A prefixed name, split into its parts. `mechanism` is empty if the name has no mechanism prefix."""
 
     name: str
     listener_name: str
     setting: Setting[object]
+    mechanism: str = ""
 
     @property
     def acts(self) -> bool:
-        """Whether the listener has a value of its own."""
+        """Whether the setting takes effect under this prefix."""
+        if self.mechanism:
+            return self.mechanism in MECHANISMS_BY_SETTING.get(self.setting.name, ())
         return self.setting.name in OF_EACH_LISTENER
 
 
 def parse_listener_override(name: str) -> ListenerOverride | None:
-    """What `name` overrides, or None when it is no such name."""
+    """Split `name`, or return None if it is not a known setting under a listener prefix."""
     if not name.startswith(LISTENER_PREFIX):
         return None
     listener_name, _, base = name[len(LISTENER_PREFIX) :].partition(".")
-    mechanism = next((setting for setting in MECHANISM_SETTINGS if base.endswith(f".{setting}")), None)
-    setting = BROKER_SETTINGS.get(mechanism or base)
-    return ListenerOverride(name, listener_name, setting) if listener_name and setting is not None else None
+    mechanism = ""
+    if base not in BROKER_SETTINGS:
+        mechanism, _, base = base.partition(".")
+        if not mechanism:
+            return None
+    setting = BROKER_SETTINGS.get(base)
+    return ListenerOverride(name, listener_name, setting, mechanism) if listener_name and setting is not None else None

@@ -1,6 +1,7 @@
-"""Broker settings: security.
+"""Broker settings for the authorizer, TLS, SASL and delegation tokens.
 
-Authorizer, TLS, SASL and delegation tokens. What only Java can use is inert: classes, providers, and how it renews the tickets of Kerberos.
+A setting that this version does not implement is REFUSED, so only its default is accepted. The few INERT ones have further values that
+change nothing here; `security_support` lists them.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ from odradek.config.declaration import (
     INERT,
     LOW,
     PER_BROKER,
+    REFUSED,
     boolean,
     class_name,
     double,
@@ -40,10 +42,10 @@ PRINCIPAL_BUILDER_CLASS = class_name(
     "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder",
     "The Java class that names the user of a connection.",
     scope=PER_BROKER,
-    effect=INERT,
+    effect=REFUSED,
 )
 
-SECURITY_PROVIDERS = optional_string("security.providers", "Java classes that add security algorithms.", importance=LOW, effect=INERT)
+SECURITY_PROVIDERS = optional_string("security.providers", "Java classes that add security algorithms.", importance=LOW, effect=REFUSED)
 
 DELEGATION_TOKEN_SECRET_KEY = password("delegation.token.secret.key", "The secret that signs delegation tokens; without it there are none.")
 
@@ -87,53 +89,57 @@ SASL_JAAS_CONFIG = password(
 )
 
 SASL_CLIENT_CALLBACK_HANDLER_CLASS = class_name(
-    "sasl.client.callback.handler.class", None, "The Java class that gives a SASL client its credentials.", effect=INERT
+    "sasl.client.callback.handler.class", None, "The Java class that gives a SASL client its credentials.", effect=REFUSED
 )
 
 SASL_SERVER_CALLBACK_HANDLER_CLASS = class_name(
-    "sasl.server.callback.handler.class", None, "The Java class that checks credentials for a SASL server.", effect=INERT
+    "sasl.server.callback.handler.class", None, "The class that checks credentials. Only Apache Kafka's built-in handlers are supported."
 )
 
 SASL_SERVER_MAX_RECEIVE_SIZE = integer(
     "sasl.server.max.receive.size", 524_288, "The largest SASL message that is read before a client has logged in."
 )
 
-SASL_LOGIN_CLASS = class_name("sasl.login.class", None, "The Java class that logs this node in.", effect=INERT)
+SASL_LOGIN_CLASS = class_name("sasl.login.class", None, "The Java class that logs this node in.", effect=REFUSED)
 
 SASL_LOGIN_CALLBACK_HANDLER_CLASS = class_name(
-    "sasl.login.callback.handler.class", None, "The Java class that gives this node its credentials when it logs in.", effect=INERT
+    "sasl.login.callback.handler.class", None, "The Java class that gives this node its credentials when it logs in.", effect=REFUSED
 )
 
 SASL_LOGIN_CONNECT_TIMEOUT_MS = optional_integer(
-    "sasl.login.connect.timeout.ms", "How long reaching the server that issues tokens may take.", importance=LOW, effect=INERT
+    "sasl.login.connect.timeout.ms", "How long reaching the server that issues tokens may take.", importance=LOW, effect=REFUSED
 )
 
 SASL_LOGIN_READ_TIMEOUT_MS = optional_integer(
-    "sasl.login.read.timeout.ms", "How long the response of the server that issues tokens may take.", importance=LOW, effect=INERT
+    "sasl.login.read.timeout.ms", "How long the response of the server that issues tokens may take.", importance=LOW, effect=REFUSED
 )
 
 SASL_LOGIN_REFRESH_WINDOW_FACTOR = double(
-    "sasl.login.refresh.window.factor", 0.8, "After which part of a token's lifetime it is renewed.", scope=PER_BROKER, effect=INERT
+    "sasl.login.refresh.window.factor", 0.8, "After which part of a token's lifetime it is renewed.", scope=PER_BROKER, effect=REFUSED
 )
 
 SASL_LOGIN_REFRESH_WINDOW_JITTER = double(
-    "sasl.login.refresh.window.jitter", 0.05, "The random part of that time.", scope=PER_BROKER, effect=INERT
+    "sasl.login.refresh.window.jitter", 0.05, "The random part of that time.", scope=PER_BROKER, effect=REFUSED
 )
 
 SASL_LOGIN_REFRESH_MIN_PERIOD_SECONDS = short(
-    "sasl.login.refresh.min.period.seconds", 60, "The shortest time between two renewals of a token.", scope=PER_BROKER, effect=INERT
+    "sasl.login.refresh.min.period.seconds", 60, "The shortest time between two renewals of a token.", scope=PER_BROKER, effect=REFUSED
 )
 
 SASL_LOGIN_REFRESH_BUFFER_SECONDS = short(
-    "sasl.login.refresh.buffer.seconds", 300, "How long before it expires a token is renewed at the latest.", scope=PER_BROKER, effect=INERT
+    "sasl.login.refresh.buffer.seconds",
+    300,
+    "How long before it expires a token is renewed at the latest.",
+    scope=PER_BROKER,
+    effect=REFUSED,
 )
 
 SASL_LOGIN_RETRY_BACKOFF_MS = long(
-    "sasl.login.retry.backoff.ms", 100, "The first pause after a login failed.", importance=LOW, effect=INERT
+    "sasl.login.retry.backoff.ms", 100, "The first pause after a login failed.", importance=LOW, effect=REFUSED
 )
 
 SASL_LOGIN_RETRY_BACKOFF_MAX_MS = long(
-    "sasl.login.retry.backoff.max.ms", 10_000, "The longest pause after a login failed.", importance=LOW, effect=INERT
+    "sasl.login.retry.backoff.max.ms", 10_000, "The longest pause after a login failed.", importance=LOW, effect=REFUSED
 )
 
 SASL_KERBEROS_SERVICE_NAME = optional_string(
@@ -141,7 +147,7 @@ SASL_KERBEROS_SERVICE_NAME = optional_string(
 )
 
 SASL_KERBEROS_KINIT_CMD = string(
-    "sasl.kerberos.kinit.cmd", "/usr/bin/kinit", "The path of Kerberos's kinit.", scope=PER_BROKER, effect=INERT
+    "sasl.kerberos.kinit.cmd", "/usr/bin/kinit", "The path of Kerberos's kinit.", scope=PER_BROKER, effect=REFUSED
 )
 
 SASL_KERBEROS_MIN_TIME_BEFORE_RELOGIN = long(
@@ -149,7 +155,7 @@ SASL_KERBEROS_MIN_TIME_BEFORE_RELOGIN = long(
     60_000,
     "The shortest time between two renewals of a Kerberos ticket.",
     scope=PER_BROKER,
-    effect=INERT,
+    effect=REFUSED,
 )
 
 SASL_KERBEROS_TICKET_RENEW_JITTER = double(
@@ -157,7 +163,7 @@ SASL_KERBEROS_TICKET_RENEW_JITTER = double(
     0.05,
     "The random part of the time at which a Kerberos ticket is renewed.",
     scope=PER_BROKER,
-    effect=INERT,
+    effect=REFUSED,
 )
 
 SASL_KERBEROS_TICKET_RENEW_WINDOW_FACTOR = double(
@@ -165,7 +171,7 @@ SASL_KERBEROS_TICKET_RENEW_WINDOW_FACTOR = double(
     0.8,
     "After which part of its lifetime a Kerberos ticket is renewed.",
     scope=PER_BROKER,
-    effect=INERT,
+    effect=REFUSED,
 )
 
 SASL_KERBEROS_PRINCIPAL_TO_LOCAL_RULES = listing(
@@ -179,19 +185,18 @@ SASL_OAUTHBEARER_JWT_RETRIEVER_CLASS = class_name(
     "sasl.oauthbearer.jwt.retriever.class",
     "org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever",
     "The Java class that fetches tokens.",
-    effect=INERT,
+    effect=REFUSED,
 )
 
 SASL_OAUTHBEARER_JWT_VALIDATOR_CLASS = class_name(
     "sasl.oauthbearer.jwt.validator.class",
     "org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator",
-    "The Java class that checks tokens.",
-    effect=INERT,
+    "The class that validates tokens. Only DefaultJwtValidator and BrokerJwtValidator are supported.",
 )
 
-SASL_OAUTHBEARER_TOKEN_ENDPOINT_URL = optional_string("sasl.oauthbearer.token.endpoint.url", "Where tokens are fetched.", effect=INERT)
+SASL_OAUTHBEARER_TOKEN_ENDPOINT_URL = optional_string("sasl.oauthbearer.token.endpoint.url", "Where tokens are fetched.", effect=REFUSED)
 
-SASL_OAUTHBEARER_SCOPE = optional_string("sasl.oauthbearer.scope", "The scope that is asked for with a token.", effect=INERT)
+SASL_OAUTHBEARER_SCOPE = optional_string("sasl.oauthbearer.scope", "The scope that is asked for with a token.", effect=REFUSED)
 
 SASL_OAUTHBEARER_SCOPE_CLAIM_NAME = string(
     "sasl.oauthbearer.scope.claim.name", "scope", "The claim of a token that holds its scope.", importance=LOW, effect=INERT
@@ -206,7 +211,10 @@ SASL_OAUTHBEARER_CLOCK_SKEW_SECONDS = integer(
 )
 
 SASL_OAUTHBEARER_EXPECTED_AUDIENCE = listing(
-    "sasl.oauthbearer.expected.audience", (), "The audiences a token may be meant for.", importance=HIGH
+    "sasl.oauthbearer.expected.audience",
+    (),
+    "The accepted audiences. If empty, a signed token with an `aud` claim is rejected.",
+    importance=HIGH,
 )
 
 SASL_OAUTHBEARER_EXPECTED_ISSUER = optional_string(
@@ -220,7 +228,11 @@ SASL_OAUTHBEARER_JWKS_ENDPOINT_REFRESH_MS = long(
 )
 
 SASL_OAUTHBEARER_JWKS_ENDPOINT_RETRY_BACKOFF_MS = long(
-    "sasl.oauthbearer.jwks.endpoint.retry.backoff.ms", 100, "The first pause after fetching the keys failed.", importance=LOW, effect=INERT
+    "sasl.oauthbearer.jwks.endpoint.retry.backoff.ms",
+    100,
+    "The first pause after fetching the keys failed.",
+    importance=LOW,
+    effect=REFUSED,
 )
 
 SASL_OAUTHBEARER_JWKS_ENDPOINT_RETRY_BACKOFF_MAX_MS = long(
@@ -228,27 +240,27 @@ SASL_OAUTHBEARER_JWKS_ENDPOINT_RETRY_BACKOFF_MAX_MS = long(
     10_000,
     "The longest pause after fetching the keys failed.",
     importance=LOW,
-    effect=INERT,
+    effect=REFUSED,
 )
 
 SASL_OAUTHBEARER_CLIENT_CREDENTIALS_CLIENT_ID = optional_string(
-    "sasl.oauthbearer.client.credentials.client.id", "The name under which this node asks for tokens.", effect=INERT
+    "sasl.oauthbearer.client.credentials.client.id", "The name under which this node asks for tokens.", effect=REFUSED
 )
 
 SASL_OAUTHBEARER_CLIENT_CREDENTIALS_CLIENT_SECRET = password(
-    "sasl.oauthbearer.client.credentials.client.secret", "The secret with which this node asks for tokens.", effect=INERT
+    "sasl.oauthbearer.client.credentials.client.secret", "The secret with which this node asks for tokens.", effect=REFUSED
 )
 
 SASL_OAUTHBEARER_ASSERTION_ALGORITHM = string(
     "sasl.oauthbearer.assertion.algorithm",
     "RS256",
     "The algorithm that signs the assertion with which a token is asked for.",
-    effect=INERT,
+    effect=REFUSED,
     validator=OneOfAnyCase(("ES256", "RS256")),
 )
 
 SASL_OAUTHBEARER_ASSERTION_CLAIM_AUD = optional_string(
-    "sasl.oauthbearer.assertion.claim.aud", "The audience claim of the assertion.", effect=INERT
+    "sasl.oauthbearer.assertion.claim.aud", "The audience claim of the assertion.", effect=REFUSED
 )
 
 SASL_OAUTHBEARER_ASSERTION_CLAIM_EXP_SECONDS = integer(
@@ -256,17 +268,17 @@ SASL_OAUTHBEARER_ASSERTION_CLAIM_EXP_SECONDS = integer(
     300,
     "How long the assertion is valid.",
     importance=LOW,
-    effect=INERT,
+    effect=REFUSED,
     minimum=0,
     maximum=86_400,
 )
 
 SASL_OAUTHBEARER_ASSERTION_CLAIM_ISS = optional_string(
-    "sasl.oauthbearer.assertion.claim.iss", "The issuer claim of the assertion.", effect=INERT
+    "sasl.oauthbearer.assertion.claim.iss", "The issuer claim of the assertion.", effect=REFUSED
 )
 
 SASL_OAUTHBEARER_ASSERTION_CLAIM_JTI_INCLUDE = boolean(
-    "sasl.oauthbearer.assertion.claim.jti.include", False, "The assertion carries an id of its own.", effect=INERT
+    "sasl.oauthbearer.assertion.claim.jti.include", False, "The assertion carries an id of its own.", effect=REFUSED
 )
 
 SASL_OAUTHBEARER_ASSERTION_CLAIM_NBF_SECONDS = integer(
@@ -274,27 +286,27 @@ SASL_OAUTHBEARER_ASSERTION_CLAIM_NBF_SECONDS = integer(
     60,
     "How long before now the assertion begins to be valid.",
     importance=LOW,
-    effect=INERT,
+    effect=REFUSED,
     minimum=0,
     maximum=3600,
 )
 
 SASL_OAUTHBEARER_ASSERTION_CLAIM_SUB = optional_string(
-    "sasl.oauthbearer.assertion.claim.sub", "The subject claim of the assertion.", effect=INERT
+    "sasl.oauthbearer.assertion.claim.sub", "The subject claim of the assertion.", effect=REFUSED
 )
 
-SASL_OAUTHBEARER_ASSERTION_FILE = optional_string("sasl.oauthbearer.assertion.file", "A file that holds a ready assertion.", effect=INERT)
+SASL_OAUTHBEARER_ASSERTION_FILE = optional_string("sasl.oauthbearer.assertion.file", "A file that holds a ready assertion.", effect=REFUSED)
 
 SASL_OAUTHBEARER_ASSERTION_PRIVATE_KEY_FILE = optional_string(
-    "sasl.oauthbearer.assertion.private.key.file", "The private key that signs the assertion.", effect=INERT
+    "sasl.oauthbearer.assertion.private.key.file", "The private key that signs the assertion.", effect=REFUSED
 )
 
 SASL_OAUTHBEARER_ASSERTION_PRIVATE_KEY_PASSPHRASE = password(
-    "sasl.oauthbearer.assertion.private.key.passphrase", "The passphrase of that private key.", effect=INERT
+    "sasl.oauthbearer.assertion.private.key.passphrase", "The passphrase of that private key.", effect=REFUSED
 )
 
 SASL_OAUTHBEARER_ASSERTION_TEMPLATE_FILE = optional_string(
-    "sasl.oauthbearer.assertion.template.file", "A file with further claims of the assertion.", effect=INERT
+    "sasl.oauthbearer.assertion.template.file", "A file with further claims of the assertion.", effect=REFUSED
 )
 
 SSL_CLIENT_AUTH = string(
@@ -325,7 +337,7 @@ SSL_TRUSTSTORE_TYPE = string("ssl.truststore.type", "JKS", "The format of that f
 
 SSL_TRUSTSTORE_CERTIFICATES = password("ssl.truststore.certificates", "The certificates this node trusts, in PEM.", scope=PER_BROKER)
 
-SSL_PROTOCOL = string("ssl.protocol", "TLSv1.3", "The newest TLS version.", scope=PER_BROKER, effect=INERT)
+SSL_PROTOCOL = string("ssl.protocol", "TLSv1.3", "With TLSv1.2, connections that this node opens do not use TLS 1.3.", scope=PER_BROKER)
 
 SSL_ENABLED_PROTOCOLS = listing("ssl.enabled.protocols", ("TLSv1.2", "TLSv1.3"), "The TLS versions a connection may use.", scope=PER_BROKER)
 
@@ -333,10 +345,10 @@ SSL_CIPHER_SUITES = listing(
     "ssl.cipher.suites", (), "The cipher suites a connection may use, by Java's names; empty is the choice of OpenSSL.", scope=PER_BROKER
 )
 
-SSL_PROVIDER = optional_string("ssl.provider", "The Java security provider of TLS.", scope=PER_BROKER, effect=INERT)
+SSL_PROVIDER = optional_string("ssl.provider", "The Java security provider of TLS.", scope=PER_BROKER, effect=REFUSED)
 
 SSL_ENGINE_FACTORY_CLASS = class_name(
-    "ssl.engine.factory.class", None, "The Java class that makes TLS engines.", importance=LOW, scope=PER_BROKER, effect=INERT
+    "ssl.engine.factory.class", None, "The Java class that makes TLS engines.", importance=LOW, scope=PER_BROKER, effect=REFUSED
 )
 
 SSL_KEYMANAGER_ALGORITHM = string(
@@ -348,7 +360,7 @@ SSL_TRUSTMANAGER_ALGORITHM = string(
 )
 
 SSL_SECURE_RANDOM_IMPLEMENTATION = optional_string(
-    "ssl.secure.random.implementation", "The source of random numbers for TLS.", importance=LOW, scope=PER_BROKER, effect=INERT
+    "ssl.secure.random.implementation", "The source of random numbers for TLS.", importance=LOW, scope=PER_BROKER, effect=REFUSED
 )
 
 SSL_ENDPOINT_IDENTIFICATION_ALGORITHM = string(

@@ -1,8 +1,8 @@
-"""From the names and texts of a server.properties to the settings of a node, or to everything that is wrong with them, reported at once.
+"""Turns a server.properties into the settings of a node, or reports everything that is wrong with it at once.
 
-Every name that Kafka starts with is taken. One that is nearly the name of a setting is refused, because that setting would silently keep
-its default; and so is what could only pretend to act: a setting marked REFUSED may only have its default. What is merely without effect is
-named by `start_notice`, in one line.
+Unknown names are accepted, as in Kafka, with three exceptions. A near miss of a known name is rejected, because that setting would
+silently keep its default. A REFUSED setting may only have its default. A security setting must take effect (`security_support`).
+`start_notice` lists all other settings without effect in one line.
 """
 
 from __future__ import annotations
@@ -12,10 +12,11 @@ from collections.abc import Container, Iterable, Mapping, Sequence
 
 from odradek.base.errors import SettingError
 from odradek.config.broker.contradictions import contradictions
-from odradek.config.broker.listener_overrides import parse_listener_override
+from odradek.config.broker.listener_overrides import MECHANISMS, parse_listener_override
 from odradek.config.broker.node_settings import BROKER_ID, CONFIG_PROVIDERS, NODE_ID
 from odradek.config.broker.own_settings import OWN_SETTINGS
 from odradek.config.broker.remote_settings import REMOTE_LOG_STORAGE_SYSTEM_ENABLE
+from odradek.config.broker.security_support import is_security_name, settings_of_unknown_listeners, unsupported_security_setting
 from odradek.config.broker.table import BROKER_SETTINGS
 from odradek.config.broker.unknown_names import meant_by, was_dropped
 from odradek.config.properties_file import PropertiesFile
@@ -60,6 +61,7 @@ def load_broker_settings(properties: Mapping[str, str], file: PropertiesFile | N
     given = _with_node_id({name: text for name, text in properties.items() if name not in complaints})
     settings = Settings.of(_SETTINGS, given)
     problems = [_located(complaint, [name], properties, file) for name, complaint in complaints.items()]
+    problems += [_located(sentence, [name], properties, file) for name, sentence in settings_of_unknown_listeners(settings)]
     missing = [row for row in BROKER_SETTINGS.values() if row.is_required and row.name not in given and row.name not in complaints]
     problems += [f'Missing required configuration "{row.name}", which has no default: {row.doc}' for row in missing]
     if missing and _ZOOKEEPER in properties:
@@ -123,11 +125,13 @@ def _complaint(name: str, text: str) -> str | None:
     override = parse_listener_override(name)
     setting = _SETTINGS.get(name) if override is None else override.setting
     if setting is None:
-        return _misspelled(name, text)
+        return _misspelled(name, text) or unsupported_security_setting(name, text, _SETTINGS)
     try:
         value = setting.parse(text)
     except SettingError as error:
         return str(error)
+    if is_security_name(name):
+        return unsupported_security_setting(name, text, _SETTINGS)
     is_refused = override is None and setting.effect is Effect.REFUSED and value != setting.default
     return _unsupported(setting, text) if is_refused else None
 
@@ -140,6 +144,9 @@ def _misspelled(name: str, text: str) -> str | None:
         # Kafka leaves to each listener what comes after its prefix.
         listener_name, _, name_there = name[len(LISTENER_PREFIX) :].partition(".")
         prefix = f"{LISTENER_PREFIX}{listener_name}."
+        mechanism, _, rest = name_there.partition(".")
+        if mechanism in MECHANISMS:
+            prefix, name_there = f"{prefix}{mechanism}.", rest
     else:
         name_there = name
     meant = meant_by(name_there, _SETTINGS)

@@ -29,7 +29,9 @@ SECURITY_PROTOCOL = string(
     "How connections are secured: TLS (SSL), a password or token (SASL_PLAINTEXT), or both (SASL_SSL).",
     validator=OneOfAnyCase(("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")),
 )
-SSL_TRUSTSTORE_LOCATION = optional_string("ssl.truststore.location", "A PEM file with the certificates that are trusted.", importance=HIGH)
+SSL_TRUSTSTORE_LOCATION = optional_string(
+    "ssl.truststore.location", "A PEM file with the trusted certificates. It replaces the system's CAs.", importance=HIGH
+)
 SSL_TRUSTSTORE_CERTIFICATES = password("ssl.truststore.certificates", "The same as text.", importance=HIGH)
 SSL_KEYSTORE_LOCATION = optional_string("ssl.keystore.location", "A PEM file with this client's key and certificates.", importance=HIGH)
 SSL_KEYSTORE_CERTIFICATE_CHAIN = password("ssl.keystore.certificate.chain", "This client's certificates as text.", importance=HIGH)
@@ -41,6 +43,8 @@ SSL_ENDPOINT_IDENTIFICATION_ALGORITHM = string(
     "Whether a broker's certificate has to name its host; empty: no.",
     importance=LOW,
 )
+SSL_CIPHER_SUITES = listing("ssl.cipher.suites", (), "The allowed cipher suites, by Java's names; empty: OpenSSL's.", importance=LOW)
+SSL_ENABLED_PROTOCOLS = listing("ssl.enabled.protocols", ("TLSv1.2", "TLSv1.3"), "The allowed TLS versions.")
 SASL_MECHANISM = string(
     "sasl.mechanism", "GSSAPI", "How this client proves who it is: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER, GSSAPI."
 )
@@ -80,14 +84,14 @@ SECURITY_SETTINGS = (
     string("ssl.keystore.type", "JKS", "Seen from the file.", effect=INERT),
     password("ssl.truststore.password", "PEM files have none.", importance=HIGH, effect=INERT),
     password("ssl.keystore.password", "PEM files have none; see ssl.key.password.", importance=HIGH, effect=INERT),
-    listing("ssl.cipher.suites", (), _OF_JAVA, importance=LOW, effect=INERT),
-    listing("ssl.enabled.protocols", ("TLSv1.2", "TLSv1.3"), "Always these.", effect=INERT),
+    SSL_CIPHER_SUITES,
+    SSL_ENABLED_PROTOCOLS,
     string("ssl.protocol", "TLSv1.3", "The newest that both sides know.", effect=INERT),
     string("ssl.keymanager.algorithm", "SunX509", _OF_JAVA, importance=LOW, effect=INERT),
     string("ssl.trustmanager.algorithm", "PKIX", _OF_JAVA, importance=LOW, effect=INERT),
     optional_string("ssl.provider", _OF_JAVA, effect=INERT),
     optional_string("ssl.secure.random.implementation", _OF_JAVA, importance=LOW, effect=INERT),
-    class_name("ssl.engine.factory.class", None, _OF_JAVA, importance=LOW, effect=INERT),
+    class_name("ssl.engine.factory.class", None, "A Java class, which may decide whom to trust.", importance=LOW, effect=REFUSED),
     class_name("sasl.client.callback.handler.class", None, _OF_JAVA, effect=INERT),
     class_name("sasl.login.callback.handler.class", None, _OF_JAVA, effect=INERT),
     class_name("sasl.login.class", None, _OF_JAVA, effect=INERT),

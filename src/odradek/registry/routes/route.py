@@ -50,7 +50,7 @@ def is_reading(method: str, path: str) -> bool:
 
 async def _led_elsewhere(request: Request, elsewhere: LedElsewhere) -> Reply:
     try:
-        reply = await forwarded(request, elsewhere.url)
+        reply = await forwarded(request, elsewhere.url, elsewhere.tls)
         # Who asks here again wants to see what was changed there.
         await elsewhere.catch_up()
     except Refusal as refusal:

@@ -1,7 +1,7 @@
-"""OAUTHBEARER (RFC 7628): the client brings a token, and who has issued it vouches for the user (KIP-255).
+"""The server side of OAUTHBEARER (RFC 7628, KIP-255): the client presents a token from an identity provider.
 
-Who checks signatures is an argument. `unsigned_claims` takes tokens that nobody has signed, which is Apache Kafka's default and only for
-trying.
+The caller supplies the signature check. `unsigned_claims` accepts unsigned tokens, which is Apache Kafka's default and only fit for
+development. The client is not authenticated yet, so every step takes time linear in the size of its message.
 """
 
 from __future__ import annotations
@@ -20,30 +20,37 @@ from odradek.security.sasl.exchange import Accepted, Challenge, Rejected, Step
 # What a token says, once its signature is checked.
 Claims = Mapping[str, object]
 
-_FIRST: Final = re.compile(
-    r"n,(?:a=(?P<acting_for>[^,]*))?,\x01(?:[^\x01]*\x01)*?auth=Bearer +(?P<token>[\w\-.~+/]+=*)\x01.*\x01", re.I | re.S
-)
+_GS2_HEADER: Final = re.compile(r"n,(?:a=([^,]*+))?,")
+_AUTHORIZATION: Final = re.compile(r"auth=Bearer ++([\w\-.~+/]++=*+)", re.IGNORECASE | re.ASCII)
+# The year 9999. A time beyond it, or NaN, which Python's JSON parser accepts, is not a valid claim.
+_SECONDS_MAX: Final = 253_402_300_800
 _INVALID: Final = b'{"status":"invalid_token"}'
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TokenRules:
-    """What a token has to say. Without `issuer` and `audiences` it may be anybody's, for anybody."""
+    """The claims that a token must have.
+
+    With `checks_audience`, a token that names any audience must name one of `audiences`, even if that set is empty (RFC 7519, 4.1.3).
+    """
 
     user_claim: str = "sub"
     issuer: str | None = None
     audiences: frozenset[str] = frozenset()
     clock_skew_ms: int = 30_000
+    checks_audience: bool = False
 
     def complaint(self, claims: Claims, now_ms: int) -> str | None:
         """Why a token is not taken now."""
         begins, ends = claims.get("nbf", claims.get("iat")), claims.get("exp")
         audience = claims.get("aud")
-        audiences = {audience} if isinstance(audience, str) else set(audience) if isinstance(audience, list) else set()
-        if not isinstance(claims.get(self.user_claim), str) or not claims[self.user_claim]:
+        audiences = {one for one in (audience if isinstance(audience, list) else [audience]) if isinstance(one, str)}
+        if not isinstance(claims.get(self.user_claim), str) or not str(claims[self.user_claim]).strip():
             return f"it has no claim {self.user_claim}"
         if not isinstance(ends, int | float):
             return "it never expires"
+        if not all(isinstance(one, int | float) and abs(one) < _SECONDS_MAX for one in (ends, 0 if begins is None else begins)):
+            return "its exp, nbf or iat claim is not a valid time"
         if ends * 1000 + self.clock_skew_ms <= now_ms:
             return f"it has expired {now_ms // 1000 - int(ends)} s ago by the clock of this node"
         if isinstance(begins, int | float) and begins * 1000 - self.clock_skew_ms > now_ms:
@@ -52,6 +59,8 @@ class TokenRules:
             return f"its issuer is not {self.issuer}"
         if self.audiences and not audiences & self.audiences:
             return f"it is not meant for {', '.join(sorted(self.audiences))}"
+        if self.checks_audience and not self.audiences and audience not in (None, []):
+            return "it has an audience, and sasl.oauthbearer.expected.audience is not set on the broker"
         return None
 
 
@@ -85,16 +94,17 @@ class BearerExchange:
         if self._refusal is not None:
             # The client has heard that its token is invalid; now it may hear why.
             return self._refusal
-        found = _FIRST.fullmatch(message.decode("utf-8", "replace"))
+        found = _parse_first_message(message.decode("utf-8", "replace"))
         if found is None:
             return Rejected(reason="Invalid OAUTHBEARER client first message")
+        authorization_id, token = found
         try:
-            claims = self._claims_of(found["token"])
+            claims = self._claims_of(token)
             complaint = self._rules.complaint(claims, now_ms)
         except Misuse as error:
             claims, complaint = {}, str(error)
         user = str(claims.get(self._rules.user_claim, ""))
-        if complaint is None and found["acting_for"] not in (None, "", user):
+        if complaint is None and authorization_id not in ("", user):
             complaint = "Client requested an authorization id that is different from the token's principal name"
         if complaint is not None:
             self._refusal = Rejected(reason=f"Authentication failed: the token is not accepted: {complaint}", user=user)
@@ -104,10 +114,21 @@ class BearerExchange:
         return Accepted(user=user, valid_until_ms=int(ends * 1000))
 
 
+def _parse_first_message(text: str) -> tuple[str, str] | None:
+    """Return the authorization id and the token, or None if the message is malformed."""
+    first, _, rest = text.partition("\x01")
+    header = _GS2_HEADER.fullmatch(first)
+    if header is None or not rest.endswith("\x01\x01"):
+        return None
+    authorization = next((pair for pair in rest.split("\x01") if pair[:5].lower() == "auth="), "")
+    token = _AUTHORIZATION.fullmatch(authorization)
+    return None if token is None else (header[1] or "", token[1])
+
+
 def _decoded(part: str) -> Claims:
     try:
         value = json.loads(base64.urlsafe_b64decode(part + "=" * (-len(part) % 4)))
-    except (binascii.Error, ValueError) as error:
+    except (binascii.Error, ValueError, RecursionError) as error:
         raise Misuse("it cannot be read") from error
     if not isinstance(value, dict):
         raise Misuse("it cannot be read")

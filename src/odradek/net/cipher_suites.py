@@ -1,6 +1,6 @@
-"""`ssl.cipher.suites`: which suites a connection may use, by the names that Java and the IANA give them.
+"""Applies `ssl.enabled.protocols` and `ssl.cipher.suites` to a TLS context, for nodes and clients.
 
-OpenSSL calls those of TLS 1.2 otherwise. Of TLS 1.3 Python allows all or none; they are equally safe.
+Suites have Java's (IANA) names, which differ from OpenSSL's for TLS 1.2. Python can only enable all TLS 1.3 suites or none.
 """
 
 from __future__ import annotations
@@ -12,12 +12,21 @@ from contextlib import suppress
 from typing import Final
 
 from odradek.base.errors import SettingError
-from odradek.config.broker.table import SSL_CIPHER_SUITES
 
 log = logging.getLogger("odradek.broker.tls")
 
 # The names of newer suites do not say how keys are exchanged.
 _EXCHANGE_END: Final = "_WITH_"
+_VERSIONS: Final = {"TLSv1.2": ssl.TLSVersion.TLSv1_2, "TLSv1.3": ssl.TLSVersion.TLSv1_3}
+
+
+def limit_versions(context: ssl.SSLContext, names: Sequence[str]) -> None:
+    """Enable only the TLS versions in `names`. Raises SettingError for an obsolete or unknown version."""
+    for name in names:
+        if name not in _VERSIONS:
+            raise SettingError(f"Invalid value {name} for configuration ssl.enabled.protocols: there are {', '.join(_VERSIONS)}")
+    versions = [_VERSIONS[name] for name in names] or list(_VERSIONS.values())
+    context.minimum_version, context.maximum_version = min(versions), max(versions)
 
 
 def limit_suites(context: ssl.SSLContext, names: Sequence[str]) -> None:
@@ -36,11 +45,11 @@ def limit_suites(context: ssl.SSLContext, names: Sequence[str]) -> None:
     older, newer = known.intersection(wanted), known.intersection(names)
     missing = [name for name in names if name not in newer and openssl_name(name) not in older]
     if missing:
-        log.warning("cipher suites of a setting are not known here", extra={"setting": SSL_CIPHER_SUITES.name, "suites": missing})
+        log.warning("cipher suites of a setting are not known here", extra={"setting": "ssl.cipher.suites", "suites": missing})
     allows_older = bool(older) and context.minimum_version < ssl.TLSVersion.TLSv1_3
     allows_newer = bool(newer) and context.maximum_version >= ssl.TLSVersion.TLSv1_3
     if not allows_older and not allows_newer:
-        raise SettingError(f"Invalid value {','.join(names)} for configuration {SSL_CIPHER_SUITES.name}: no allowed version of TLS has one")
+        raise SettingError(f"Invalid value {','.join(names)} for configuration ssl.cipher.suites: no allowed version of TLS has one")
     if not allows_newer:
         context.maximum_version = ssl.TLSVersion.TLSv1_2
     if not allows_older:

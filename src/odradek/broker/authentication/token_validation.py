@@ -1,0 +1,92 @@
+"""Decides how a listener validates OAUTHBEARER tokens.
+
+Each setting is read with the mechanism prefix first, then with the listener prefix, then for the whole node. A listener accepts unsigned
+tokens only if it has a JAAS entry, as Apache Kafka requires, and none of its settings suggests that signatures were meant to be checked.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from typing import Final, final
+
+from odradek.base.clock import Clock
+from odradek.base.errors import SettingError
+from odradek.config.broker.security_support import BROKER_JWT_VALIDATOR, SIGNED_TOKEN_HANDLERS, UNSIGNED_TOKEN_HANDLER
+from odradek.config.broker.table import (
+    SASL_JAAS_CONFIG,
+    SASL_OAUTHBEARER_CLOCK_SKEW_SECONDS,
+    SASL_OAUTHBEARER_EXPECTED_AUDIENCE,
+    SASL_OAUTHBEARER_EXPECTED_ISSUER,
+    SASL_OAUTHBEARER_JWKS_ENDPOINT_REFRESH_MS,
+    SASL_OAUTHBEARER_JWKS_ENDPOINT_URL,
+    SASL_OAUTHBEARER_JWT_VALIDATOR_CLASS,
+    SASL_OAUTHBEARER_SUB_CLAIM_NAME,
+    SASL_SERVER_CALLBACK_HANDLER_CLASS,
+)
+from odradek.config.settings import LISTENER_PREFIX, Settings
+from odradek.security.sasl.bearer import BearerExchange, Claims, TokenRules, unsigned_claims
+from odradek.security.sasl.exchange import Mechanism
+
+log = logging.getLogger("odradek.broker.authentication")
+
+OAUTHBEARER: Final = "OAUTHBEARER"
+
+
+@final
+class TokenValidators:
+    """The OAUTHBEARER mechanisms of a node. Listeners with the same JWKS endpoint share its keys, which are fetched once."""
+
+    __slots__ = ("_clock", "_in_background", "_verifiers", "_warned")
+
+    def __init__(self, clock: Clock, in_background: Callable[[Callable[[], None]], object]) -> None:
+        self._clock = clock
+        self._in_background = in_background
+        self._verifiers: dict[tuple[str, int], Callable[[str], Claims]] = {}
+        self._warned: set[str] = set()
+
+    def mechanism(self, settings: Settings, listener_name: str) -> Mechanism:
+        """Raises SettingError if the settings contradict each other or the keys cannot be fetched."""
+        url = settings.of_listener(listener_name, SASL_OAUTHBEARER_JWKS_ENDPOINT_URL, OAUTHBEARER)
+        handler = settings.of_listener(listener_name, SASL_SERVER_CALLBACK_HANDLER_CLASS, OAUTHBEARER)
+        rules = TokenRules(
+            user_claim=settings.of_listener(listener_name, SASL_OAUTHBEARER_SUB_CLAIM_NAME, OAUTHBEARER),
+            issuer=settings.of_listener(listener_name, SASL_OAUTHBEARER_EXPECTED_ISSUER, OAUTHBEARER),
+            audiences=frozenset(settings.of_listener(listener_name, SASL_OAUTHBEARER_EXPECTED_AUDIENCE, OAUTHBEARER)),
+            clock_skew_ms=settings.of_listener(listener_name, SASL_OAUTHBEARER_CLOCK_SKEW_SECONDS, OAUTHBEARER) * 1000,
+            checks_audience=url is not None,
+        )
+        if url is None:
+            _check_unsigned_is_intended(settings, listener_name, handler, rules)
+            if listener_name not in self._warned:
+                self._warned.add(listener_name)
+                log.warning("OAUTHBEARER takes tokens that nobody has signed", extra={"listener": listener_name})
+            return lambda: BearerExchange(unsigned_claims, rules)
+        if handler == UNSIGNED_TOKEN_HANDLER:
+            raise SettingError(
+                f"Listener {listener_name} has both {SASL_OAUTHBEARER_JWKS_ENDPOINT_URL.name} and {handler}, which checks no signatures; "
+                "remove one of them"
+            )
+        verify = self._verifier(url, settings.of_listener(listener_name, SASL_OAUTHBEARER_JWKS_ENDPOINT_REFRESH_MS, OAUTHBEARER))
+        return lambda: BearerExchange(verify, rules)
+
+    def _verifier(self, url: str, refresh_ms: int) -> Callable[[str], Claims]:
+        # Imported here because it loads urllib, which nodes without signed tokens do not need.
+        from odradek.broker.authentication.token_keys import TokenKeys
+
+        if (url, refresh_ms) not in self._verifiers:
+            self._verifiers[url, refresh_ms] = TokenKeys(url, refresh_ms, self._clock, self._in_background).claims_of
+        return self._verifiers[url, refresh_ms]
+
+
+def _check_unsigned_is_intended(settings: Settings, listener_name: str, handler: str | None, rules: TokenRules) -> None:
+    validator = settings.of_listener(listener_name, SASL_OAUTHBEARER_JWT_VALIDATOR_CLASS, OAUTHBEARER)
+    expects_signatures = (
+        handler in SIGNED_TOKEN_HANDLERS or validator == BROKER_JWT_VALIDATOR or rules.issuer is not None or rules.audiences
+    )
+    if expects_signatures or settings.of_listener(listener_name, SASL_JAAS_CONFIG, OAUTHBEARER) is None:
+        prefix = f"{LISTENER_PREFIX}{listener_name.lower()}.oauthbearer."
+        raise SettingError(
+            f"Listener {listener_name} cannot verify OAUTHBEARER tokens: set {prefix}{SASL_OAUTHBEARER_JWKS_ENDPOINT_URL.name}. "
+            f"To accept unsigned tokens in development, set {prefix}{SASL_JAAS_CONFIG.name} and no issuer, audience or validator"
+        )

@@ -1,0 +1,92 @@
+"""Which OAUTHBEARER tokens a listener accepts, and which configurations stop the start."""
+
+import time
+
+import pytest
+from joserfc import jws, jwt
+
+from odradek.base.clock import ManualClock
+from odradek.base.errors import SettingError
+from odradek.broker.authentication.login_rules import ListenerLogins
+from odradek.config.broker.security_support import SIGNED_TOKEN_HANDLERS, UNSIGNED_TOKEN_HANDLER
+from odradek.config.broker.table import BROKER_SETTINGS
+from odradek.config.settings import Settings
+from odradek.security.sasl.exchange import Accepted
+from tests.broker.authentication.test_signed_tokens import key, publish
+from tests.security.sasl.test_bearer import first, token
+
+OWN = "listener.name.clients.oauthbearer."
+JAAS = {f"{OWN}sasl.jaas.config": 'OAuthBearerLoginModule required unsecuredLoginStringClaim_sub="x";'}
+KEY = key("provider")
+CLAIMS = {"sub": "anna", "exp": int(time.time()) + 86_400}
+
+
+def listener(given):
+    """Return a function that tells whether the listener accepts a token."""
+    common = {"listener.security.protocol.map": "CLIENTS:SASL_PLAINTEXT", "sasl.enabled.mechanisms": "OAUTHBEARER"}
+    settings = Settings.of(BROKER_SETTINGS, common | given)
+    rules = ListenerLogins(lambda: settings, lambda *_: None, lambda *_: None, ManualClock(), lambda work: work()).rules_of("CLIENTS")
+    return lambda text: isinstance(rules.mechanisms["OAUTHBEARER"]().step(first(text), int(time.time() * 1000)), Accepted)
+
+
+def signed(header=None, **claims):
+    registry = jws.JWSRegistry(strict_check_header=False)
+    return jwt.encode({"alg": "ES256", "kid": KEY.kid, **(header or {})}, CLAIMS | claims, KEY, registry=registry)
+
+
+@pytest.fixture
+def keys(tmp_path):
+    return publish(tmp_path / "keys.json", KEY)
+
+
+@pytest.mark.parametrize("prefix", ["", "listener.name.clients.", OWN])
+def test_keys_issuer_and_audience_apply_under_every_prefix(keys, prefix):
+    given = {"jwks.endpoint.url": keys, "expected.issuer": "provider", "expected.audience": "kafka"}
+    accepts = listener(JAAS | {f"{prefix}sasl.oauthbearer.{name}": text for name, text in given.items()})
+
+    assert accepts(signed(iss="provider", aud="kafka"))
+    assert not accepts(signed(iss="provider", aud="payroll"))
+    assert not accepts(signed(iss="other", aud="kafka"))
+    assert not accepts(token(CLAIMS | {"iss": "provider", "aud": "kafka"}))
+
+
+def test_token_with_an_audience_is_rejected_if_none_is_expected(keys):
+    accepts = listener({"sasl.oauthbearer.jwks.endpoint.url": keys})
+
+    assert accepts(signed())
+    assert not accepts(signed(aud="payroll"))
+
+
+def test_private_header_fields_and_certificate_chains_are_accepted(keys):
+    accepts = listener({"sasl.oauthbearer.jwks.endpoint.url": keys})
+
+    assert accepts(signed({"cat": "example", "x5c": ["A" * 3000]}))
+    assert not accepts(signed({"cat": "example"})[:-8] + "AAAAAAAA")
+
+
+def test_malformed_tokens_are_rejected_without_an_exception(keys):
+    for accepts in (listener({"sasl.oauthbearer.jwks.endpoint.url": keys}), listener(JAAS)):
+        for text in ("WyJhbGciXQ.e30.AAAA", "W1tb" * 5000 + ".e30.", token(CLAIMS | {"exp": float("nan")}), signed(aud=[{}], exp=1e308)):
+            assert not accepts(text)
+
+
+def test_unsigned_tokens_need_a_jaas_entry():
+    assert listener(JAAS)(token(CLAIMS))
+    with pytest.raises(SettingError, match="cannot verify"):
+        listener({})
+
+
+@pytest.mark.parametrize(
+    ("given", "message"),
+    [
+        ({f"{OWN}sasl.server.callback.handler.class": SIGNED_TOKEN_HANDLERS[0]}, "cannot verify"),
+        ({"sasl.oauthbearer.expected.issuer": "provider"}, "cannot verify"),
+        ({f"{OWN}sasl.oauthbearer.expected.audience": "kafka"}, "cannot verify"),
+        ({f"{OWN}sasl.server.callback.handler.class": UNSIGNED_TOKEN_HANDLER, "sasl.oauthbearer.jwks.endpoint.url": "x"}, "has both"),
+        ({f"{OWN}sasl.jaas.config": 'OAuthBearerLoginModule required oauth.jwks.endpoint.uri="x";'}, "option oauth.jwks.endpoint.uri"),
+        ({f"{OWN}sasl.jaas.config": "com.example.OAuthBearerLoginModule required;"}, "login module com.example"),
+    ],
+)
+def test_configuration_that_would_not_verify_signatures_stops_the_start(given, message):
+    with pytest.raises(SettingError, match=message):
+        listener(JAAS | given)
