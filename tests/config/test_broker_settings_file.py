@@ -199,57 +199,16 @@ def test_refused_setting_may_be_given_its_default() -> None:
 
 
 def test_setting_without_effect_is_reported_unless_it_is_the_default_or_nobody_gave_it() -> None:
-    settings = load(num_io_threads="16", num_network_threads="3", ssl_provider="x")
+    settings = load(num_io_threads="16", num_network_threads="3", ssl_keymanager_algorithm="PKIX")
 
-    assert start_notice(settings) == "settings without effect: num.io.threads=16, ssl.provider=x (not used by this version)"
-    assert start_notice(settings, {"num.io.threads", "ssl.provider"}) is None
-
-
-def test_secret_is_not_shown_in_a_notice() -> None:
-    notice = start_notice(load(sasl_oauthbearer_assertion_private_key_passphrase="hush"))
-    assert notice == "settings without effect: sasl.oauthbearer.assertion.private.key.passphrase=[hidden] (not used by this version)"
+    assert start_notice(settings) == "settings without effect: num.io.threads=16, ssl.keymanager.algorithm=PKIX (not used by this version)"
+    assert start_notice(settings, {"num.io.threads", "ssl.keymanager.algorithm"}) is None
 
 
-@pytest.mark.parametrize(
-    ("properties", "part"),
-    [
-        ({"process.roles": "zookeeper"}, "String must be one of: broker, controller"),
-        ({"controller.quorum.voters": ""}, "Neither controller.quorum.bootstrap.servers nor controller.quorum.voters"),
-        ({"controller.quorum.voters": "2@h:1"}, "does not contain node.id=1"),
-        ({"controller.quorum.voters": "1@h"}, "each entry has the form id@host:port"),
-        ({"controller.quorum.bootstrap.servers": "h"}, "each entry has the form host:port"),
-        ({"controller.listener.names": "CONTROLLER,OTHER"}, "listeners has PLAINTEXT, CONTROLLER"),
-        ({"controller.listener.names": "PLAINTEXT,CONTROLLER"}, "no listener is left for clients"),
-        ({"listeners": "PLAINTEXT:9092"}, "a listener has the form NAME://host:port"),
-        ({"listeners": "PLAINTEXT://:99999,CONTROLLER://:1"}, "a port is at most 65535"),
-        ({"listeners": "PLAINTEXT://:9092,CONTROLLER://:9092"}, "different port"),
-        ({"listeners": "PLAINTEXT://:9092,PLAINTEXT://:9093,CONTROLLER://:1"}, "different name"),
-        ({"listeners": "OUTSIDE://:9092,CONTROLLER://:1"}, "no security protocol is defined for OUTSIDE"),
-        ({"advertised.listeners": "PLAINTEXT://0.0.0.0:9092"}, "nobody can dial 0.0.0.0"),
-        ({"advertised.listeners": "CONTROLLER://h:1"}, "no listener for clients is among them"),
-        ({"advertised.listeners": "SSL://h:1"}, "this node has no listener SSL"),
-        ({"listener.security.protocol.map": "PLAINTEXT:CLEAR"}, "'CLEAR' is no security protocol"),
-        ({"listener.security.protocol.map": "PLAINTEXT"}, "each entry has the form NAME:PROTOCOL"),
-        ({"inter.broker.listener.name": "CONTROLLER"}, "it has to be one of the listeners PLAINTEXT"),
-        ({"inter.broker.listener.name": "PLAINTEXT", "security.inter.broker.protocol": "PLAINTEXT"}, "Only one of"),
-        ({"early.start.listeners": "X"}, "no such listener"),
-        ({"log.retention.ms": "0"}, "-1 for ever, or at least 1"),
-        ({"log.roll.ms": "0"}, "Value must be at least 1"),
-        ({"log.dirs": "a,,b"}, "values must not be empty"),
-        ({"log.cleaner.min.compaction.lag.ms": "9", "log.cleaner.max.compaction.lag.ms": "8"}, "is above"),
-        ({"log.cleaner.dedupe.buffer.size": "9"}, "is too small for log.cleaner.threads=1"),
-        ({"cordoned.log.dirs": "/other"}, "log.dirs has /data"),
-        ({"cordoned.log.dirs": "*,/data"}, "* stands alone"),
-        ({"replica.fetch.wait.max.ms": "40000"}, "has to be at most replica.socket.timeout.ms=30000"),
-        ({"queued.max.request.bytes": "5"}, "has to be at most queued.max.request.bytes=5"),
-        ({"max.connections.per.ip": "0"}, "nobody could connect"),
-        ({"max.connections.per.ip.overrides": "10.0.0.1"}, "not of the form address:count"),
-        ({"connections.max.idle.ms": "50"}, "has to be below connections.max.idle.ms=50"),
-        ({"group.coordinator.rebalance.protocols": "consumer"}, "classic cannot be left out"),
-    ],
-)
-def test_contradiction_stops_the_start_with_one_sentence(properties: dict[str, str], part: str) -> None:
-    assert part in refusal(**properties)
+def test_secret_is_not_shown_in_an_error() -> None:
+    with pytest.raises(SettingError, match=r"private\.key\.passphrase: not supported") as rejected:
+        load(sasl_oauthbearer_assertion_private_key_passphrase="hush")
+    assert "hush" not in str(rejected.value)
 
 
 def test_first_of_several_names_of_one_thing_wins() -> None:

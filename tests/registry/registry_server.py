@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import ssl
 from concurrent.futures import Future
 from threading import Thread
 from types import TracebackType
@@ -32,12 +33,13 @@ class RegistryServer:
         tls: TlsFiles | None = None,
         port: int = 0,
         session_s: float = 10.0,
+        leader_tls: ssl.SSLContext | None = None,
     ) -> None:
         self._settings = RegistrySettings(
             topic=TopicSettings(bootstrap=bootstrap, topic=topic),
             address=ServerAddress("127.0.0.1", port),
             rules=rules or Rules(),
-            election=ElectionSettings(group=f"registries of {topic}", heartbeat_s=0.1, session_s=session_s),
+            election=ElectionSettings(group=f"registries of {topic}", heartbeat_s=0.1, session_s=session_s, leader_tls=leader_tls),
             login=login,
             tls=tls,
         )

@@ -210,7 +210,7 @@ class Server:
         ]
         excess = counter.count - limits.connections_max
         for transport in nsmallest(excess, candidates, key=lambda candidate: candidate.last_active_turn):
-            transport.abort(f"more connections are open than {MAX_CONNECTIONS.name}={limits.connections_max} allows")
+            transport.abort_over_limit(f"more connections are open than {MAX_CONNECTIONS.name}={limits.connections_max} allows")
 
     async def drain(self) -> None:
         """Accept no client any more, and give responses that are on their way a moment to leave. The controller's listeners stay open."""

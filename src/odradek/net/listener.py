@@ -356,10 +356,10 @@ class Listener:
         self._arm_sweep()
         now_ms = self._clock.monotonic_ms()
         for transport, observed in list(self._transports.items()):
-            reason = self._idle(transport, observed, now_ms) or self._unknown(transport, observed, now_ms)
-            reason = reason or self._sending_slowly(transport, observed, now_ms)
-            if reason:
+            if reason := self._idle(transport, observed, now_ms):
                 transport.abort(reason)
+            elif reason := self._unknown(transport, observed, now_ms) or self._sending_slowly(transport, observed, now_ms):
+                transport.abort_over_limit(reason)
 
     def _idle(self, transport: SocketTransport, observed: _Observed, now_ms: int) -> str:
         if transport.last_active_turn != observed.active_turn or transport.is_waited_for:

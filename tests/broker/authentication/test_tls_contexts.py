@@ -109,7 +109,7 @@ def test_listener_without_a_certificate_is_refused() -> None:
 
 
 def test_node_trusts_what_its_truststore_has(tmp_path: Path) -> None:
-    context = dialling_context(settings(ssl_truststore_location=AUTHORITY.write(tmp_path / "trusted")), "SSL")
+    context, _ = dialling_context(settings(ssl_truststore_location=AUTHORITY.write(tmp_path / "trusted")), "SSL")
 
     assert [one["serialNumber"] for one in context.get_ca_certs()] == [f"{AUTHORITY.certificate.serial_number:040X}"]
 

@@ -160,6 +160,6 @@ def test_registry_and_connect_need_users_on_a_node_with_acls(tmp_path: Path, cap
 
 
 def test_open_controller_listener_is_reported() -> None:
-    given = {"listeners": "SASL_SSL://:9092,CONTROLLER://:9093", "controller.listener.names": "CONTROLLER"}
+    given = {"listeners": "SASL_SSL://:9092,CONTROLLER://:9093", "listener.security.protocol.map": "SASL_SSL:SASL_SSL,CONTROLLER:PLAINTEXT"}
 
     assert "listener CONTROLLER" in str(exposure_notice(Settings.of(BROKER_SETTINGS, given)))
