@@ -30,6 +30,7 @@ FIRST_SEED = 1_000_000
 # One node has a fault of nearly every kind in six seconds already; a cluster has them one after the other for as long as it lasts.
 SECONDS = 6
 CLUSTER_SECONDS = 12
+DURABILITY_SECONDS = 20
 
 
 @dataclass(slots=True)
@@ -80,6 +81,7 @@ SHARES: Mapping[str, tuple[int, Callable[[int], str | None]]] = {
     "cluster-moments": (5 * MOMENTS_DEFAULT, _of_simulator("cluster-moments", MOMENTS_DEFAULT)),
     "cluster": (2, _of_simulator("cluster", CLUSTER_SECONDS)),
     "cluster-coordinators": (1, _of_simulator("cluster-coordinators", CLUSTER_SECONDS)),
+    "durability": (6, _of_simulator("durability", DURABILITY_SECONDS)),
     "client": (2, _of_simulator("client", SECONDS)),
     "tiered": (2, _of_simulator("tiered", CLUSTER_SECONDS)),
     "tiered-coordinators": (1, _of_simulator("tiered-coordinators", CLUSTER_SECONDS)),

@@ -22,6 +22,9 @@ from tests.simulator.checkers.history import BrokenPromise
 from tests.simulator.machine.disk import SimulatedDisk
 from tests.simulator.machine.node import SimulatedNode
 
+# The trace event of a node that has lost its metadata log.
+METADATA_DISK_REPLACED = "metadata disk is replaced"
+
 
 @final
 class ClusterWitness:
@@ -48,6 +51,10 @@ class ClusterWitness:
         """As `Trace.on_note`."""
         if event == "starts":
             self._check_remembered(who)
+        elif event == METADATA_DISK_REPLACED:
+            # With a new directory id the node is a different voter (KIP-853).
+            self._election_of.pop(who, None)
+            self._vote_of = {key: vote for key, vote in self._vote_of.items() if key[0] != who}
         elif event == "INFO became leader":
             self._check_leader(f"{fields['partition']}", fields["leader_epoch"], who)
         elif event == "INFO quorum leadership changed":

@@ -128,6 +128,16 @@ class SimulatedNode:
         self._given |= settings
         self._settings = load_broker_settings(self._given)
 
+    def replace_settings(self, settings: Mapping[str, str]) -> None:
+        """Use exactly `settings` from the next start on."""
+        self._given = {}
+        self.configure(settings)
+
+    @property
+    def given_settings(self) -> Mapping[str, str]:
+        """A copy of the node's properties file."""
+        return dict(self._given)
+
     @property
     def settings(self) -> Settings:
         """What the node reads at its next start."""
@@ -321,7 +331,9 @@ def on_unhandled(report: Callable[[str], None]) -> Callable[[asyncio.AbstractEve
         life = context.get("life")
         is_of_the_dying = isinstance(life, Life) and life.is_dying
         is_expected = isinstance(error, MachineCrashed | GeneratorExit | asyncio.CancelledError) or is_of_the_disk(error)
-        if not is_of_the_dying and not is_expected:
-            report(f"{context.get('message')}: {error!r}")
+        # A task that was cancelled as its process exited never gets to finish.
+        has_exited = not getattr(context.get("task"), "can_end", True)
+        if not is_of_the_dying and not is_expected and not has_exited:
+            report(f"{context.get('message')}: {error or context.get('task')!r}")
 
     return handle

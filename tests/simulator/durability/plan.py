@@ -1,0 +1,123 @@
+"""What one seed of the durability scenario consists of: the cluster's shape, its topics, and the events that can occur.
+
+Each seed enables only a random subset of the events (swarm testing). Faults that need a long sequence of a few kinds of events are then
+far more likely than if every seed drew from all kinds.
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Mapping
+from dataclasses import dataclass
+from enum import Enum
+
+
+class Event(Enum):
+    """One step of a run. An event leaves its effect in place: a stopped node stays down until another event starts it."""
+
+    WRITE = "write"
+    START = "start"
+    STOP = "stop"
+    KILL = "kill"
+    # Start all nodes with their correct settings and working disks, wait for full ISRs, and verify all records.
+    RECOVER = "recover"
+    POWER_LOSS = "power loss"
+    BLACKOUT = "blackout"
+    WIPE_DISK = "wiped disk"
+    FAIL_DISK = "failed disk"
+    SLOW_DISK = "slow disk"
+    ISOLATE = "isolation"
+    CHANGE_SETTINGS = "start with different settings"
+    REASSIGN = "reassignment"
+    MOVE_LOG_DIRECTORY = "move between log directories"
+    ELECT_LEADER = "leader election"
+    DELETE_RECORDS = "delete records"
+    ALTER_TOPIC = "topic config change"
+    REAPPLY_CONFIG = "topic config reapplied"
+    ADD_PARTITIONS = "partitions added"
+
+
+# The relative frequency of the events that every seed has.
+BASIC_WEIGHTS: Mapping[Event, float] = {Event.WRITE: 4, Event.START: 6, Event.STOP: 3, Event.RECOVER: 0.3}
+OPTIONAL_RATIO = 0.35
+OPTIONAL_WEIGHTS = (1, 2, 4)
+
+RETENTION_MS = "1500"
+# The topic configs that a run starts with, and that `Event.ALTER_TOPIC` switches between.
+POLICIES: tuple[Mapping[str, str], ...] = (
+    {"cleanup.policy": "delete", "retention.ms": "-1"},
+    {"cleanup.policy": "delete", "retention.ms": RETENTION_MS},
+    {"cleanup.policy": "compact", "retention.ms": "-1"},
+    {"cleanup.policy": "compact,delete", "retention.ms": RETENTION_MS},
+)
+TIERED_POLICIES: tuple[Mapping[str, str], ...] = tuple(
+    {"cleanup.policy": "delete", "retention.ms": retention_ms, "remote.storage.enable": "true", "local.retention.bytes": "1"}
+    for retention_ms in ("-1", "-1", RETENTION_MS)
+)
+# A few batches fill a segment, and the cleaner takes every log that has a closed segment.
+COMMON_CONFIGS: Mapping[str, str] = {"internal.segment.bytes": "1024", "min.cleanable.dirty.ratio": "0.01", "delete.retention.ms": "500"}
+
+
+@dataclass(frozen=True, slots=True)
+class Shape:
+    """The nodes of a cluster. Without a dedicated controller, every broker is also a voter."""
+
+    brokers_count: int
+    has_dedicated_controller: bool
+
+
+# A single dedicated controller is the cheapest quorum, and it stays available while any number of brokers are down.
+SHAPES: Mapping[Shape, int] = {Shape(3, True): 4, Shape(4, True): 3, Shape(3, False): 2, Shape(1, False): 1}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TopicPlan:
+    """A topic that `allows_unclean` elections may lose the records that were written before one."""
+
+    name: str
+    partitions_count: int
+    configs: Mapping[str, str]
+    allows_unclean: bool
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DurabilityPlan:
+    """Everything that is drawn before a run starts."""
+
+    shape: Shape
+    has_two_log_directories: bool
+    has_remote_store: bool
+    policies: tuple[Mapping[str, str], ...]
+    topics: tuple[TopicPlan, ...]
+    weights: Mapping[Event, float]
+    # The longest pause of a producer that writes all the time. Without one, partitions are idle between `Event.WRITE`s.
+    steady_pause_ms: int | None
+
+
+def draw_plan(rng: random.Random) -> DurabilityPlan:
+    """A random plan."""
+    (shape,) = rng.choices(list(SHAPES), list(SHAPES.values()))
+    has_remote_store = rng.random() < 0.3
+    policies = (*POLICIES, *TIERED_POLICIES) if has_remote_store else POLICIES
+    # Most topics keep their records forever, because only then every lost record is noticed.
+    first_policies = (*TIERED_POLICIES, *TIERED_POLICIES, *POLICIES[2:]) if has_remote_store else (*POLICIES, *POLICIES[:1] * 3)
+    optional = {event: rng.choice(OPTIONAL_WEIGHTS) for event in Event if event not in BASIC_WEIGHTS and rng.random() < OPTIONAL_RATIO}
+    return DurabilityPlan(
+        shape=shape,
+        has_two_log_directories=Event.FAIL_DISK in optional or Event.MOVE_LOG_DIRECTORY in optional,
+        has_remote_store=has_remote_store,
+        policies=policies,
+        topics=tuple(_draw_topic(f"topic-{number}", rng.choice(first_policies), shape, rng) for number in range(1, rng.randint(1, 2) + 1)),
+        weights={**BASIC_WEIGHTS, **optional},
+        steady_pause_ms=rng.choice((None, None, 600)),
+    )
+
+
+def _draw_topic(name: str, policy: Mapping[str, str], shape: Shape, rng: random.Random) -> TopicPlan:
+    is_replicated = shape.brokers_count > 1
+    allows_unclean = is_replicated and rng.random() < 0.35
+    configs = {**COMMON_CONFIGS, **policy, "min.insync.replicas": "2" if is_replicated and not allows_unclean else "1"}
+    # Otherwise only an ElectLeaders request causes an unclean election.
+    if allows_unclean and rng.random() < 0.8:
+        configs["unclean.leader.election.enable"] = "true"
+    return TopicPlan(name=name, partitions_count=rng.randint(1, 2), configs=configs, allows_unclean=allows_unclean)

@@ -1,0 +1,148 @@
+"""What must be true soon after all nodes run again with working disks and their correct settings.
+
+- Every partition has a leader and a full ISR, and every controller is a voter.
+- A consumer can read every acknowledged record that has no reason to be missing (`checkers.record_ledger`).
+- Every replica has those records on its disk, and all replicas have the same record at the same offset.
+- No broker keeps a log of a partition that is not assigned to it. It would be reused, outdated, if the partition moved back.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable
+
+from odradek.base.error_codes import ErrorCode
+from odradek.base.identifiers import METADATA_TOPIC_NAME
+from odradek.protocol.messages import describe_quorum, fetch, list_offsets
+from odradek.records.batch import check_crc, decode_records, iterate_batches
+from odradek.storage.files.names import LOG_SUFFIX
+from tests.simulator.checkers.history import BrokenPromise
+from tests.simulator.checkers.record_ledger import KeyValue, RecordLedger
+from tests.simulator.checkers.replica_checks import batches_of
+from tests.simulator.clients.client import NoResponse
+from tests.simulator.durability.cluster import Cluster
+from tests.simulator.durability.machines import Machine
+from tests.simulator.machine.node import LOG_DIRECTORY
+
+RECOVERY_S_MAX = 40
+# Shorter than the recovery: a high watermark that lags, or a segment that is being swapped, is right again within this time.
+CONTENT_S_MAX = 5
+RETRY_S = 0.2
+EARLIEST = -2
+FETCH_BYTES = 1 << 20
+
+
+class Verifier:
+    """Reads from the leaders as a consumer does, and from the disks of all replicas."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster = cluster
+        self._client = cluster.scene.client("verifier")
+
+    async def verify(self) -> None:
+        """Wait for the cluster to recover and check it.
+
+        Raises:
+            BrokenPromise: it does not recover in time, or has lost something.
+        """
+        cluster = self._cluster
+        waited_s = wrong_s = 0.0
+        while cluster.check():
+            try:
+                await self._check_recovered()
+                for ledger in cluster.ledgers:
+                    ledger.check("the leader", await self._consume(ledger), cluster.scene.now_ms)
+                    self._check_disks(ledger)
+            except NoResponse as error:
+                if waited_s >= RECOVERY_S_MAX:
+                    raise BrokenPromise("recovers", f"{RECOVERY_S_MAX} s after the last fault: {error}") from None
+            except BrokenPromise:
+                if wrong_s >= CONTENT_S_MAX:
+                    raise
+                wrong_s += RETRY_S
+            else:
+                cluster.scene.count("verifications")
+                return
+            waited_s += RETRY_S
+            await asyncio.sleep(RETRY_S)
+
+    async def _check_recovered(self) -> None:
+        cluster = self._cluster
+        for machine in cluster.machines:
+            if not machine.is_ready:
+                raise NoResponse(f"{machine.node.name} is not ready")
+        if (lacking := cluster.scene.lacking()) is not None:
+            raise NoResponse(lacking)
+        voters = [machine for machine in cluster.machines if machine.is_voter]
+        if len(voters) == 1:
+            return
+        topic = describe_quorum.DescribeQuorumRequestTopicData(METADATA_TOPIC_NAME, [describe_quorum.DescribeQuorumRequestPartitionData(0)])
+        response = await self._client.ask_node(1, describe_quorum.DescribeQuorumRequest([topic]), describe_quorum.DescribeQuorumResponse, 2)
+        known = {voter.replica_directory_id for one in response.topics for part in one.partitions for voter in part.current_voters}
+        for machine in voters:
+            if machine.directory_id(LOG_DIRECTORY) not in known:
+                raise NoResponse(f"{machine.node.name} is not a voter")
+
+    async def _consume(self, ledger: RecordLedger) -> dict[int, KeyValue]:
+        """All records from the log start offset to the high watermark."""
+        leader = self._cluster.registration(ledger).leader
+        if leader < 0:
+            raise NoResponse(f"{ledger} has no leader")
+        found: dict[int, KeyValue] = {}
+        offset = await self._log_start_offset(ledger, leader)
+        while True:
+            partition = fetch.FetchPartition(partition=ledger.index, fetch_offset=offset, partition_max_bytes=FETCH_BYTES)
+            request = fetch.FetchRequest(max_bytes=FETCH_BYTES, topics=[fetch.FetchTopic(topic=ledger.topic, partitions=[partition])])
+            result = (await self._client.ask_node(leader, request, fetch.FetchResponse, 12)).responses[0].partitions[0]
+            if result.error_code != ErrorCode.NONE:
+                raise NoResponse(f"a fetch from offset {offset} of {ledger} fails with {ErrorCode(result.error_code).name}")
+            data = bytes(result.records or b"")
+            found |= _records_of([data])
+            next_offset = max((int(batch.header.next_offset()) for batch in iterate_batches(data)), default=offset)
+            if next_offset >= result.high_watermark or next_offset <= offset:
+                return found
+            offset = next_offset
+
+    async def _log_start_offset(self, ledger: RecordLedger, leader: int) -> int:
+        partition = list_offsets.ListOffsetsPartition(partition_index=ledger.index, timestamp=EARLIEST)
+        topic = list_offsets.ListOffsetsTopic(name=ledger.topic, partitions=[partition])
+        request = list_offsets.ListOffsetsRequest(replica_id=-1, topics=[topic])
+        result = (await self._client.ask_node(leader, request, list_offsets.ListOffsetsResponse, 7)).topics[0].partitions[0]
+        if result.error_code != ErrorCode.NONE:
+            raise NoResponse(f"ListOffsets for {ledger} fails with {ErrorCode(result.error_code).name}")
+        return result.offset
+
+    def _check_disks(self, ledger: RecordLedger) -> None:
+        registration = self._cluster.registration(ledger)
+        last_offset = ledger.acknowledged[-1].offset if ledger.acknowledged else None
+        agreed: dict[int, KeyValue] = {}
+        for broker in self._cluster.brokers:
+            name, base_offsets = broker.node.name, _base_offsets(broker, ledger)
+            if broker.node_id not in registration.replicas and base_offsets:
+                raise BrokenPromise("no stray replicas", f"{name} keeps a log of {ledger}, whose replicas are {registration.replicas}")
+            if broker.node_id not in registration.isr:
+                continue
+            found = _records_of(batches_of(broker.node, ledger.topic, ledger.index).values())
+            local_start_offset = min(base_offsets, default=0) if ledger.rules.was_tiered else 0
+            ledger.check(name, found, self._cluster.scene.now_ms, from_offset=local_start_offset)
+            for offset, record in found.items():
+                if last_offset is not None and offset <= last_offset and agreed.setdefault(offset, record) != record:
+                    raise BrokenPromise("equal replicas", f"{name} differs from another replica at offset {offset} of {ledger}")
+
+
+def _records_of(pieces: Iterable[bytes]) -> dict[int, KeyValue]:
+    found: dict[int, KeyValue] = {}
+    for data in pieces:
+        for batch in iterate_batches(data):
+            check_crc(data, batch.position, batch.header)
+            found |= {record.offset: (record.key, record.value) for record in decode_records(data, batch.position)}
+    return found
+
+
+def _base_offsets(broker: Machine, ledger: RecordLedger) -> list[int]:
+    """The base offsets of the partition's segments on a broker's disks."""
+    mount = broker.node.disk.mount()
+    paths = [f"{directory}/{ledger}" for directory in broker.node.log_directories]
+    names = [name for path in paths if mount.is_directory(path) for name in mount.list_names(path)]
+    mount.end()
+    return [int(name.removesuffix(LOG_SUFFIX)) for name in names if name.endswith(LOG_SUFFIX)]
