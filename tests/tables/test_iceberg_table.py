@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import os
+import stat
 from pathlib import Path
 
 import pytest
@@ -12,14 +14,18 @@ pytest.importorskip("pyiceberg")
 pytest.importorskip("sqlalchemy")
 
 import pyarrow as pa
+from pyiceberg.catalog import load_catalog
 from pyiceberg.exceptions import CommitStateUnknownException
+from sqlalchemy import Engine, event
 
 from odradek.base.errors import Misuse
-from odradek.tables.catalog import catalog_properties
-from odradek.tables.iceberg_table import OFFSETS_SUMMARY, AnotherTopic, IcebergTable, OffsetsMoved
+from odradek.records.record import Record
+from odradek.tables.catalog import CATALOG_NAME, catalog_properties
+from odradek.tables.iceberg_table import OFFSETS_SUMMARY, TIMESTAMP_MS_MAX, AnotherTopic, IcebergTable, OffsetsMoved
 from odradek.tables.layout import Form, Layout
+from odradek.tables.log_position import LogPosition
 from tests.support import duckdb_iceberg
-from tests.tables.test_layout import valued
+from tests.tables.test_layout import raw, valued
 
 
 def opened(warehouse: Path, *, topic_id: str = "first") -> IcebergTable:
@@ -27,8 +33,12 @@ def opened(warehouse: Path, *, topic_id: str = "first") -> IcebergTable:
 
 
 def rows(*values: bytes) -> pa.Table:
-    raw = valued(*values)
-    return Layout.chosen(keys=Form.AUTO, values=Form.AUTO, sample=[raw]).arranged(raw)
+    records = valued(*values)
+    return Layout.chosen(keys=Form.AUTO, values=Form.AUTO, sample=[records]).arranged(records)
+
+
+def next_offsets(table: IcebergTable) -> dict[int, int]:
+    return {partition: position.next_offset for partition, position in table.positions().items()}
 
 
 def ids(table: IcebergTable) -> list[int]:
@@ -38,13 +48,13 @@ def ids(table: IcebergTable) -> list[int]:
 
 def test_offsets_are_committed_with_the_rows(tmp_path: Path) -> None:
     table = opened(tmp_path)
-    assert table.next_offsets() == {}
+    assert next_offsets(table) == {}
 
-    table.append(rows(b'{"id": 1}', b'{"id": 2}'), {0: 0}, {0: 2})
-    table.append(rows(b'{"id": 3}'), {1: 7}, {1: 8})
+    table.append(rows(b'{"id": 1}', b'{"id": 2}'), {}, {0: LogPosition(2)})
+    table.append(rows(b'{"id": 3}'), {}, {1: LogPosition(8)})
 
     again = opened(tmp_path)
-    assert again.next_offsets() == {0: 2, 1: 8}
+    assert next_offsets(again) == {0: 2, 1: 8}
     assert ids(again) == [1, 2, 3]
     assert again.table is not None
     summaries = [snapshot.summary[OFFSETS_SUMMARY] for snapshot in again.table.snapshots() if snapshot.summary is not None]
@@ -54,7 +64,7 @@ def test_offsets_are_committed_with_the_rows(tmp_path: Path) -> None:
 def test_directory_names_its_latest_metadata(tmp_path: Path) -> None:
     """DuckDB's `iceberg_scan` reads a directory by it."""
     table = opened(tmp_path)
-    table.append(rows(b'{"id": 1}'), {0: 0}, {0: 1})
+    table.append(rows(b'{"id": 1}'), {}, {0: LogPosition(1)})
 
     metadata = tmp_path / "kafka" / "orders" / "metadata"
     assert table.table is not None
@@ -68,8 +78,8 @@ def test_duckdb_reads_the_table_from_its_files_alone(tmp_path: Path) -> None:
     if reason := duckdb_iceberg.missing_reason():
         pytest.skip(reason)
     table = opened(tmp_path)
-    table.append(rows(b'{"id": 1, "amount": 2}', b'{"id": 2, "amount": 3}'), {0: 0}, {0: 2})
-    table.append(rows(b'{"id": 1, "amount": 5}'), {1: 7}, {1: 8})
+    table.append(rows(b'{"id": 1, "amount": 2}', b'{"id": 2, "amount": 3}'), {}, {0: LogPosition(2)})
+    table.append(rows(b'{"id": 1, "amount": 5}'), {}, {1: LogPosition(8)})
 
     query = f"select value.id, cast(sum(value.amount) as int) from iceberg_scan('{tmp_path}/kafka/orders') group by all order by all"
     assert duckdb_iceberg.query(query) == [[1, 7], [2, 3]]
@@ -78,17 +88,17 @@ def test_duckdb_reads_the_table_from_its_files_alone(tmp_path: Path) -> None:
 def test_second_writer_of_a_partition_is_refused_and_of_another_is_not(tmp_path: Path) -> None:
     """An old leader and a new one have both read the offsets before either commits."""
     old, new, other = opened(tmp_path), opened(tmp_path), opened(tmp_path)
-    old.append(rows(b'{"id": 0}'), {0: 0}, {0: 1})
+    old.append(rows(b'{"id": 0}'), {}, {0: LogPosition(1)})
     for table in (old, new, other):
-        table.next_offsets()
+        table.positions()
 
-    new.append(rows(b'{"id": 1}'), {0: 1}, {0: 2})
+    new.append(rows(b'{"id": 1}'), {0: LogPosition(1)}, {0: LogPosition(2)})
     with pytest.raises(OffsetsMoved):
-        old.append(rows(b'{"id": 1}'), {0: 1}, {0: 2})
-    other.append(rows(b'{"id": 2}'), {1: 0}, {1: 1})
+        old.append(rows(b'{"id": 1}'), {0: LogPosition(1)}, {0: LogPosition(2)})
+    other.append(rows(b'{"id": 2}'), {}, {1: LogPosition(1)})
 
     assert ids(other) == [0, 1, 2]
-    assert old.next_offsets() == {0: 2, 1: 1}
+    assert next_offsets(old) == {0: 2, 1: 1}
 
 
 @pytest.mark.parametrize("is_carried_out", [True, False])
@@ -96,7 +106,7 @@ def test_commit_without_an_answer_neither_doubles_nor_loses(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *, is_carried_out: bool
 ) -> None:
     table = opened(tmp_path)
-    table.append(rows(b'{"id": 0}'), {0: 0}, {0: 1})
+    table.append(rows(b'{"id": 0}'), {}, {0: LogPosition(1)})
     catalog = type(table._catalog)
     commit = catalog.commit_table
 
@@ -108,24 +118,24 @@ def test_commit_without_an_answer_neither_doubles_nor_loses(
 
     monkeypatch.setattr(catalog, "commit_table", lose_answer)
     try:
-        table.append(rows(b'{"id": 1}'), {0: 1}, {0: 2})
+        table.append(rows(b'{"id": 1}'), {0: LogPosition(1)}, {0: LogPosition(2)})
     except OffsetsMoved:
         assert is_carried_out
 
-    assert table.next_offsets() == {0: 2}
+    assert next_offsets(table) == {0: 2}
     assert ids(table) == [0, 1]
 
 
 def test_new_fields_become_columns_and_old_rows_have_none(tmp_path: Path) -> None:
     table = opened(tmp_path)
-    table.append(rows(b'{"id": 1}'), {0: 0}, {0: 1})
-    raw = valued(b'{"id": 2, "at": {"city": "Prague"}}', b'{"id": "three"}')
+    table.append(rows(b'{"id": 1}'), {}, {0: LogPosition(1)})
+    records = valued(b'{"id": 2, "at": {"city": "Prague"}}', b'{"id": "three"}')
     assert table.layout is not None
-    layout = table.layout.grown(table.layout.arranged(raw))
+    layout = table.layout.grown(table.layout.arranged(records))
 
-    table.append(layout.arranged(raw), {0: 1}, {0: 3})
+    table.append(layout.arranged(records), {0: LogPosition(1)}, {0: LogPosition(3)})
 
-    assert opened(tmp_path).next_offsets() == {0: 3}
+    assert next_offsets(opened(tmp_path)) == {0: 3}
     assert table.table is not None
     found = table.table.scan().to_arrow().to_pylist()
     assert sorted((row["value"] or {"id": 0, "at": row["value_bytes"]} for row in found), key=lambda value: value["id"]) == [
@@ -136,10 +146,65 @@ def test_new_fields_become_columns_and_old_rows_have_none(tmp_path: Path) -> Non
 
 
 def test_table_of_a_deleted_topic_is_left_alone(tmp_path: Path) -> None:
-    opened(tmp_path).append(rows(b'{"id": 1}'), {0: 0}, {0: 1})
+    opened(tmp_path).append(rows(b'{"id": 1}'), {}, {0: LogPosition(1)})
 
     with pytest.raises(AnotherTopic, match="rename or drop the table"):
-        opened(tmp_path, topic_id="second").next_offsets()
+        opened(tmp_path, topic_id="second").positions()
+
+
+def test_dropped_table_is_created_again(tmp_path: Path) -> None:
+    opened(tmp_path).append(rows(b'{"id": 1}'), {}, {0: LogPosition(1)})
+    table = opened(tmp_path, topic_id="second")
+    with pytest.raises(AnotherTopic):
+        table.positions()
+
+    load_catalog(CATALOG_NAME, **catalog_properties(str(tmp_path), "", {})).drop_table("kafka.orders")
+    assert table.positions() == {}
+    table.append(rows(b'{"id": 2}'), {}, {0: LogPosition(1)})
+
+    assert ids(table) == [2]
+
+
+def test_every_file_is_flushed_before_the_catalog_points_to_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    warehouse = tmp_path / "warehouse"
+    flushed_sizes: dict[int, int] = {}
+    flushed_names: set[tuple[int, str]] = set()
+    fsync = os.fsync
+
+    def record_fsync(descriptor: int) -> None:
+        fsync(descriptor)
+        status = os.fstat(descriptor)
+        flushed_sizes[status.st_ino] = status.st_size
+        if stat.S_ISDIR(status.st_mode):
+            flushed_names.update((status.st_ino, name) for name in os.listdir(descriptor))
+
+    unflushed_at_commits = []
+
+    def record_commit(_: object) -> None:
+        paths = [warehouse, *(path for path in warehouse.rglob("*") if not path.name.startswith("catalog.db"))]
+        unflushed = [path for path in paths if (path.parent.stat().st_ino, path.name) not in flushed_names]
+        unflushed += [path for path in paths if path.is_file() and flushed_sizes.get(path.stat().st_ino) != path.stat().st_size]
+        unflushed_at_commits.append((len(list(warehouse.rglob("*.parquet"))), unflushed))
+
+    monkeypatch.setattr(os, "fsync", record_fsync)
+    event.listen(Engine, "commit", record_commit)
+    try:
+        opened(warehouse).append(rows(b'{"id": 1}'), {}, {0: LogPosition(1)})
+    finally:
+        event.remove(Engine, "commit", record_commit)
+
+    assert unflushed_at_commits[-1] == (1, [])
+    assert not any(unflushed for _, unflushed in unflushed_at_commits)
+
+
+def test_timestamp_after_the_year_9999_is_null(tmp_path: Path) -> None:
+    records = raw([Record(timestamp=timestamp, value=b"a") for timestamp in (1, TIMESTAMP_MS_MAX, TIMESTAMP_MS_MAX + 1, 1 << 62)])
+    table = opened(tmp_path)
+
+    table.append(Layout.chosen(keys=Form.AUTO, values=Form.AUTO, sample=[records]).arranged(records), {}, {0: LogPosition(4)})
+
+    assert table.table is not None
+    assert [one and one.year for one in table.table.scan().to_arrow().column("timestamp").to_pylist()] == [1970, 9999, None, None]
 
 
 def test_catalog_follows_from_two_settings() -> None:

@@ -25,8 +25,9 @@ def test_kinds_that_do_not_go_together_become_text() -> None:
         assert widened(shape_of(one), shape_of(other)) is Scalar.TEXT
 
 
-def test_whole_number_beyond_64_bits_is_a_number() -> None:
-    assert shape_of(1 << 63) is Scalar.NUMBER
+def test_integer_beyond_the_signed_64_bit_range_is_not_a_double() -> None:
+    assert widened(shape_of(1), shape_of(1 << 63)) is Scalar.BIG
+    assert shape_of(10**20) is Scalar.TEXT
     assert shape_of(-(1 << 63)) is Scalar.WHOLE
 
 

@@ -86,7 +86,9 @@ class Keeper:
     async def run(self, assignment: Assignment) -> None:
         """One round after the other, for ever."""
         while True:
-            for topic, partitions in assignment.partitions.items():
+            assigned = assignment.partitions
+            self._opened = {key: keeping for key, keeping in self._opened.items() if key[0] in assigned}
+            for topic, partitions in assigned.items():
                 await self._keep(topic, [TopicPartition(topic, index) for index in partitions])
             await asyncio.sleep(self._options.interval_ms / 1_000)
 

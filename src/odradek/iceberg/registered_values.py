@@ -19,6 +19,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from odradek.base.errors import OdradekError
+from odradek.base.install_hint import install_command
 from odradek.schema.parsed_schema import SchemaType
 from odradek.serde.errors import RegistryUnreachable, SerdeError
 from odradek.serde.frame import read_frame
@@ -61,7 +62,7 @@ class RegisteredValues:
             return json.dumps(decode(topic, value), default=_text).encode()
         except RegistryUnreachable:
             raise
-        except (SerdeError, TypeError, ValueError):
+        except (SerdeError, TypeError, ValueError, RecursionError):
             return value
 
 
@@ -91,7 +92,7 @@ def _decoder(schema_type: str, registry: RegistryClient) -> Decode:
 
                 return partial(_fields_of_message, ProtobufSerde(registry).deserialize)
     except ImportError as error:
-        raise OdradekError(f"{error}; pip install 'odradek[serde]'") from error
+        raise OdradekError(f"{error}; {install_command('serde')}") from error
 
 
 def _fields_of_message(decode: Decode, topic: str, value: bytes) -> object:

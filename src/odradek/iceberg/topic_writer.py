@@ -1,14 +1,14 @@
-"""Keeps the Iceberg table of one topic current: reads what came since its last commit, and commits it together with its offsets.
+"""Keeps the Iceberg table of one topic current: reads the records since its last commit, and commits them together with their offsets.
 
-The table is asked for its offsets at the beginning of each round, so nothing has to be remembered here: whoever does this, and wherever,
-goes on where the table ends. A round ends at what can be read when it begins.
+Each round starts by loading the table's positions, so any broker can continue where the table ends. A round stops at the last stable
+offsets that the partitions had when it started.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping, Sequence
 from concurrent.futures import Executor
 from contextlib import aclosing
 from dataclasses import dataclass, field
@@ -17,6 +17,7 @@ from typing import Final, TypeVar, final
 
 import pyarrow as pa
 
+from odradek.base.errors import OdradekError
 from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.offset_plan import ToEarliest
@@ -24,26 +25,33 @@ from odradek.client.consumer.arrow_batches import as_table
 from odradek.client.consumer.core.reading_plan import OffsetRange, ReadingPlan
 from odradek.client.consumer.partition_reader import PartitionReader
 from odradek.iceberg.registered_values import RegisteredValues, with_originals
+from odradek.iceberg.truncation import epoch_ends, validated
 from odradek.tables.iceberg_table import IcebergTable
 from odradek.tables.layout import Form, Layout
+from odradek.tables.log_position import UNKNOWN_EPOCH, EpochEnd, LogPosition
 
 log = logging.getLogger("odradek.tables.keeping")
 
 Result = TypeVar("Result")
 
-# What waits in memory for one commit. A table that catches up gets files of about a quarter of this.
+# The most that one commit holds in memory. A table that catches up gets files of about a quarter of this size.
 COMMIT_BYTES_MAX: Final = 128 << 20
-# So many records at the beginning and at the end of each fetch say what the columns of a new table are.
+# This many records from the start and from the end of each fetch determine the columns of a new table.
 SAMPLE_RECORDS_MAX: Final = 1_000
+
+
+class TruncatedWhileReading(OdradekError):
+    """The records of a round are from before and after a log truncation, with a gap between them. The next round fills it."""
 
 
 @final
 @dataclass(slots=True)
 class _Gathered:
-    """Records for one commit, and the offsets from which and to which they bring the table."""
+    """The records of one commit, and the positions that they bring the table to."""
 
-    first_offsets: dict[int, int] = field(default_factory=dict)
-    next_offsets: dict[int, int] = field(default_factory=dict)
+    positions: dict[TopicPartition, LogPosition] = field(default_factory=dict)
+    # The epochs that another one has followed while these records were read.
+    ended_epochs: list[tuple[TopicPartition, EpochEnd]] = field(default_factory=list)
     tables: list[pa.Table] = field(default_factory=list)
 
     @property
@@ -57,7 +65,7 @@ class _Gathered:
 
 @final
 class TopicKeeping:
-    """Rounds for one topic. What blocks runs in `pool`."""
+    """Runs the rounds of one topic. Blocking work runs in `pool`."""
 
     def __init__(
         self,
@@ -68,34 +76,43 @@ class TopicKeeping:
         pool: Executor,
         values: RegisteredValues | None = None,
     ) -> None:
-        """With `values`, those that have a schema get its fields as columns."""
+        """With `values`, the fields of registered schemas become columns."""
         self._topic = topic
         self._values = values
         self._admin = admin
         self._reader = reader
         self._table = table
         self._pool = pool
+        # A truncation is found again in every round until there are new records to commit, but is logged once.
+        self._reported: dict[TopicPartition, LogPosition] = {}
 
     async def catch_up(self, partitions: Collection[TopicPartition]) -> int:
-        """Bring the table to where these partitions can be read now; returns how many records were added.
+        """Add everything that can be read of these partitions now; returns the number of records added.
 
         Raises:
-            ClientError: the cluster does not respond, or refuses.
-            AnotherTopic: the table is of another topic.
+            ClientError: the cluster does not respond, or rejects a request.
+            AnotherTopic: the table belongs to another topic.
+            OffsetsMoved, TruncatedWhileReading: the next round has to start again from the table's positions.
         """
-        plan, first_offsets = await self._plan(partitions)
+        stored = await self._blocking(self._table.positions)
+        positions = await self._start_positions(partitions, stored)
+        ends = await self._reader.ends(partitions)
+        self._report_truncations(stored, positions, ends)
+        plan = ReadingPlan({one: OffsetRange(positions[one].next_offset, ends[one]) for one in partitions})
         gathered = _Gathered()
         count = 0
         async with aclosing(self._reader.read(plan)) as fetches:
             async for read in fetches:
-                partition = read.partition.partition
-                gathered.first_offsets.setdefault(partition, first_offsets[partition])
-                gathered.next_offsets[partition] = first_offsets[partition] = min(read.fetched.next_offset, read.wanted.until)
+                before = positions[read.partition]
+                after = before.after(read.fetched.batches, min(read.fetched.next_offset, read.wanted.until))
+                gathered.positions[read.partition] = positions[read.partition] = after
+                if (last := before.last_epoch) is not None and after.epochs[-1].epoch != last.epoch:
+                    gathered.ended_epochs.append((read.partition, last))
                 gathered.tables.append(await self._blocking(partial(as_table, read)))
                 if gathered.size >= COMMIT_BYTES_MAX:
-                    count += await self._commit(gathered)
+                    count += await self._commit(gathered, stored)
                     gathered = _Gathered()
-        count += await self._commit(gathered)
+        count += await self._commit(gathered, stored)
         for lost in plan.deleted:
             log.warning(
                 "records were deleted before the table had them",
@@ -103,33 +120,55 @@ class TopicKeeping:
             )
         return count
 
-    async def _plan(self, partitions: Collection[TopicPartition]) -> tuple[ReadingPlan, dict[int, int]]:
-        """What to read, and the offset that the table has of each partition."""
-        known = await self._blocking(self._table.next_offsets)
-        beginnings = (await self._admin.plan_offsets(ToEarliest(), partitions, {})).offsets
-        ends = await self._reader.ends(partitions)
-        first_offsets = {one.partition: known.get(one.partition, beginnings[one]) for one in partitions}
-        return ReadingPlan({one: OffsetRange(first_offsets[one.partition], ends[one]) for one in partitions}), first_offsets
+    async def _start_positions(
+        self, partitions: Collection[TopicPartition], stored: Mapping[int, LogPosition]
+    ) -> dict[TopicPartition, LogPosition]:
+        earliest = (await self._admin.plan_offsets(ToEarliest(), partitions, {})).offsets
+        return await validated(self._admin.requester, {one: stored.get(one.partition, LogPosition(earliest[one])) for one in partitions})
 
-    async def _commit(self, gathered: _Gathered) -> int:
-        """Add what was gathered to the table; where another writer was faster, the next round takes it from there."""
+    def _report_truncations(
+        self, stored: Mapping[int, LogPosition], positions: Mapping[TopicPartition, LogPosition], ends: Mapping[TopicPartition, int]
+    ) -> None:
+        for partition, position in positions.items():
+            known = stored.get(partition.partition)
+            if known is None or self._reported.get(partition) == known:
+                continue
+            extra = {"partition": str(partition), "table_offset": known.next_offset}
+            if position.next_offset < known.next_offset:
+                log.warning("partition lost records that the table has", extra=extra | {"resumes_at": position.next_offset})
+            elif position.last_epoch is None and ends[partition] < known.next_offset:
+                # Without an epoch this could also be the response of a deposed leader, so moving back could duplicate records.
+                log.warning("table is ahead of its partition", extra=extra | {"end_offset": ends[partition]})
+            else:
+                continue
+            self._reported[partition] = known
+
+    async def _commit(self, gathered: _Gathered, stored: dict[int, LogPosition]) -> int:
+        """Add the gathered records to the table, provided that it is still at the `stored` positions, and update those."""
         if not gathered.records_count:
             # Offsets without records (markers, aborted transactions) are committed with the next records.
             return 0
-        await self._blocking(partial(self._append, gathered))
+        await self._check_contiguous(gathered.ended_epochs)
+        positions = {partition.partition: position for partition, position in gathered.positions.items()}
+        await self._blocking(partial(self._append, gathered.tables, stored, positions))
+        stored.update(positions)
         return gathered.records_count
 
-    def _append(self, gathered: _Gathered) -> None:
-        raw = pa.concat_tables(gathered.tables)
+    async def _check_contiguous(self, ended_epochs: Sequence[tuple[TopicPartition, EpochEnd]]) -> None:
+        for partition, read in ended_epochs:
+            leader = (await epoch_ends(self._admin.requester, {partition: read.epoch}))[partition]
+            if leader.epoch != UNKNOWN_EPOCH and (leader.epoch != read.epoch or leader.end_offset < read.end_offset):
+                raise TruncatedWhileReading(f"{partition} was truncated while it was read")
+
+    def _append(self, tables: Sequence[pa.Table], expected: Mapping[int, LogPosition], positions: Mapping[int, LogPosition]) -> None:
+        raw = pa.concat_tables(tables)
         plain = self._as_json(raw)
-        layout = self._table.layout or Layout.chosen(
-            keys=Form.AUTO, values=Form.AUTO, sample=list(map(self._as_json, _sample(gathered.tables)))
-        )
+        layout = self._table.layout or Layout.chosen(keys=Form.AUTO, values=Form.AUTO, sample=list(map(self._as_json, _sample(tables))))
         rows = layout.arranged(plain)
         grown = layout.grown(rows)
         if grown != layout:
             rows = grown.arranged(plain)
-        self._table.append(rows if self._values is None else with_originals(rows, raw), gathered.first_offsets, gathered.next_offsets)
+        self._table.append(rows if self._values is None else with_originals(rows, raw), expected, positions)
 
     def _as_json(self, raw: pa.Table) -> pa.Table:
         return raw if self._values is None else self._values.as_json(self._topic, raw)
@@ -138,5 +177,5 @@ class TopicKeeping:
         return await asyncio.get_running_loop().run_in_executor(self._pool, work)
 
 
-def _sample(tables: list[pa.Table]) -> list[pa.Table]:
+def _sample(tables: Sequence[pa.Table]) -> list[pa.Table]:
     return [part for table in tables for part in (table.slice(0, SAMPLE_RECORDS_MAX), table.slice(max(0, len(table) - SAMPLE_RECORDS_MAX)))]

@@ -12,6 +12,7 @@ from typing import Final, final
 
 from pyarrow import fs
 
+from odradek.base.install_hint import install_command
 from odradek.tables.object_stores import OBJECT_SCHEMES
 
 S3_SCHEME: Final = "s3://"
@@ -97,4 +98,4 @@ def _objects(bucket: str, environment: Mapping[str, str]) -> fs.FileSystem:
     try:
         return object_filesystem(bucket, environment)
     except ImportError as error:
-        raise UnknownDestination(f"{bucket} needs the library obstore: pip install 'odradek[tiered]'") from error
+        raise UnknownDestination(f"{bucket} needs the library obstore: {install_command('tiered')}") from error

@@ -1,12 +1,11 @@
-"""A topic as an Iceberg table that holds each record once, whatever crashes in between.
+"""A topic as an Iceberg table that holds each record exactly once, even across crashes.
 
-Rows and the offsets behind them are one commit: the table's properties have the next offset of each partition, and each snapshot names in
-its summary the offsets that it holds. Every commit requires the snapshot that its offsets were read from. So of two writers of one
-partition (an old leader and a new one) the second finds the offsets moved and begins behind them, and what a crash has left is a file that
-no snapshot names.
+One commit adds the rows and advances the offsets: the table's properties have the next offset of each partition, and each snapshot's
+summary lists the offsets that it covers. Every commit requires the snapshot that its offsets were read from. So if two brokers write one
+partition (an old and a new leader), the second finds that the offsets have moved and resumes after them. A crash leaves at most files that
+no snapshot references.
 
-The offsets are properties of the table because snapshots expire, and because other engines commit snapshots too when they compact small
-files.
+The offsets are table properties because snapshots expire, and because other engines also commit snapshots when they compact small files.
 """
 
 from __future__ import annotations
@@ -17,6 +16,7 @@ from pathlib import Path
 from typing import Final, final
 
 import pyarrow as pa
+import pyarrow.compute as pc
 from pyiceberg.catalog import Catalog, load_catalog
 from pyiceberg.exceptions import CommitFailedException, CommitStateUnknownException, NoSuchTableError
 from pyiceberg.io.pyarrow import schema_to_pyarrow
@@ -24,15 +24,21 @@ from pyiceberg.table import Table
 
 from odradek.base.errors import OdradekError
 from odradek.tables.catalog import CATALOG_NAME, LOCAL_SCHEME
+from odradek.tables.durable_file_io import DURABLE_IO_PROPERTIES
+from odradek.tables.durable_files import make_directories, publish
 from odradek.tables.layout import Layout
+from odradek.tables.log_position import LogPosition
 
 NEXT_OFFSET_PROPERTY: Final = "odradek.next-offset."
+LEADER_EPOCHS_PROPERTY: Final = "odradek.leader-epochs."
 TOPIC_ID_PROPERTY: Final = "odradek.topic-id"
 OFFSETS_SUMMARY: Final = "odradek.offsets"
 METADATA_SUFFIX: Final = ".metadata.json"
 HINT_FILE: Final = "version-hint.text"
 # Writers of other partitions commit at the same time; each of them wins sooner or later.
 ATTEMPTS_MAX: Final = 20
+# The end of the year 9999. A producer can set any timestamp, but Iceberg libraries fail on later ones.
+TIMESTAMP_MS_MAX: Final = 253_402_300_799_999
 TABLE_PROPERTIES: Final = {
     "format-version": "2",
     "write.parquet.compression-codec": "zstd",
@@ -61,8 +67,8 @@ class IcebergTable:
         self._catalog = _opened(properties, namespace)
         self.table: Table | None = None
 
-    def next_offsets(self) -> dict[int, int]:
-        """The offset behind the last record of each partition that the table has records of.
+    def positions(self) -> dict[int, LogPosition]:
+        """Load the table and return how far it has read each partition. There are none if it does not exist, or was dropped.
 
         Raises:
             AnotherTopic: it is not the table of this topic.
@@ -70,8 +76,9 @@ class IcebergTable:
         try:
             self.table = self._catalog.load_table(self._identifier)
         except NoSuchTableError:
+            self.table = None
             return {}
-        return self._checked_offsets(self.table)
+        return self._checked_positions(self.table)
 
     @property
     def layout(self) -> Layout | None:
@@ -81,21 +88,22 @@ class IcebergTable:
         schema = schema_to_pyarrow(self.table.schema(), include_field_ids=False)
         return Layout.of_schema(pa.schema([field.with_type(_with_short_offsets(field.type)) for field in schema]))
 
-    def append(self, rows: pa.Table, first_offsets: Mapping[int, int], next_offsets: Mapping[int, int]) -> None:
-        """Add rows that hold some partitions from their first to before their next offsets; new columns are added to the table.
+    def append(self, rows: pa.Table, expected: Mapping[int, LogPosition], positions: Mapping[int, LogPosition]) -> None:
+        """Add rows that bring some partitions to `positions`, and any new columns. `expected` are the table's positions before.
 
         Raises:
-            OffsetsMoved: the table does not end at `first_offsets` any more.
+            OffsetsMoved: one of these partitions is not at its expected position any more.
             AnotherTopic: it is not the table of this topic.
         """
+        rows = _with_storable_timestamps(rows)
         for _ in range(ATTEMPTS_MAX):
             table = self.table or self._created(rows.schema)
-            known = self._checked_offsets(table)
-            moved = [partition for partition, first in first_offsets.items() if known.get(partition, first) != first]
+            known = self._checked_positions(table)
+            moved = [partition for partition in positions if known.get(partition) != expected.get(partition)]
             if moved:
-                raise OffsetsMoved(f"partitions {', '.join(map(str, sorted(moved)))} of {self._name} have grown meanwhile")
+                raise OffsetsMoved(f"another writer has added records of partitions {', '.join(map(str, sorted(moved)))} to {self._name}")
             try:
-                self._commit(table, rows, known | dict(next_offsets))
+                self._commit(table, rows, known | dict(positions))
             except (CommitFailedException, CommitStateUnknownException):
                 # Whether a commit without an answer has happened is seen in the offsets.
                 table.refresh()
@@ -113,19 +121,22 @@ class IcebergTable:
         self.table = self._catalog.create_table_if_not_exists(self._identifier, schema, properties=properties)
         return self.table
 
-    def _checked_offsets(self, table: Table) -> dict[int, int]:
+    def _checked_positions(self, table: Table) -> dict[int, LogPosition]:
         properties = table.properties
         if properties.get(TOPIC_ID_PROPERTY) != self._topic_id:
             raise AnotherTopic(
                 f"the table {self._name} is not of this topic, but of one that had its name before: rename or drop the table"
             )
+        partitions = [name.removeprefix(NEXT_OFFSET_PROPERTY) for name in properties if name.startswith(NEXT_OFFSET_PROPERTY)]
         return {
-            int(name.removeprefix(NEXT_OFFSET_PROPERTY)): int(offset)
-            for name, offset in properties.items()
-            if name.startswith(NEXT_OFFSET_PROPERTY)
+            int(one): LogPosition.parse(properties[NEXT_OFFSET_PROPERTY + one], properties.get(LEADER_EPOCHS_PROPERTY + one, ""))
+            for one in partitions
         }
 
-    def _commit(self, table: Table, rows: pa.Table, next_offsets: Mapping[int, int]) -> None:
+    def _commit(self, table: Table, rows: pa.Table, positions: Mapping[int, LogPosition]) -> None:
+        next_offsets = {partition: position.next_offset for partition, position in positions.items()}
+        properties = {f"{NEXT_OFFSET_PROPERTY}{partition}": str(offset) for partition, offset in next_offsets.items()}
+        properties |= {f"{LEADER_EPOCHS_PROPERTY}{partition}": position.epochs_text for partition, position in positions.items()}
         # pyiceberg would commit the same rows again behind those of a faster writer. Only its copy of the properties is changed here.
         table.metadata.properties["commit.retry.num-retries"] = "0"
         summary = {OFFSETS_SUMMARY: json.dumps({str(partition): offset for partition, offset in sorted(next_offsets.items())})}
@@ -134,7 +145,15 @@ class IcebergTable:
                 with transaction.update_schema() as update:
                     update.union_by_name(rows.schema)
             transaction.append(rows, snapshot_properties=summary)
-            transaction.set_properties({f"{NEXT_OFFSET_PROPERTY}{partition}": str(offset) for partition, offset in next_offsets.items()})
+            transaction.set_properties(properties)
+
+
+def _with_storable_timestamps(rows: pa.Table) -> pa.Table:
+    """The rows with null for timestamps after the year 9999."""
+    index = rows.schema.get_field_index("timestamp")
+    timestamps = rows.column(index)
+    is_storable = pc.less_equal(timestamps.cast(pa.int64()), TIMESTAMP_MS_MAX)
+    return rows.set_column(index, rows.schema.field(index), pc.if_else(is_storable, timestamps, None))
 
 
 def _write_version_hint(table: Table) -> None:
@@ -146,7 +165,7 @@ def _write_version_hint(table: Table) -> None:
         path = Path(directory.removeprefix(LOCAL_SCHEME), HINT_FILE)
         partial = path.with_name(f"{HINT_FILE}.{name}")
         partial.write_bytes(hint)
-        partial.replace(path)
+        publish(partial, path)
         return
     with table.io.new_output(f"{directory}/{HINT_FILE}").create(overwrite=True) as stream:
         stream.write(hint)
@@ -164,7 +183,8 @@ def _with_short_offsets(column_type: pa.DataType) -> pa.DataType:
 def _opened(properties: Mapping[str, str], namespace: str) -> Catalog:
     warehouse = properties["warehouse"]
     if warehouse.startswith(LOCAL_SCHEME):
-        Path(warehouse.removeprefix(LOCAL_SCHEME)).mkdir(parents=True, exist_ok=True)
+        make_directories(Path(warehouse.removeprefix(LOCAL_SCHEME)))
+        properties = {**properties, **DURABLE_IO_PROPERTIES}
     catalog = load_catalog(CATALOG_NAME, **properties)
     catalog.create_namespace_if_not_exists(namespace)
     return catalog

@@ -1,33 +1,52 @@
-"""JSON objects as a column of structs. What does not fit is null there, and its bytes stand beside it.
+"""Converts JSON objects into a column of structs. A value that does not fit exactly is null there, and its bytes are kept separately.
 
-Most values go through Arrow's own parser, many at a time. Where it stumbles over one of them, all of these are read one by one; both ways
-have the same outcome.
+Arrow's parser converts many values at a time. If it fails on one of them, or may have changed one, all of them are converted one by one in
+Python. Both ways give the same result.
 """
 
 from __future__ import annotations
 
 import io
 import json
+import math
 from collections.abc import Callable, Iterable
+from contextlib import suppress
+from decimal import Decimal
 from typing import Final, NoReturn
 
 import pyarrow as pa
 import pyarrow.compute as pc
 from pyarrow import json as arrow_json
 
-from odradek.tables.json_shape import FIELDS_MAX, INT64_MAX, INT64_MIN, ListOf, ObjectOf, Scalar, Shape, common_shape, shape_of
+from odradek.tables.column_names import without_clashes
+from odradek.tables.json_shape import (
+    BIG_DIGITS,
+    BIG_LIMIT,
+    FIELDS_MAX,
+    INT64_MAX,
+    INT64_MIN,
+    ListOf,
+    ObjectOf,
+    Scalar,
+    Shape,
+    shape_of_objects,
+)
 
 Converter = Callable[[object], object]
 
 _SCALAR_TYPES: Final = {
     Scalar.BOOLEAN: pa.bool_(),
     Scalar.WHOLE: pa.int64(),
+    # Iceberg has no unsigned integers.
+    Scalar.BIG: pa.decimal128(BIG_DIGITS, 0),
     Scalar.NUMBER: pa.float64(),
     Scalar.TEXT: pa.string(),
     # Whatever comes later fits text.
     Scalar.NOTHING: pa.string(),
 }
 _WRAPPED_FIELD: Final = "value"
+# From here on, a double cannot hold every integer.
+_EXACT_DOUBLE_LIMIT: Final = float(1 << 53)
 
 
 class Misfit(Exception):
@@ -56,7 +75,7 @@ def _refuse_constant(name: str) -> NoReturn:
 
 def struct_type(objects: Iterable[dict[str, object]]) -> pa.DataType | None:
     """The type of a column for these objects; None where they have no fields, or more than a table should have columns."""
-    found = arrow_type(common_shape(map(shape_of, objects)))
+    found = without_clashes(arrow_type(shape_of_objects(objects)))
     return found if pa.types.is_struct(found) else None
 
 
@@ -72,14 +91,18 @@ def arrow_type(shape: Shape) -> pa.DataType:
             return pa.struct([pa.field(name, arrow_type(one)) for name, one in fields.items()]) if fields else pa.string()
 
 
-def with_new_fields(column_type: pa.DataType, shape: Shape) -> pa.DataType:
-    """The type with the fields that values of this shape have besides; fields that it has stay as they are."""
+def grown_type(column_type: pa.DataType, objects: Iterable[dict[str, object]]) -> pa.DataType:
+    """The struct type with the additional fields of these objects. Existing fields keep their types."""
+    return without_clashes(_with_new_fields(column_type, shape_of_objects(objects)), column_type)
+
+
+def _with_new_fields(column_type: pa.DataType, shape: Shape) -> pa.DataType:
     if pa.types.is_list(column_type) and isinstance(shape, ListOf):
-        return pa.list_(with_new_fields(column_type.value_type, shape.element))
+        return pa.list_(_with_new_fields(column_type.value_type, shape.element))
     if not (pa.types.is_struct(column_type) and isinstance(shape, ObjectOf)):
         return column_type
     fields = [
-        field.with_type(with_new_fields(field.type, shape.fields[field.name])) if field.name in shape.fields else field
+        field.with_type(_with_new_fields(field.type, shape.fields[field.name])) if field.name in shape.fields else field
         for field in column_type
     ]
     known = {field.name for field in fields}
@@ -111,22 +134,33 @@ def _parsed_together(values: pa.Array, column_type: pa.DataType) -> pa.Array | N
             io.BytesIO(joined),
             read_options=arrow_json.ReadOptions(block_size=joined.size + 1, use_threads=False),
             parse_options=arrow_json.ParseOptions(
-                explicit_schema=pa.schema([pa.field(_WRAPPED_FIELD, column_type)]), unexpected_field_behavior="error"
+                explicit_schema=pa.schema([pa.field(_WRAPPED_FIELD, _parsed_as(column_type))]), unexpected_field_behavior="error"
             ),
         )
+        column = table.column(0).combine_chunks().cast(column_type)
+        # Arrow turns an escaped unpaired surrogate into invalid UTF-8.
+        column.validate(full=True)
     except pa.ArrowException:
         return None
-    column = table.column(0).combine_chunks()
-    return column if len(column) == len(values) and not column.null_count and _is_finite(column) else None
+    return column if len(column) == len(values) and not column.null_count and _is_exact(column) else None
 
 
-def _is_finite(column: pa.Array) -> bool:
-    """Whether no number in it is NaN or infinite. Arrow reads such words, which JSON does not have."""
+def _parsed_as(column_type: pa.DataType) -> pa.DataType:
+    """The type with uint64 in place of decimals, for which Arrow's parser would also accept strings and fractions."""
+    if pa.types.is_struct(column_type):
+        return pa.struct([field.with_type(_parsed_as(field.type)) for field in column_type])
+    if pa.types.is_list(column_type):
+        return pa.list_(_parsed_as(column_type.value_type))
+    return pa.uint64() if pa.types.is_decimal(column_type) else column_type
+
+
+def _is_exact(column: pa.Array) -> bool:
+    """Whether no double in it can be a rounded integer, NaN or infinite. Arrow accepts the last two, although JSON does not."""
     if pa.types.is_struct(column.type):
-        return all(map(_is_finite, column.flatten()))
+        return all(map(_is_exact, column.flatten()))
     if pa.types.is_list(column.type):
-        return _is_finite(column.flatten())
-    return not pa.types.is_floating(column.type) or bool(pc.all(pc.is_finite(column), min_count=0).as_py())
+        return _is_exact(column.flatten())
+    return not pa.types.is_floating(column.type) or bool(pc.all(pc.less(pc.abs(column), _EXACT_DOUBLE_LIMIT), min_count=0).as_py())
 
 
 def _parsed_one_by_one(values: pa.Array, column_type: pa.DataType) -> tuple[pa.Array, pa.Array]:
@@ -153,6 +187,8 @@ def converter_of(column_type: pa.DataType) -> Converter:
         return _boolean
     if pa.types.is_integer(column_type):
         return _whole
+    if pa.types.is_decimal(column_type):
+        return _big
     return _number if pa.types.is_floating(column_type) else _text
 
 
@@ -193,23 +229,30 @@ def _whole(value: object) -> object:
     raise Misfit("it has something else where others have a whole number")
 
 
+def _big(value: object) -> object:
+    if value is None:
+        return None
+    if isinstance(value, int) and not isinstance(value, bool) and abs(value) < BIG_LIMIT:
+        return Decimal(value)
+    raise Misfit(f"it is not an integer of at most {BIG_DIGITS} digits")
+
+
 def _number(value: object) -> object:
     if value is None:
         return None
     if isinstance(value, int | float) and not isinstance(value, bool):
-        try:
-            return float(value)
-        except OverflowError:
-            pass
-    raise Misfit("it has something else where others have a number")
+        with suppress(OverflowError):
+            if (number := float(value)) == value and math.isfinite(number):
+                return number
+    raise Misfit("it is not a number that a double holds exactly")
 
 
 def _text(value: object) -> object:
     if value is None:
         return None
-    text = value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
     try:
+        text = value if isinstance(value, str) else json.dumps(value, ensure_ascii=False, allow_nan=False)
         text.encode()
-    except UnicodeEncodeError as error:
-        raise Misfit("it has half a character") from error
+    except (ValueError, RecursionError) as error:
+        raise Misfit("it has an unpaired surrogate or a number beyond the range of a double, or is nested too deeply") from error
     return text

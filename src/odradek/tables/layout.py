@@ -14,8 +14,7 @@ from typing import Final, Self, final
 
 import pyarrow as pa
 
-from odradek.tables.json_shape import common_shape, shape_of
-from odradek.tables.json_values import Misfit, parsed_object, struct_column, struct_type, with_new_fields
+from odradek.tables.json_values import Misfit, grown_type, parsed_object, struct_column, struct_type
 from odradek.tables.record_columns import RAW_SCHEMA
 
 # A sample still counts as JSON, or as text, with so many others in it.
@@ -83,8 +82,7 @@ class Layout:
         if not pa.types.is_struct(self.value):
             return self
         misfits = arranged.column("value" + _BYTES_SUFFIX).drop_null()
-        shape = common_shape(map(shape_of, _objects(misfits.slice(0, GROWTH_SAMPLE_MAX).to_pylist())))
-        return type(self)(self.key, with_new_fields(self.value, shape))
+        return type(self)(self.key, grown_type(self.value, _objects(misfits.slice(0, GROWTH_SAMPLE_MAX).to_pylist())))
 
 
 def misfit_count(table: pa.Table) -> int:

@@ -1,6 +1,6 @@
 """One Parquet file, written in row groups, that exists under its name only when it is whole.
 
-On a local disk it grows as `NAME.partial` and is renamed at its end; in an object store nothing is there before the upload has ended.
+A local file is written as `NAME.partial`, then flushed and renamed. In an object store, nothing exists until the upload completes.
 Records wait in memory until a row group is full, which bounds what a table of any size needs.
 """
 
@@ -8,12 +8,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from contextlib import suppress
+from pathlib import Path
 from typing import Final, final
 
 import pyarrow as pa
 from pyarrow import parquet
 
 from odradek.tables.destination import Destination
+from odradek.tables.durable_files import publish
 
 # A query reads and skips row groups as a whole; engines work best with some hundred thousand rows or some dozen megabytes.
 ROW_GROUP_BYTES_MAX: Final = 64 << 20
@@ -56,7 +58,7 @@ class ParquetFile:
         size = self.size
         self._stream.close()
         if self._path != self._destination.path:
-            self._destination.filesystem.move(self._path, self._destination.path)
+            publish(Path(self._path), Path(self._destination.path))
         return size
 
     def abandon(self) -> None:

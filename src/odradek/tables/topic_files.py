@@ -8,17 +8,21 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+from pathlib import Path
 from typing import Final, final
 
 import pyarrow as pa
 from pyarrow import parquet
 
 from odradek.tables.destination import TABLE_SUFFIX, Destination
+from odradek.tables.durable_files import make_directories
+from odradek.tables.log_position import LogPosition
 from odradek.tables.parquet_file import ParquetFile
 
 # From this size on a partition goes on in another file.
 FILE_BYTES_MAX: Final = 512 << 20
 NEXT_OFFSET_NOTE: Final = "odradek.next_offset"
+LEADER_EPOCHS_NOTE: Final = "odradek.leader_epochs"
 TOPIC_NOTE: Final = "odradek.topic"
 _NAME: Final = re.compile(r"(?P<topic>.+)-(?P<partition>\d+)-(?P<offset>\d{20})" + re.escape(TABLE_SUFFIX))
 
@@ -37,23 +41,29 @@ class TopicFiles:
         self._schema = schema
         self._open: ParquetFile | None = None
         self._partition: int | None = None
-        self._next_offset = 0
+        self._position = LogPosition(0)
         self.files_count = 0
         self.bytes_written = 0
         if destination.is_file:
             # Also a topic without records becomes a table.
             self._open = ParquetFile(destination, schema)
+        elif destination.is_local:
+            make_directories(Path(destination.path))
         else:
             destination.filesystem.create_dir(destination.path)
 
-    def write(self, partition: int, first_offset: int, next_offset: int, table: pa.Table) -> None:
-        """Add the records of a partition from `first_offset` to before `next_offset`; there can be fewer than that, or none."""
+    def write(self, partition: int, first_offset: int, next_offset: int, table: pa.Table, batches: bytes = b"") -> None:
+        """Add the records of a partition from `first_offset` to before `next_offset`; there can be fewer than that, or none.
+
+        `batches` are the fetched batches that they come from. Their leader epochs let a resumed export detect log truncation.
+        """
+        before = self._position if partition == self._partition else LogPosition(first_offset)
         if not self._destination.is_file and (partition != self._partition or (self._open and self._open.size >= FILE_BYTES_MAX)):
             self._finish_file()
             name = f"{self._topic}-{partition}-{first_offset:020}{TABLE_SUFFIX}"
             self._open = ParquetFile(self._destination.below(name), self._schema)
         assert self._open is not None
-        self._partition, self._next_offset = partition, next_offset
+        self._partition, self._position = partition, before.after(batches, next_offset)
         self._open.write(table)
 
     def finish(self) -> None:
@@ -71,7 +81,8 @@ class TopicFiles:
             return
         notes = {TOPIC_NOTE: self._topic}
         if not self._destination.is_file:
-            notes[NEXT_OFFSET_NOTE] = str(self._next_offset)
+            notes[NEXT_OFFSET_NOTE] = str(self._position.next_offset)
+            notes[LEADER_EPOCHS_NOTE] = self._position.epochs_text
         self.bytes_written += self._open.finish(notes)
         self.files_count += 1
         self._open = None
@@ -94,7 +105,10 @@ class ExistingFiles:
             partition: parquet.read_metadata(directory.below(name).path, filesystem=directory.filesystem)
             for partition, name in last_by_partition.items()
         }
-        self.next_offsets: Mapping[int, int] = {
-            partition: int(one.metadata[NEXT_OFFSET_NOTE.encode()]) for partition, one in metadata.items()
-        }
+        self.positions: Mapping[int, LogPosition] = {partition: _position(one.metadata) for partition, one in metadata.items()}
+        self.next_offsets: Mapping[int, int] = {partition: position.next_offset for partition, position in self.positions.items()}
         self.schema: pa.Schema | None = next((one.schema.to_arrow_schema() for one in metadata.values()), None)
+
+
+def _position(notes: Mapping[bytes, bytes]) -> LogPosition:
+    return LogPosition.parse(notes[NEXT_OFFSET_NOTE.encode()].decode(), notes.get(LEADER_EPOCHS_NOTE.encode(), b"").decode())

@@ -16,6 +16,7 @@ from importlib.util import find_spec
 from typing import Final, final
 
 from odradek.base.errors import SettingError
+from odradek.base.install_hint import install_command
 from odradek.base.own_program import own_program
 from odradek.broker.background import Background
 from odradek.broker.tables.assignment import TablesByTopic, tables_to_keep
@@ -75,7 +76,7 @@ class KeeperProcess:
         missing = [name for name in LIBRARIES if find_spec(name) is None]
         try:
             if missing:
-                raise SettingError(f"{', '.join(missing)} is not installed: pip install 'odradek[tables]'")
+                raise SettingError(f"{', '.join(missing)} is not installed: {install_command('tables')}")
             if not self._settings[ICEBERG_WAREHOUSE]:
                 raise SettingError(f"{ICEBERG_WAREHOUSE.name} is not set")
             login = self._login()
