@@ -1,4 +1,4 @@
-"""The ten commands of docs/security.md run as they stand, and make a cluster that lets in whom they name, and nobody else.
+"""The cluster commands of docs/security.md run as printed, and the cluster admits only the users that they create.
 
 Only the ports are others, because 9092 may be taken.
 """
@@ -28,7 +28,7 @@ from tests.support.shell_line import run_line
 # Three nodes and their clients on a busy machine.
 pytestmark = [pytest.mark.processes, pytest.mark.timeout(240)]
 PROJECT = Path(__file__).resolve().parents[2]
-HEADING = "## From nothing to a secured cluster of three in ten commands"
+HEADING = "## A secured three-node cluster"
 PORTS_OF_THE_PAGE = ("9092", "9192", "9292")
 
 
@@ -65,12 +65,12 @@ def terminals() -> Iterator[Callable[[str], None]]:
             node.communicate()
 
 
-def test_ten_commands_make_a_secured_cluster_of_three(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_commands_make_a_secured_cluster_of_three(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / "settings"))
     monkeypatch.setenv("PYTHONPATH", str(PROJECT / "src"))
-    installing, *lines = commands()
-    assert (installing, len(lines)) == ("pip install 'odradek[security]'", 9)
+    lines = commands()
+    assert len(lines) == 9
     with terminals() as begin:
         for line in lines:
             if line.startswith("odradek up"):

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from odradek.config.broker.listeners import listeners
 from odradek.config.properties_file import parse_properties_file
 from odradek.testing import Kafka
 from tests.support.certificates import Authority
@@ -18,7 +19,7 @@ PROJECT = Path(__file__).resolve().parents[2]
 
 def test_commands_of_the_page_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     page = (PROJECT / "docs" / "security.md").read_text(encoding="utf-8")
-    page = page.partition("## The same in a server.properties")[2]
+    page = page.partition("## Configuration")[2]
     lines = re.findall(r"^    \$ (odradek (?:acl|user|quota) .*)$", page, re.MULTILINE)
     settings = dict(re.findall(r"^(authorizer\.class\.name|super\.users)=(.*)$", page, re.MULTILINE))
     monkeypatch.chdir(tmp_path)
@@ -35,10 +36,10 @@ def test_commands_of_the_page_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
 
 def test_secured_node_of_the_page_lets_its_users_in(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     page = (PROJECT / "docs" / "security.md").read_text(encoding="utf-8")
-    section = page.partition("## The same in a server.properties")[2]
+    section = page.partition("## Configuration")[2]
     block = re.findall(r"```properties\n(.*?)```", section, re.DOTALL)[0]
     authority = Authority()
-    trusted = authority.write(tmp_path / "authority.pem")
+    trusted = authority.write(tmp_path / "ca.pem")
     authority.issue().write(tmp_path / "node.pem")
     here = re.sub(r":\d+\b", ":0", block.replace("0.0.0.0", "127.0.0.1")).replace("/etc/odradek", str(tmp_path))
     settings = parse_properties_file("page", here.encode()).properties
@@ -46,6 +47,7 @@ def test_secured_node_of_the_page_lets_its_users_in(tmp_path: Path, monkeypatch:
     monkeypatch.chdir(tmp_path)
 
     with NodeInProcess(settings) as node:
+        assert all(one.security_protocol.has_sasl for one in listeners(node.settings))
         for user, mechanism in (("admin", "PLAIN"), ("alice", "SCRAM-SHA-512")):
             (tmp_path / user).write_text(
                 f"security.protocol=SASL_SSL\nssl.truststore.location={trusted}\n"
