@@ -30,8 +30,7 @@ the machine took processors away is made again, on either broker. Commits of our
 | `python -m benchmarks.compare --rows ROW` | repeats a row |
 | `python -m benchmarks.compare --from docs/{name}.json` | prints all figures, also those without a floor |
 
-[benchmarks/README.md](../benchmarks/README.md) says more of the method,
-[Where a request spends its time](where-a-request-spends-its-time.md) what each request costs.
+[benchmarks/README.md](../benchmarks/README.md) says more of the method.
 """
 
 

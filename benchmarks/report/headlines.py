@@ -13,11 +13,8 @@ from benchmarks.report.table import median_text
 _HEADLINES: Final = (
     ("Start until the first record is acknowledged, s", "start", "first acknowledged record"),
     ("Memory of an idle node, MiB", "idle", "memory"),
-    ("Restart after `kill -9` with 5 GB, s", "killed-5gb", "first acknowledged record"),
     ("Produce in batches of 16 KiB, MB/s", "produce-16k", "throughput"),
     ("Produce one record a request, k/s", "produce-single", "requests"),
-    ("Fetch 1 MiB a request, MB/s", "fetch-1m", "throughput"),
-    ("Three nodes: `kill -9` of a leader until the next record is acknowledged, s", "cluster-killed", "next acknowledgement"),
     ("Three nodes, three replicas: produce in batches of 16 KiB, MB/s", "cluster-produce-16k", "throughput"),
 )
 _TABLE: Final = re.compile(r"^\| \| Odradek \| Apache Kafka \| Ratio \|\n(?:\|.*\n)+", re.MULTILINE)

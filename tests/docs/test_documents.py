@@ -123,18 +123,18 @@ def test_every_room_and_every_module_in_the_architecture_exists() -> None:
     assert [room for room in ROOMS if f"| `{room}` |" not in text] == []
 
 
-@pytest.mark.parametrize("document", ["README.md", "CONTRIBUTING.md", "ARCHITECTURE.md", "CHANGELOG.md", "docs/promises.md"])
+@pytest.mark.parametrize("document", sorted(str(path.relative_to(PROJECT)) for path in [*PROJECT.glob("*.md"), *PROJECT.glob("docs/*.md")]))
 def test_links_of_a_document_lead_to_files(document: str) -> None:
     links = re.findall(r"\]\((?!https?:)([^)#]+)", text_of(document))
 
     assert [link for link in links if not (PROJECT / document).parent.joinpath(link).exists()] == []
 
 
-def test_readme_has_a_row_for_every_page_and_every_command() -> None:
+def test_every_page_and_every_command_is_listed() -> None:
     text = text_of("README.md")
     pages = [str(path.relative_to(PROJECT)) for path in [*PROJECT.glob("*.md"), *PROJECT.glob("docs/*.md")] if path.name != "README.md"]
     verbs = [f"{noun} {verb}" for noun, entry in COMMANDS.items() for verb in entry.verbs or [""]]
-    rows = [re.sub(r"[`\\|]", " ", line).split() for line in text.splitlines() if line.startswith("| `odradek ")]
+    rows = [re.sub(r"[`\\|]", " ", line).split() for line in text_of("docs/command-line.md").splitlines() if line.startswith("| `odradek ")]
 
     assert [page for page in pages if f"| [{page}]({page}) |" not in text] == []
     assert [verb for verb in verbs if not any(row[1] == verb.split()[0] and set(verb.split()) <= set(row) for row in rows)] == []

@@ -72,7 +72,7 @@ def refusals() -> set[str]:
 
 @pytest.fixture(scope="module")
 def page() -> str:
-    text = (PROJECT / "docs" / "operations.md").read_text(encoding="utf-8")
+    text = (PROJECT / "docs" / "troubleshooting.md").read_text(encoding="utf-8")
     return re.sub(r"\s+", " ", text)
 
 
@@ -95,9 +95,9 @@ def test_every_refusal_of_a_start_is_explained(page: str) -> None:
 
 
 def test_every_link_of_the_page_leads_somewhere() -> None:
-    text = (PROJECT / "docs" / "operations.md").read_text(encoding="utf-8")
+    text = (PROJECT / "docs" / "troubleshooting.md").read_text(encoding="utf-8")
     headings = {heading.lower().replace(" ", "-") for heading in re.findall(r"^#+ (.+)$", text, re.MULTILINE)}
     links = re.findall(r"\]\(([^)]+)\)", text)
 
     assert links
-    assert [link for link in links if link[1:] not in headings and not (PROJECT / "docs" / link).exists()] == []
+    assert [link for link in links if link[1:] not in headings and not (PROJECT / "docs" / link.partition("#")[0]).exists()] == []

@@ -43,7 +43,7 @@ def test_make_test_refuses_an_unknown_room_with_the_list() -> None:
     # What is planned is the refusal itself: `make -n` prints the lines that would say it.
     plan = planned("ROOM=storage/../..").stdout
 
-    assert "there are no tests of a room 'storage/../..'" in plan
+    assert "there is no test folder 'storage/../..'" in plan
     assert "coordinator/group" in plan.split("exit 1")[0]
 
 

@@ -41,7 +41,7 @@ def _run(words: Sequence[str], *, has_process: bool = False) -> int:
 
         if words[0] in SCRIPTS:
             return _run_script(words[0], words[1:])
-    parser = argument_parser()
+    parser = argument_parser(words[0] if words else "")
     try:
         with without_collector(is_for_good=has_process):
             options = parser.parse_whole(words)
@@ -105,8 +105,8 @@ def _report(options: argparse.Namespace, error: BaseException, text: str, code: 
     return code
 
 
-def argument_parser() -> CommandParser:
-    """The parser of the whole command line, with the commands not imported yet."""
+def argument_parser(command: str = "") -> CommandParser:
+    """The parser of the whole command line. If `command` names a command, the others are not loaded."""
     parser = CommandParser(
         prog="odradek",
         description="A Kafka platform in one process: broker, metadata quorum and log, for any Kafka client.",
@@ -114,7 +114,7 @@ def argument_parser() -> CommandParser:
     )
     parser.add_argument("--version", action=_ShowVersion, nargs=0, help="print the version")
     parser.set_defaults(run=_print_help_of(parser))
-    parser.add_commands(COMMANDS, _print_help_of)
+    parser.add_commands({command: COMMANDS[command]} if command in COMMANDS else COMMANDS, _print_help_of)
     return parser
 
 

@@ -9,14 +9,20 @@ import platform
 import sys
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from typing import Final
 
 from odradek.base.interpreted import compilation_note, hot_modules, is_compiled, stale_modules
+from odradek.cli.entry import Entry
 from odradek.cli.output.report import add_output_argument
 from odradek.cli.problems import ExitCode
 
 UNKNOWN_VERSION = "unknown"
 # What pip names the folder of a distribution, around its version.
 _INFORMATION = ("odradek-", ".dist-info")
+
+COMMAND: Final = Entry(
+    "print the version; -v also lists the compiled modules", __name__, examples=("odradek version", "odradek version -o json")
+)
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

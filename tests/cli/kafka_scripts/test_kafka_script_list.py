@@ -17,7 +17,7 @@ HELP_LINES_MAX = 52
 
 @pytest.mark.parametrize("name", SCRIPTS)
 def test_help_of_a_script_is_short_and_its_examples_are_understood(name: str, capsys: pytest.CaptureFixture[str]) -> None:
-    script = import_module(f"odradek.cli.kafka_scripts.{name.removeprefix('kafka-').replace('-', '_')}").SCRIPT
+    script = import_module(SCRIPTS[name].module).SCRIPT
 
     assert (main([name, "--help"]), script.name, len(script.examples)) == (0, name, 2)
     assert len(capsys.readouterr().out.splitlines()) <= HELP_LINES_MAX

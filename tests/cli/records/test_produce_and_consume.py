@@ -94,7 +94,7 @@ def test_group_remembers_what_was_printed(odradek: Shell, tmp_path: Path) -> Non
 def test_mistakes_are_told_in_a_sentence(odradek: Shell, tmp_path: Path) -> None:
     assert "there is no topic absent" in odradek("consume", "absent", "-e", code=1)[1]
     assert "cannot read" in odradek("produce", "lines", str(tmp_path / "absent"), code=2)[1]
-    assert "%y, which means nothing" in odradek("consume", "absent", "-f", "%y", code=2)[1]
+    assert "the unknown token %y" in odradek("consume", "absent", "-f", "%y", code=2)[1]
     assert "did you mean linger.ms?" in odradek("produce", "lines", str(tmp_path), "--set", "linger.m=1", code=1)[1]
 
 
@@ -136,7 +136,7 @@ def test_printed_records_can_be_written_again(odradek: Shell, tmp_path: Path) ->
         "payload": '{"a":[1,"é"]}',
     }
     printed.write_text('{"order": 1}\n')
-    assert "line 1: is no printed record" in odradek("produce", "again", str(printed), "--format", "records", code=2)[1]
+    assert "line 1: is not a printed record" in odradek("produce", "again", str(printed), "--format", "records", code=2)[1]
 
 
 def test_last_records_are_asked_for_as_with_tail(odradek: Shell, tmp_path: Path) -> None:
