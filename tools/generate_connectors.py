@@ -8,15 +8,18 @@ from __future__ import annotations
 
 import argparse
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from inspect import getdoc
 from pathlib import Path
 from sys import modules
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
+from odradek.connect.connectors.tls import TlsSettings
 from odradek.connect.plugin.catalog import BUILT_IN, Catalog
 from odradek.connect.plugin.connector import Connector, SinkConnector
 from odradek.connect.plugin.settings import Definition, definitions_of
+
+T = TypeVar("T")
 
 ROOT = Path(__file__).parent.parent
 TARGET = ROOT / "docs" / "connectors.md"
@@ -39,7 +42,8 @@ def connectors_text() -> str:
     """The whole page."""
     catalog = Catalog.installed()
     parts = ["\n".join(_connector(name, catalog.find(name))) for name in sorted(BUILT_IN)]
-    return "\n".join([INTRODUCTION.read_text(), *parts]).rstrip() + "\n"
+    introduction = INTRODUCTION.read_text().replace("{TLS_SETTINGS}", "\n".join(map(_row, definitions_of(TlsSettings))))
+    return "\n".join([introduction, *parts]).rstrip() + "\n"
 
 
 def _connector(name: str, kind: type[Connector[Any]]) -> Iterator[str]:
@@ -48,16 +52,35 @@ def _connector(name: str, kind: type[Connector[Any]]) -> Iterator[str]:
     summary = (modules[kind.__module__].__doc__ or getdoc(kind) or "").strip().partition("\n\n")[0].replace("\n", " ")
     yield summary.partition(", with the configuration of")[0].removesuffix(".") + "."
     yield ""
-    direction = "Out of topics" if issubclass(kind, SinkConnector) else "Into topics"
-    yield f"{direction}, as {' and '.join(f'`{one}`' for one in kind.aliases)}."
+    yield f"{'Sink' if issubclass(kind, SinkConnector) else 'Source'} connector. Class names: {_code(kind.aliases)}."
     yield ""
-    yield "| setting | | default | |"
+    definitions = definitions_of(kind.settings_class)
+    shared = {one.name for one in definitions_of(TlsSettings)} if issubclass(kind.settings_class, TlsSettings) else set()
+    yield "| Setting | Type | Default | Description |"
     yield "|---|---|---|---|"
-    yield from map(_row, definitions_of(kind.settings_class))
-    if kind.inert:
-        yield ""
-        yield f"Without effect: {'; '.join(f'`{setting}` ({reason})' for setting, reason in sorted(kind.inert.items()))}."
+    yield from (_row(one) for one in definitions if one.name not in shared)
+    if shared:
+        yield "| `tls.*` | | | See [TLS](#tls). |"
+    if kind.ignored_settings:
+        yield from ("", "| Ignored with a warning | Reason |", "|---|---|")
+        yield from (f"| {_code(names)} | {reason} |" for reason, names in _grouped(kind.ignored_settings).items())
+    if kind.unsupported_settings:
+        yield from ("", "| Unsupported: validation fails | Except for the value | Reason |", "|---|---|---|")
+        for entry, names in _grouped(kind.unsupported_settings).items():
+            yield f"| {_code(names)} | {_code(entry.accepted)} | {entry.reason} |"
     yield ""
+
+
+def _grouped(table: Mapping[str, T]) -> dict[T, list[str]]:
+    """The setting names that share each entry."""
+    groups: dict[T, list[str]] = {}
+    for name, entry in table.items():
+        groups.setdefault(entry, []).append(name)
+    return groups
+
+
+def _code(names: Iterable[str]) -> str:
+    return ", ".join(f"`{name}`" for name in names)
 
 
 def _row(definition: Definition) -> str:

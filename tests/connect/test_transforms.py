@@ -272,7 +272,7 @@ def change(op: str, before: Any, after: Any, schema: Schema | None = None) -> Co
 @pytest.mark.parametrize(
     ("mode", "deleted", "tombstone"),
     [
-        ("tombstone", None, "passes"),
+        ("tombstone", None, None),
         ("drop", None, None),
         ("rewrite", {"id": 1, "__deleted": "true"}, None),
         ("rewrite-with-tombstone", {"id": 1, "__deleted": "true"}, "passes"),
@@ -288,6 +288,7 @@ def test_row_is_taken_out_of_a_change(mode: str, deleted: Any, tombstone: str | 
     assert created is not None
     assert created.value == {"id": 1, **added, **marked}
     gone = after(change("d", {"id": 1}, None))
+    assert (gone is None) is (mode == "drop")
     assert (gone and gone.value) == (deleted and {**deleted, **added, "__op": "d"})
     assert (after(ConnectRecord("t", None)) is None) is (tombstone is None)
     assert after(ConnectRecord("t", {"id": 1})) == ConnectRecord("t", {"id": 1})

@@ -24,7 +24,7 @@ from odradek.connect.data import logical_types as logical
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.data.schema import BOOLEAN, BYTES, FLOAT64, INT32, INT64, STRING, Schema, array_of, struct_of
 from odradek.connect.plugin.errors import ConnectError, RetriableError
-from odradek.connect.plugin.harness import try_sink, try_source
+from odradek.connect.plugin.harness import SourceRun, try_sink, try_source
 from odradek.connect.plugin.settings import settings_from
 from tests.support.database_server import DatabaseServer, missing_reason
 
@@ -231,12 +231,76 @@ def test_query_is_read_like_a_table(url: str) -> None:
         (sqlalchemy.Numeric(10, 2), "none", logical.decimal_schema(2), Decimal("1.5"), Decimal("1.50")),
         (sqlalchemy.Numeric(10, 2), "best_fit", FLOAT64, Decimal("1.5"), 1.5),
         (sqlalchemy.Numeric(10, 0), "precision_only", INT64, Decimal("7"), 7),
-        (sqlalchemy.Numeric(), "none", FLOAT64, Decimal("1.5"), 1.5),
+        (sqlalchemy.Numeric(), "none", logical.decimal_schema(127, precision=1000), Decimal("1.5"), Decimal("1.5")),
+        (sqlalchemy.Numeric(30, 2), "best_fit", logical.decimal_schema(2), Decimal("1.5"), Decimal("1.50")),
     ],
 )
 def test_column_has_the_schema_that_its_values_fit(column_type: Any, mapping: str, schema: Schema, value: Any, read: Any) -> None:
     found = schema_of_column(column_type, is_nullable=False, numeric_mapping=mapping, is_sqlite=False)
     assert (found, struct_value(value, found, ColumnValues(UTC))) == (schema, read)
+
+
+def test_source_follows_columns_that_are_added_and_dropped(url: str) -> None:
+    run(url, "CREATE TABLE growing (id INT PRIMARY KEY, old INT)", "INSERT INTO growing VALUES (1, 1)")
+    config = {"connection.url": url, "topic.prefix": "", "mode": "incrementing", "table.whitelist": "growing", "poll.interval.ms": "0"}
+    steps = (
+        ("ALTER TABLE growing ADD coupon TEXT", "INSERT INTO growing VALUES (2, 2, 'spring')"),
+        ("ALTER TABLE growing DROP COLUMN old", "INSERT INTO growing VALUES (3, 'fall')"),
+    )
+
+    async def read() -> list[Any]:
+        source = JdbcSource(settings_from(JdbcSourceSettings, config), SourceRun(config))
+        await source.open()
+        records = [*await source.poll()]
+        for statements in steps:
+            run(url, *statements)
+            records += [*await source.poll(), *await source.poll()]
+        await source.close()
+        return [one.value for one in records]
+
+    assert asyncio.run(read()) == [{"id": 1, "old": 1}, {"id": 2, "old": 2, "coupon": "spring"}, {"id": 3, "coupon": "fall"}]
+
+
+@pytest.mark.parametrize(
+    "selection", [{"table.whitelist": "sales.twin"}, {"table.include.list": "sales[.].*", "table.exclude.list": ".*secret"}]
+)
+def test_source_reads_the_table_of_the_schema_that_is_named(url: str, selection: dict[str, str]) -> None:
+    if "postgresql" not in url:
+        pytest.skip("only PostgreSQL has schemas within a database")
+    tables = {"public.twin": 1, "sales.twin": 2, "sales.secret": 3}
+    run(url, "CREATE SCHEMA IF NOT EXISTS sales", *(f"CREATE TABLE IF NOT EXISTS {name} AS SELECT {n} AS id" for name, n in tables.items()))
+    config = {"connection.url": url, "topic.prefix": "", "mode": "incrementing", "incrementing.column.mapping": ".*:id", **selection}
+
+    assert asyncio.run(JdbcSource.divide(settings_from(JdbcSourceSettings, config), 5)) == [{"tables": "twin"}]
+    (found,) = try_source(JdbcSource, config, count=1).records
+    assert (found.value, found.source_partition) == ({"id": 2}, {"protocol": "1", "table": "postgres.sales.twin"})
+
+
+@pytest.mark.parametrize("zone", ["America/New_York", "Europe/Berlin"])
+def test_query_reads_each_row_once_when_the_server_is_not_in_utc(url: str, zone: str) -> None:
+    if "postgresql" not in url:
+        pytest.skip("only PostgreSQL has timestamptz")
+    run(url, "DROP TABLE IF EXISTS zoned", "CREATE TABLE zoned AS SELECT n AS id, now() - (4 - n) * interval '1 minute' AS changed "
+        "FROM generate_series(1, 3) n")  # fmt: skip
+    config = {
+        "connection.url": f"{url}&options=-c%20timezone%3D{zone}", "topic.prefix": "t", "query": "SELECT * FROM zoned", "mode": "timestamp",
+        "timestamp.column.name": "changed", "batch.max.rows": "2", "poll.interval.ms": "0",
+    }  # fmt: skip
+    assert [one.value["id"] for one in try_source(JdbcSource, config, count=3).records] == [1, 2, 3]
+
+
+def test_sink_reads_the_dates_and_json_of_debezium_without_a_schema(url: str) -> None:
+    run(url, "CREATE TABLE born (day DATE, profile JSON)")
+    assert try_sink(JdbcSink, {"connection.url": url}, [record("born", {"day": 7441, "profile": '{"city": "Oslo"}'})]).reported == []
+    ((day, profile),) = run(url, "SELECT day, CAST(profile AS CHAR(16)) FROM born")
+    assert (str(day), profile) == ("1990-05-17", '{"city": "Oslo"}')
+
+
+def test_timestamp_granularity_keeps_microseconds(url: str) -> None:
+    kind = "TIMESTAMP" if "postgresql" in url else "DATETIME(6)" if "mariadb" in url else "DATETIME"
+    run(url, f"CREATE TABLE fine (at {kind})", "INSERT INTO fine VALUES ('1970-01-01 00\\:00\\:01.000002')")
+    config = {"connection.url": url, "topic.prefix": "", "mode": "bulk", "table.whitelist": "fine", "timestamp.granularity": "nanos_long"}
+    assert try_source(JdbcSource, config, count=1).records[0].value == {"at": 1_000_002_000}
 
 
 def test_tables_are_shared_among_tasks(tmp_path: Path) -> None:

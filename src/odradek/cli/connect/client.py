@@ -6,6 +6,7 @@ import argparse
 import json
 import os
 from base64 import b64encode
+from collections.abc import Mapping
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from typing import Any, Final, final
 from urllib.parse import quote, unquote, urlsplit
@@ -66,6 +67,15 @@ class ConnectClient:
         if response.status >= 400:
             raise refused(response.status, data)
         return json.loads(data) if data else None
+
+    def validate(self, connector_class: str, config: Mapping[str, str]) -> Any:
+        """The worker's validation result, with `warnings`. Raises CommandFailed."""
+        return self.ask("PUT", "connector-plugins", connector_class, "config", "validate", query="warnings=true", body=config)
+
+
+def warning_lines(infos: Any) -> list[str]:
+    """The warnings of a validation result. Apache Kafka's workers return none."""
+    return [f"warning: {one['message']}" for one in infos.get("warnings", ())]
 
 
 def refused(status: int, data: bytes) -> CommandFailed:

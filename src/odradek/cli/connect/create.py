@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 from pathlib import Path
 
-from odradek.cli.connect.client import ConnectClient, add_worker_arguments
+from odradek.cli.connect.client import ConnectClient, add_worker_arguments, warning_lines
 from odradek.cli.connect.connector_file import read_connector_file
 from odradek.cli.output.report import Report
 from odradek.cli.problems import CommandFailed
@@ -23,10 +23,10 @@ def run(options: argparse.Namespace) -> int:
     for path in options.files:
         try:
             file = read_connector_file(path)
-            # A worker would refuse it as well, and in fewer words.
-            _ = file.connector_class
+            config = {**file.config, "name": file.name}
+            report.notes += [f"{path}: {line}" for line in warning_lines(client.validate(file.connector_class, config))]
             is_new = file.name not in client.ask("GET", "connectors")
-            client.ask("PUT", "connectors", file.name, "config", body={**file.config, "name": file.name})
+            client.ask("PUT", "connectors", file.name, "config", body=config)
         except CommandFailed as failure:
             report.failures.append(
                 CommandFailed(f"{path}: {failure.what}", why=failure.why, help_line=failure.help_line, code=failure.code)

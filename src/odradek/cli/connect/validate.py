@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 from pathlib import Path
 
-from odradek.cli.connect.client import ConnectClient, add_worker_arguments
+from odradek.cli.connect.client import ConnectClient, add_worker_arguments, warning_lines
 from odradek.cli.connect.connector_file import read_connector_file
 from odradek.cli.output.report import Report, add_output_argument
 from odradek.cli.output.table import JSON, json_lines
@@ -20,10 +20,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(options: argparse.Namespace) -> int:
     file = read_connector_file(options.file)
-    kind = file.connector_class
-    infos = ConnectClient(options).ask("PUT", "connector-plugins", kind, "config", "validate", body={"name": file.name, **file.config})
+    infos = ConnectClient(options).validate(file.connector_class, {"name": file.name, **file.config})
     found = [{"setting": one["value"]["name"], "problem": text} for one in infos["configs"] for text in one["value"]["errors"]]
-    report = Report()
+    report = Report(notes=warning_lines(infos))
     if options.output == JSON:
         report.lines = json_lines(found)
     else:

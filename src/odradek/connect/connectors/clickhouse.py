@@ -51,7 +51,7 @@ class ClickHouseSink(SinkConnector[ClickHouseSettings]):
     """The table has the name of the topic."""
 
     aliases = ("com.clickhouse.kafka.connect.ClickHouseSinkConnector",)
-    inert: ClassVar[Mapping[str, str]] = {
+    ignored_settings: ClassVar[Mapping[str, str]] = {
         "exactlyOnce": "replicated tables leave out what comes twice by themselves",
         "keeperOnCluster": "nothing is kept in ClickHouse beside the rows",
         "tableRefreshInterval": "the server knows its tables",

@@ -62,7 +62,7 @@ class HttpSink(SinkConnector[HttpSinkSettings]):
     """Text and bytes are posted as they are, everything else as JSON."""
 
     aliases = ("io.aiven.kafka.connect.http.HttpSinkConnector",)
-    inert: ClassVar[Mapping[str, str]] = {
+    ignored_settings: ClassVar[Mapping[str, str]] = {
         "kafka.retry.backoff.ms": "see retry.backoff.ms",
         "batch.buffering.enabled": "a call's records go at once",
     }

@@ -64,7 +64,7 @@ class HttpSource(SourceConnector[HttpSourceSettings]):
     """One task; values are what the JSON says."""
 
     aliases = ("com.github.castorm.kafka.connect.http.HttpSourceConnector",)
-    inert: ClassVar[Mapping[str, str]] = {
+    ignored_settings: ClassVar[Mapping[str, str]] = {
         "http.timer.catchup.interval.millis": "after a response with records, the next request goes at once",
         "http.client.connection.timeout.millis": "see http.client.read.timeout.millis",
     }

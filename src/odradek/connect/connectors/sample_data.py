@@ -78,7 +78,7 @@ class SampleSource(SourceConnector[SampleSettings]):
     """One task."""
 
     aliases = ("io.confluent.kafka.connect.datagen.DatagenConnector",)
-    inert: ClassVar[Mapping[str, str]] = {
+    ignored_settings: ClassVar[Mapping[str, str]] = {
         "schema.string": "only the kinds of quickstart are made",
         "random.seed": "a record depends on its number",
     }

@@ -9,13 +9,23 @@ from collections.abc import Callable, Mapping
 from typing import Any, Final, cast, get_args
 
 from odradek.connect.converters.json_payload import PayloadRules, writer_of
-from odradek.connect.data.logical_types import DATE_NAME, DECIMAL_NAME, SCALE, TIME_NAME, TIMESTAMP_NAME, as_base, scale_of
+from odradek.connect.data.logical_types import (
+    DATE_NAME,
+    DECIMAL_NAME,
+    PRECISION,
+    SCALE,
+    TIME_NAME,
+    TIMESTAMP_NAME,
+    as_base,
+    decimal_schema,
+    scale_of,
+)
 from odradek.connect.data.schema import Field, Schema, TypeName, replace_schema
 
 NAMESPACE: Final = "io.confluent.connect.avro"
 DEFAULT_NAME: Final = f"{NAMESPACE}.ConnectDefault"
-# More digits than any database has; Java's converter writes the same.
-PRECISION: Final = 64
+# What Java's converter writes for a decimal without a precision.
+PRECISION_MIN: Final = 64
 _TO_AVRO: Final[Mapping[str, str]] = {
     "boolean": "boolean", "int8": "int", "int16": "int", "int32": "int", "int64": "long", "float32": "float", "float64": "double",
     "string": "string", "bytes": "bytes",
@@ -42,6 +52,33 @@ class _Inexpressible(Exception):
 
 def avro_of(schema: Schema, name: str = DEFAULT_NAME) -> Any:
     """The Avro schema, in the objects of JSON. `name` is for structs that have none."""
+    return _defined_once(_avro_of(schema, name), {}, "")
+
+
+def _defined_once(content: Any, defined: dict[str, Any], namespace: str) -> Any:
+    """Replace each repeated record with a reference, since Avro allows one definition per name.
+
+    Debezium's `before` and `after` are such records. A different record with a name that is taken gets a numeric suffix.
+    """
+    if isinstance(content, list):
+        return [_defined_once(one, defined, namespace) for one in content]
+    if not isinstance(content, dict):
+        return content
+    if content["type"] != "record":
+        return content | {part: _defined_once(content[part], defined, namespace) for part in ("items", "values") if part in content}
+    namespace = content.get("namespace", namespace)
+    prefix, name, count = f"{namespace}." if namespace else "", content["name"], 1
+    while defined.get(prefix + name, content) != content:
+        count += 1
+        name = f"{content['name']}{count}"
+    if prefix + name in defined:
+        return prefix + name
+    defined[prefix + name] = content
+    fields = [{**field, "type": _defined_once(field["type"], defined, namespace)} for field in content["fields"]]
+    return {**content, "name": name, "fields": fields}
+
+
+def _avro_of(schema: Schema, name: str = DEFAULT_NAME) -> Any:
     content = _present_avro(schema, schema.name or name)
     if schema.default is not None and isinstance(content, dict):
         content["connect.default"] = _json_default(schema)
@@ -61,8 +98,9 @@ def _json_default(schema: Schema) -> Any:
 def _present_avro(schema: Schema, name: str) -> Any:
     if schema.name == DECIMAL_NAME:
         scale = scale_of(schema)
+        precision = max(PRECISION_MIN, scale, int(schema.parameters.get(PRECISION, 0)))
         return {
-            "type": "bytes", "scale": scale, "precision": PRECISION, "connect.version": 1, "connect.parameters": {SCALE: str(scale)},
+            "type": "bytes", "scale": scale, "precision": precision, "connect.version": 1, "connect.parameters": {SCALE: str(scale)},
             "connect.name": DECIMAL_NAME, "logicalType": "decimal",
         }  # fmt: skip
     if schema.name in _LOGICAL:
@@ -72,15 +110,15 @@ def _present_avro(schema: Schema, name: str) -> Any:
             return _record(schema, name)
         case "array":
             assert schema.items is not None, "an array's schema has one for its items"
-            return {"type": "array", "items": avro_of(schema.items, f"{name}Item")}
+            return {"type": "array", "items": _avro_of(schema.items, f"{name}Item")}
         case "map":
             assert schema.keys is not None, "a map's schema has one for its keys"
             assert schema.items is not None, "a map's schema has one for its values"
             if schema.keys.type == "string" and not schema.keys.is_optional:
-                return {"type": "map", "values": avro_of(schema.items, f"{name}Value")}
+                return {"type": "map", "values": _avro_of(schema.items, f"{name}Value")}
             entry = {"type": "record", "name": "MapEntry", "namespace": NAMESPACE, "connect.internal.type": "MapEntry"}
             parts = {"key": schema.keys, "value": schema.items}
-            return {"type": "array", "items": {**entry, "fields": [{"name": part, "type": avro_of(one)} for part, one in parts.items()]}}
+            return {"type": "array", "items": {**entry, "fields": [{"name": part, "type": _avro_of(one)} for part, one in parts.items()]}}
     kind = _TO_AVRO[schema.type]
     properties: dict[str, str] = {"connect.type": schema.type} if schema.type in ("int8", "int16") else {}
     if schema.name is not None:
@@ -92,7 +130,7 @@ def _record(schema: Schema, name: str) -> dict[str, Any]:
     namespace, _, last = name.rpartition(".")
     fields = []
     for one in schema.fields:
-        field = {"name": one.name, "type": avro_of(one.schema, f"{name}_{one.name}")}
+        field = {"name": one.name, "type": _avro_of(one.schema, f"{name}_{one.name}")}
         if one.schema.default is not None:
             field["default"] = _json_default(one.schema)
         elif one.schema.is_optional:
@@ -172,7 +210,8 @@ def _field(content: Any, named: dict[str, Schema | None], namespace: str) -> Sch
 def _scalar(content: Mapping[str, Any], kind: str) -> Schema:
     logical = content.get("logicalType")
     if logical == "decimal":
-        return Schema(type="bytes", name=DECIMAL_NAME, version=1, parameters={SCALE: str(content.get("scale", 0))})
+        precision = content.get("precision", 0)
+        return decimal_schema(content.get("scale", 0), precision=precision if precision > PRECISION_MIN else None)
     if logical in _LOGICAL_NAMES:
         name, type_name = _LOGICAL_NAMES[logical]
         return Schema(type=cast(TypeName, type_name), name=name, version=1)

@@ -12,7 +12,7 @@ from typing import Any, ClassVar, Final, final
 
 from odradek.connect.converters.json_payload import Change, PayloadRules, reader_of, writer_of
 from odradek.connect.converters.json_schema_text import schema_as_json, schema_in, with_defaults
-from odradek.connect.converters.json_text import json_bytes, json_text, parsed_json
+from odradek.connect.converters.json_text import json_bytes, json_text, parsed_json, with_quoted_floats
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.logical_types import DECIMAL_NAME
 from odradek.connect.data.schema import OPTIONAL_STRING, Schema
@@ -181,7 +181,14 @@ class LenientValues:
 
     def write(self, topic: str, value: Any, schema: Schema | None, headers: list[Header]) -> bytes | None:
         """As `Converter.write`."""
-        return None if value is None else json_bytes(value)
+        if value is None:
+            return None
+        try:
+            return json_bytes(value)
+        except DataError:
+            if schema is None:
+                raise
+            return json_bytes(with_quoted_floats(value))
 
 
 def _is_schema(content: Any) -> bool:

@@ -1,17 +1,18 @@
 """The payload of JsonConverter by its schema: functions made once for each schema, since they run for every field of every record.
 
-A function that would change nothing is None, so that a struct of texts and numbers is written as it stands.
+A function that would change nothing is None, so that a struct of strings and integers is written as it stands.
 """
 
 from __future__ import annotations
 
 import base64
+import math
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from decimal import Decimal
 from typing import Any, Final, NamedTuple, NoReturn
 
-from odradek.connect.converters.json_text import number_of
+from odradek.connect.converters.json_text import number_of, with_quoted_floats
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.logical_types import DECIMAL_NAME, LOGICAL_NAMES, as_base, as_logical
 from odradek.connect.data.schema import INTEGER_BITS, Schema, default_of
@@ -131,7 +132,13 @@ def _bytes_in(value: Any) -> bytes:
 
 
 def _float_in(value: Any) -> float:
-    return float(value) if type(value) in (float, int, Decimal) else _refuse(value, "a number")
+    is_number = type(value) in (float, int, Decimal) or value in ("NaN", "Infinity", "-Infinity")
+    return float(value) if is_number else _refuse(value, "a number")
+
+
+def _float_out(value: float) -> object:
+    """JSON has no NaN or infinity. Kafka's JsonConverter writes them as strings."""
+    return value if math.isfinite(value) else with_quoted_floats(value)
 
 
 def _refuse(value: Any, wanted: str) -> NoReturn:
@@ -160,6 +167,8 @@ def _present_writer(schema: Schema, rules: PayloadRules) -> Change | None:
     if schema.name in LOGICAL_NAMES:
         return lambda value: as_base(schema, value)
     match schema.type:
+        case "float32" | "float64":
+            return _float_out
         case "bytes":
             return lambda value: base64.b64encode(value).decode()
         case "struct":

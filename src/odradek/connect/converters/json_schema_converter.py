@@ -76,7 +76,7 @@ def schema_of_json(content: Any) -> Schema | None:
             return None
         found = Schema(type=cast(TypeName, own) if own in _TYPES else _FROM_JSON[str(kinds)])
     name = content.get("title")
-    if found.type != "struct" and name not in LOGICAL_NAMES:
+    if found.type != "struct" and name not in LOGICAL_NAMES and not str(name).startswith("io.debezium."):
         name = None  # a title is a heading, unless it says what the value means
     found = replace_schema(
         found,

@@ -77,6 +77,15 @@ def _encoded(encode: Callable[[object], str], value: object) -> str:
         raise DataError(f"this cannot be written as JSON: {error}") from error
 
 
+def with_quoted_floats(value: Any) -> Any:
+    """A copy in which NaN and the infinities are strings, as Kafka's JsonConverter writes them."""
+    if isinstance(value, float) and not math.isfinite(value):
+        return "NaN" if math.isnan(value) else "Infinity" if value > 0 else "-Infinity"
+    if isinstance(value, dict):
+        return {name: with_quoted_floats(one) for name, one in value.items()}
+    return [with_quoted_floats(one) for one in value] if isinstance(value, list) else value
+
+
 def json_text(value: object) -> str:
     """Compact JSON, with characters beyond ASCII as they are; raises DataError for what cannot be said."""
     return _encoded(_ENCODER.encode, value)

@@ -45,6 +45,7 @@ def proto_text_of(schema: Schema) -> tuple[str, str]:
     if schema.type != "struct":
         raise DataError(f"Protobuf writes structs, and this is {schema.type}; HoistField makes one of it")
     package, _, name = (schema.name or DEFAULT_NAME).rpartition(".")
+    package = ".".join(part if part.isidentifier() and part.isascii() else _identifier(part) for part in package.split(".") if part)
     body = _message(schema, _identifier(name))
     imports = 'import "google/protobuf/timestamp.proto";\n' if f".{_TIMESTAMP}" in body else ""
     parts = ['syntax = "proto3";\n', f"package {package};\n" if package else "", imports, body]

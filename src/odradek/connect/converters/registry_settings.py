@@ -22,6 +22,7 @@ _WITHOUT_USE: Final = frozenset(
         "use.optional.for.nonrequired", "enhanced.protobuf.schema.support", "generate.index.for.unions", "generate.struct.for.nulls",
         "flatten.unions", "optional.for.nullables", "optional.for.proto2", "wrapper.for.nullables", "wrapper.for.raw.primitives",
         "int.for.enums", "scrub.invalid.names", "scrub.full.names", "decimal.format", "connect.meta.data", "latest.compatibility.strict",
+        "schemas.enable",
     }
 )  # fmt: skip
 

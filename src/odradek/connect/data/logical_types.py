@@ -20,6 +20,11 @@ TIME_NAME: Final = f"{_PACKAGE}Time"
 TIMESTAMP_NAME: Final = f"{_PACKAGE}Timestamp"
 LOGICAL_NAMES: Final = frozenset({DECIMAL_NAME, DATE_NAME, TIME_NAME, TIMESTAMP_NAME})
 SCALE: Final = "scale"
+PRECISION: Final = "connect.decimal.precision"
+
+# PostgreSQL's `infinity` and `-infinity`, as Debezium writes them. Python has no such date or datetime, so they stay integers.
+INFINITE_DATES: Final = {"infinity": -2_147_472_692, "-infinity": -2_147_472_691}
+INFINITE_TIMESTAMPS: Final = {"infinity": 9_223_372_036_825_200_000, "-infinity": -9_223_372_036_832_400_000}
 
 DATE: Final = Schema(type="int32", name=DATE_NAME, version=1)
 TIME: Final = Schema(type="int32", name=TIME_NAME, version=1)
@@ -30,12 +35,13 @@ _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _FIRST_DAY: Final = _EPOCH.date()
 _MILLISECOND: Final = timedelta(milliseconds=1)
 # Enough for any number that databases know; Python's own default of 28 digits would round.
-_EXACT: Final = Context(prec=100_000)
+_EXACT: Final = Context(prec=150_000)
 
 
-def decimal_schema(scale: int, *, is_optional: bool = False) -> Schema:
+def decimal_schema(scale: int, *, is_optional: bool = False, precision: int | None = None) -> Schema:
     """The schema of decimals with `scale` digits behind the point."""
-    return Schema(type="bytes", name=DECIMAL_NAME, version=1, parameters={SCALE: str(scale)}, is_optional=is_optional)
+    parameters = {SCALE: str(scale)} | ({} if precision is None else {PRECISION: str(precision)})
+    return Schema(type="bytes", name=DECIMAL_NAME, version=1, parameters=parameters, is_optional=is_optional)
 
 
 def scale_of(schema: Schema) -> int:
@@ -70,13 +76,13 @@ def as_logical(schema: Schema, value: Any) -> Any:
             case "org.apache.kafka.connect.data.Decimal":
                 return Decimal(int.from_bytes(value, "big", signed=True)).scaleb(-scale_of(schema), _EXACT)
             case "org.apache.kafka.connect.data.Date":
-                return _FIRST_DAY + timedelta(days=value)
+                return value if value in INFINITE_DATES.values() else _FIRST_DAY + timedelta(days=value)
             case "org.apache.kafka.connect.data.Time":
                 if not 0 <= value < DAY_MS:
                     raise DataError(f"{value} ms is no time of a day")
                 return (_EPOCH + value * _MILLISECOND).time()
             case "org.apache.kafka.connect.data.Timestamp":
-                return timestamp_of(value)
+                return value if value in INFINITE_TIMESTAMPS.values() else timestamp_of(value)
     except (TypeError, OverflowError) as error:
         raise DataError(f"{value!r} is no {schema.name}: {error}") from None
     return value
@@ -97,6 +103,10 @@ def as_base(schema: Schema, value: Any) -> Any:
             return (value - _FIRST_DAY).days
         case "org.apache.kafka.connect.data.Time", time():
             return ((value.hour * 60 + value.minute) * 60 + value.second) * 1_000 + value.microsecond // 1_000
+        case "org.apache.kafka.connect.data.Timestamp", int() if value in INFINITE_TIMESTAMPS.values():
+            return value
+        case "org.apache.kafka.connect.data.Date", int() if value in INFINITE_DATES.values():
+            return value
     if schema.name in LOGICAL_NAMES:
         raise DataError(f"{value!r} of type {type(value).__name__} is no {schema.name}")
     return value

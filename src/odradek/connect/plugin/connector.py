@@ -20,6 +20,7 @@ from typing import Any, ClassVar, Generic, Protocol, TypeVar, get_args
 
 from odradek.base.identifiers import TopicPartition
 from odradek.connect.data.record import ConnectRecord
+from odradek.connect.plugin.compatibility import Unsupported
 from odradek.connect.plugin.settings import NoSettings
 
 S = TypeVar("S")
@@ -69,7 +70,10 @@ class Connector(Generic[S]):
     # Names that configurations may use beside that of the class, such as those of the Java connector whose settings this one has.
     aliases: ClassVar[Sequence[str]] = ()
     version: ClassVar[str] = "1.0"
-    # Settings of the Java connector that do nothing here, each with the reason; whoever sets one is told.
+    # Settings of the Java connector that are not in `settings_class`; see `odradek.connect.plugin.compatibility`.
+    ignored_settings: ClassVar[Mapping[str, str]] = {}
+    unsupported_settings: ClassVar[Mapping[str, Unsupported]] = {}
+    # The former name of `ignored_settings`.
     inert: ClassVar[Mapping[str, str]] = {}
     settings_class: ClassVar[type] = NoSettings
 
@@ -77,6 +81,10 @@ class Connector(Generic[S]):
 
     def __init_subclass__(cls, **options: object) -> None:
         super().__init_subclass__(**options)
+        if "ignored_settings" in cls.__dict__:
+            cls.inert = cls.ignored_settings
+        elif "inert" in cls.__dict__:
+            cls.ignored_settings = cls.inert
         for base in cls.__dict__.get("__orig_bases__", ()):
             for given in get_args(base):
                 if isinstance(given, type):

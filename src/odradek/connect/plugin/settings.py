@@ -6,7 +6,8 @@
         batch_size: int = setting("Records in one request", default=500, minimum=1)
 
 In a configuration the fields have dots: `hits.url`, `batch.size`. A field's type says how its text is read: str, int, float, bool,
-tuple[str, ...] for a list, Password for what nobody may see, and each of them `| None`.
+tuple[str, ...] for a list, Password for what nobody may see, and each of them `| None`. `setting_family` collects all settings
+whose names match a pattern.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ from __future__ import annotations
 import types
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import MISSING, dataclass, field, fields, is_dataclass
+from fnmatch import fnmatchcase
 from typing import Any, Final, TypeVar, Union, final, get_args, get_origin, get_type_hints
 
 from odradek.base.errors import Misuse, SettingError
@@ -64,6 +66,12 @@ class Definition:
     group: str = ""
     # The field of the dataclass; empty for settings that are not those of a connector.
     field_name: str = ""
+
+    def value_in(self, config: Mapping[str, str]) -> object:
+        """The value of this setting in a configuration; for a family, the matching settings. Raises SettingError."""
+        if "*" in self.name:
+            return {name: text for name, text in config.items() if fnmatchcase(name, self.name)}
+        return self.parse(config.get(self.name))
 
     def parse(self, text: str | None) -> object:
         """The value that `text` spells; None is a setting that is not there.
@@ -119,6 +127,13 @@ def setting(
     return field(default=default, metadata={_DETAILS: details})
 
 
+def setting_family(doc: str, *, name: str, group: str = "") -> Any:
+    """A `Mapping[str, str]` field with all settings whose names match `name`, in which `*` matches any text."""
+    details = _Details(doc, name, None, (), Importance.LOW, group, SettingType.STRING, may_be_empty=True)
+    # The names and values may contain secrets.
+    return field(default_factory=dict, repr=False, hash=False, metadata={_DETAILS: details})
+
+
 @final
 @dataclass(frozen=True, slots=True)
 class _Details:
@@ -156,7 +171,7 @@ def definitions_of(settings_class: type) -> tuple[Definition, ...]:
                 type=details.type or _type_of(hints[one.name], f"{settings_class.__name__}.{one.name}"),
                 doc=details.doc,
                 default=None if one.default is MISSING else one.default,
-                is_required=one.default is MISSING,
+                is_required=one.default is MISSING and "*" not in (details.name or ""),
                 may_be_empty=details.may_be_empty,
                 importance=details.importance,
                 validator=details.validator,
@@ -194,5 +209,5 @@ def settings_from(settings_class: type[S], config: Mapping[str, str]) -> S:
     Raises:
         SettingError: a required one is missing, or a value not allowed.
     """
-    values = {definition.field_name: definition.parse(config.get(definition.name)) for definition in definitions_of(settings_class)}
+    values = {definition.field_name: definition.value_in(config) for definition in definitions_of(settings_class)}
     return settings_class(**values)

@@ -98,7 +98,11 @@ class ServerRoutes:
         found = await validated(self._connectors.catalog, config, self._connectors.defaults, self._connectors.providers)
         if found.connector is not connector:
             raise HttpRefusal(400, f"Included connector type {config[CLASS]} does not match request type {request.path_params['plugin']}")
-        return found.infos(config)
+        infos = found.infos(config)
+        # Only on request: Java clients that parse the response strictly reject an unknown field.
+        if request.query_params.get("warnings") == "true":
+            infos["warnings"] = [{"name": name, "message": message} for name, message in found.warnings.items()]
+        return infos
 
     # Logging
 

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import logging
 import random
 from dataclasses import replace
 from typing import Any
 
 from odradek.connect.core.connector_settings import SinkSettings, SourceSettings
 from odradek.connect.core.error_handling import ErrorRules
+from odradek.connect.core.setting_findings import findings_of
 from odradek.connect.plugin.connector import SinkConnector, SourceConnector
 from odradek.connect.plugin.settings import settings_from
 from odradek.connect.store.own_offsets import OwnOffsets
@@ -22,10 +24,15 @@ from odradek.connect.tasks.source_task import SourceTask
 from odradek.connect.tasks.source_writing import RepeatingWriting
 from odradek.connect.tasks.topic_creation import TopicCreation, TopicRules
 
+log = logging.getLogger("odradek.connect")
+
 
 async def run_task(plan: TaskPlan, host: Host, signals: Signals, rng: random.Random) -> None:
     """Until told to stop; raises what the task fails with."""
     connector = plan.connector
+    # An earlier release may have stored a configuration that no longer passes validation. An upgrade must not stop that connector.
+    for error in findings_of(connector, plan.config, ()).errors.values():
+        log.warning("a connector setting is ignored", extra={"task": str(plan.id), "reason": error})
     if issubclass(connector, SinkConnector):
         own: Any = settings_from(connector.settings_class, plan.config)
         settings = settings_from(SinkSettings, plan.config)

@@ -16,7 +16,7 @@ from typing import Any, Final, Protocol, final
 
 from odradek.base.errors import SettingError
 from odradek.connect.data.record import ConnectRecord
-from odradek.connect.plugin.settings import NoSettings, settings_from
+from odradek.connect.plugin.settings import NoSettings, definitions_of, settings_from
 from odradek.connect.transforms.casting import Cast
 from odradek.connect.transforms.debezium import ByLogicalTableRouter, ExtractNewRecordState
 from odradek.connect.transforms.field_changes import ExtractField, HoistField, InsertField, MaskField, ReplaceField, SetSchemaMetadata
@@ -113,6 +113,18 @@ def chain_of(config: Mapping[str, str]) -> list[Step]:
     """
     predicates = {name: _predicate(name, config) for name in _names(config, "predicates")}
     return [_step(name, config, predicates) for name in _names(config, "transforms")]
+
+
+def chain_settings(config: Mapping[str, str]) -> tuple[str, ...]:
+    """The full names of the settings that the configured transformations and predicates have; a pattern for a plugin's."""
+    names: list[str] = []
+    for setting, common in (("transforms", ("type", "predicate", "negate")), ("predicates", ("type",))):
+        classes: Mapping[str, object] = PREDICATES if setting == "predicates" else {**OF_PARTS, **OF_RECORDS}
+        for alias in filter(None, map(str.strip, config.get(setting, "").split(","))):
+            kind = classes.get(config.get(f"{setting}.{alias}.type", "").strip().rpartition(".")[2].partition("$")[0])
+            own = ["*"] if kind is None else [one.name for one in definitions_of(getattr(kind, "settings_class", NoSettings))]
+            names += [f"{setting}.{alias}.{name}" for name in (*common, *own)]
+    return tuple(names)
 
 
 def _names(config: Mapping[str, str], setting: str) -> list[str]:

@@ -19,7 +19,7 @@ from odradek.connect.transforms.routing import RegexRouter, RegexRouterSettings
 DELETED: Final = "__deleted"
 _PARTS: Final = frozenset({"before", "after", "op"})
 # What the older setting means in words of the newer one.
-_OLDER: Final = {"none": "delete-to-tombstone", "drop": "tombstone", "rewrite": "rewrite"}
+_OLDER: Final = {"none": "tombstone", "drop": "drop", "rewrite": "rewrite"}
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -51,8 +51,9 @@ class ExtractNewRecordState:
         older = settings.delete_handling_mode
         mode = settings.delete_tombstone_handling_mode.lower() if older is None else _OLDER[older.lower()]
         self._mode = mode
-        self._is_dropping_tombstones = older is not None or mode in ("drop", "rewrite", "delete-to-tombstone")
-        if settings.drop_tombstones is not None:
+        self._is_dropping_tombstones = mode != "rewrite-with-tombstone"
+        # In the default mode the delete event becomes the tombstone, so the one that follows it would be a duplicate.
+        if settings.drop_tombstones is not None and (older is not None or mode != "tombstone"):
             self._is_dropping_tombstones = settings.drop_tombstones
         self._schemas = BySchema(self._row_schema)
 
@@ -70,10 +71,12 @@ class ExtractNewRecordState:
                 for path in self._settings.add_headers
             ]
             record = record.with_headers([*record.headers, *added])
+        if value["op"] in ("t", "m"):
+            return None  # a truncation or a logical decoding message has no row
         is_deleted = value["op"] == "d" or value["after"] is None
         if is_deleted and not self._mode.startswith("rewrite"):
-            # The tombstone behind it says the same, except where that is left out.
-            return record.with_value(None) if self._mode == "delete-to-tombstone" else None
+            # The delete event itself becomes the tombstone, because none follows it with tombstones.on.delete=false.
+            return None if self._mode == "drop" else record.with_value(None)
         row = dict(value["before"] if is_deleted else value["after"])
         row |= {self._name(path, self._settings.add_fields_prefix): _part(value, path) for path in self._settings.add_fields}
         if self._mode.startswith("rewrite"):

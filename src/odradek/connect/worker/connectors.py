@@ -174,8 +174,8 @@ class Connectors:
                 raise HttpRefusal(409, f"Connector {name} already exists")
             if found.problems:
                 raise invalid(found.problems)
-            for notice in found.notices(config):
-                log.warning(notice, extra={"connector": name})
+            for warning in found.warnings.values():
+                log.warning("a connector setting is ignored", extra={"connector": name, "reason": warning})
             before = [] if initial is None else [target_record(name, initial)]
             await self.write([*before, connector_record(name, config)])
         return is_new

@@ -1,4 +1,4 @@
-"""Looks a configuration through before anybody runs it: settings of all connectors, those of this one, and what it says itself."""
+"""Validates a configuration before it runs: the common settings, the connector's settings, and the connector's own checks."""
 
 from __future__ import annotations
 
@@ -17,11 +17,12 @@ from odradek.connect.converters.choice import converter_for, header_converter_fo
 from odradek.connect.core.config_infos import config_infos
 from odradek.connect.core.configs import Config
 from odradek.connect.core.connector_settings import SinkSettings, SourceSettings, problems_in
+from odradek.connect.core.setting_findings import findings_of
 from odradek.connect.plugin.catalog import Catalog, ConnectorClass, UnknownConnector
 from odradek.connect.plugin.connector import SinkConnector, SourceConnector
 from odradek.connect.plugin.settings import definitions_of, problems_of, settings_from
 from odradek.connect.tasks.topic_creation import TopicRules
-from odradek.connect.transforms.chain import chain_of
+from odradek.connect.transforms.chain import chain_of, chain_settings
 from odradek.connect.worker.isolated import isolated
 from odradek.web.refusal import HttpRefusal
 
@@ -35,14 +36,11 @@ WORKER_SUPPORT: Final = "exactly.once.source.support"
 @final
 @dataclass(frozen=True, slots=True)
 class Validated:
-    """The connector of a configuration, and what is wrong with that, by setting."""
+    """The connector class of a configuration, with the validation errors and warnings by setting name."""
 
     connector: ConnectorClass
     problems: Mapping[str, list[str]]
-
-    def notices(self, config: Config) -> list[str]:
-        """Settings that somebody has set for nothing."""
-        return [f"{name} does nothing here: {why}" for name, why in self.connector.inert.items() if name in config]
+    warnings: Mapping[str, str]
 
     def infos(self, config: Config) -> JsonObject:
         common = definitions_of(SinkSettings if issubclass(self.connector, SinkConnector) else SourceSettings)
@@ -63,17 +61,20 @@ async def validated(catalog: Catalog, config: Config, worker: Config, providers:
         connector = catalog.find(config[CLASS])
     except UnknownConnector as error:
         raise HttpRefusal(400, str(error)) from error
+    findings = findings_of(connector, config, chain_settings(config))
     try:
-        problems = await _problems(connector, providers.resolved(config), worker)
+        resolved = providers.resolved(config)
+        findings = findings_of(connector, resolved, chain_settings(resolved))
+        problems = await _problems(connector, resolved, worker, findings.errors)
     except UnresolvedSetting as error:
         problems = {error.setting: [str(error)]}
-    return Validated(connector, {name: [providers.hidden(one) for one in several] for name, several in problems.items()})
+    return Validated(connector, {name: [providers.hidden(one) for one in several] for name, several in problems.items()}, findings.warnings)
 
 
-async def _problems(connector: ConnectorClass, config: Config, worker: Config) -> dict[str, list[str]]:
+async def _problems(connector: ConnectorClass, config: Config, worker: Config, unsupported: Mapping[str, str]) -> dict[str, list[str]]:
     is_sink = issubclass(connector, SinkConnector)
     found = problems_in(config, is_sink=is_sink) | problems_of(definitions_of(connector.settings_class), config)
-    problems = {name: [problem] for name, problem in found.items()}
+    problems = {name: [problem] for name, problem in {**found, **unsupported}.items()}
     if not is_sink:
         for name, problem in _exactness_problems(connector, config, worker):
             problems.setdefault(name, []).append(problem)

@@ -44,7 +44,7 @@ class ElasticsearchSink(SinkConnector[ElasticsearchSettings]):
     """Documents are known by their place in Kafka, or by their key, so that none is there twice."""
 
     aliases = ("io.confluent.connect.elasticsearch.ElasticsearchSinkConnector", "opensearch-sink")
-    inert: ClassVar[Mapping[str, str]] = INERT
+    ignored_settings: ClassVar[Mapping[str, str]] = INERT
 
     @classmethod
     async def validate(cls, settings: ElasticsearchSettings) -> Mapping[str, str]:

@@ -1,31 +1,39 @@
-"""Where a database is: Java's `jdbc:postgresql://host/db?user=me`, or the addresses of SQLAlchemy, which may name another driver."""
+"""Parses a JDBC URL such as `jdbc:postgresql://host/db?user=me`, or an SQLAlchemy URL, which may name another driver."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 from urllib.parse import parse_qsl, unquote, urlsplit
 
 from odradek.base.errors import Misuse
+from odradek.connect.connectors.tls import MODES, Tls
 
-# The drivers that the extra `connect` brings.
-_DRIVERS: Final = {
-    "postgresql": "postgresql+pg8000",
-    "postgres": "postgresql+pg8000",
-    "mysql": "mysql+pymysql",
-    "mariadb": "mysql+pymysql",
-}
-# Of Java's drivers; what they do is done always, or never.
-_IDLE: Final = frozenset(
-    {"allowpublickeyretrieval", "autoreconnect", "characterencoding", "loglevel", "rewritebatchedstatements", "rewritebatchedinserts",
-     "reconnect", "servertimezone", "stringtype", "tcpkeepalive", "usebulkstmts", "useunicode", "zerodatetimebehavior"}
+POSTGRESQL_DRIVER: Final = "postgresql+pg8000"
+MYSQL_DRIVER: Final = "mysql+pymysql"
+_DRIVERS: Final = {"postgresql": POSTGRESQL_DRIVER, "postgres": POSTGRESQL_DRIVER, "mysql": MYSQL_DRIVER, "mariadb": MYSQL_DRIVER}
+# Options of the Java drivers, in lower case, that only tune the driver.
+_IGNORED: Final = frozenset(
+    {"allowpublickeyretrieval", "autoreconnect", "characterencoding", "loglevel", "loggerlevel", "rewritebatchedstatements",
+     "rewritebatchedinserts", "reconnect", "servertimezone", "stringtype", "tcpkeepalive", "usebulkstmts", "useunicode",
+     "zerodatetimebehavior", "connecttimeout", "logintimeout", "sockettimeout", "preparethreshold", "defaultrowfetchsize",
+     "usecursorfetch", "defaultfetchsize", "cacheprepstmts", "useserverprepstmts", "nullcatalogmeanscurrent",
+     "nulldatabasemeanscurrent", "uselegacydatetimecode", "permitmysqlscheme"}
 )  # fmt: skip
-_SECRET: Final = re.compile(r"(password=)[^&;]*|(//[^:/@]*:)[^@/]*(?=@)", re.IGNORECASE)
+_IMPLEMENTED: Final = frozenset(
+    {"user", "password", "currentschema", "applicationname", "options", "ssl", "usessl", "requiressl", "sslmode", "sslrootcert",
+     "serversslcert", "sslcert", "sslkey", "sslpassword", "verifyservercertificate", "trustservercertificate"}
+)  # fmt: skip
+# The names that the MySQL and MariaDB drivers have for libpq's modes.
+_MYSQL_MODES: Final = {
+    "disabled": "disable", "preferred": "prefer", "required": "require", "trust": "require", "verify-identity": "verify-full",
+}  # fmt: skip
+_SECRET: Final = re.compile(r"(password=)[^&;]*|(//[^:/@]*:)[^/]*(?=@)", re.IGNORECASE)
 
 
 class DatabaseAddress(NamedTuple):
-    """What SQLAlchemy needs for an engine."""
+    """What SQLAlchemy needs for an engine. `query` goes to the driver, and `startup` to PostgreSQL as session parameters."""
 
     driver: str
     user: str | None
@@ -34,21 +42,22 @@ class DatabaseAddress(NamedTuple):
     port: int | None
     database: str
     query: Mapping[str, str]
-    has_tls: bool = False
-    schema: str | None = None
+    tls: Tls = Tls()
+    startup: Mapping[str, str] = {}
+    ignored_options: tuple[str, ...] = ()
 
 
 def shown_address(text: str) -> str:
-    """Without its password, for messages."""
+    """The URL without its password, for messages."""
     return _SECRET.sub(lambda found: f"{found[1] or found[2]}***", text)
 
 
 def parse_address(text: str, user: str | None = None, password: str | None = None) -> DatabaseAddress:
-    """Raises Misuse when it is none, or one of a database that nothing here speaks to."""
+    """Raises Misuse if the URL is invalid, or if its database or one of its options is not supported."""
     url = text.strip().removeprefix("jdbc:")
     if url.startswith("sqlite:"):
         path = url.removeprefix("sqlite:")
-        # SQLAlchemy has three slashes before a path, Java none.
+        # SQLAlchemy has three slashes before a path, and Java has none.
         return DatabaseAddress("sqlite", None, None, None, None, path.removeprefix("///") if path.startswith("///") else path, {})
     parts = urlsplit(url)
     driver = _DRIVERS.get(parts.scheme, parts.scheme if "+" in parts.scheme else "")
@@ -57,10 +66,14 @@ def parse_address(text: str, user: str | None = None, password: str | None = Non
     except ValueError:
         driver, port = "", None
     if not driver or not parts.hostname:
-        raise Misuse(f"{shown_address(text)!r} is no address of a database here: write it as jdbc:postgresql://127.0.0.1:5432/shop")
-    query = {name: value for name, value in parse_qsl(parts.query, keep_blank_values=True) if name.lower() not in _IDLE}
-    given: dict[str, Any] = {name.lower(): query.pop(name) for name in list(query) if name.lower() in _KNOWN}
-    mode = given.get("sslmode", "").lower()
+        raise Misuse(f"{shown_address(text)!r} is not the URL of a supported database, such as jdbc:postgresql://127.0.0.1:5432/shop")
+    options = dict(parse_qsl(parts.query, keep_blank_values=True))
+    given = {name.lower(): value for name, value in options.items() if name.lower() in _IMPLEMENTED}
+    query = {name: value for name, value in options.items() if name.lower() not in _IMPLEMENTED | _IGNORED}
+    # The options of Python's drivers are in lower case, so any other name is meant for a Java driver.
+    if unsupported := [name for name in query if name != name.lower() or name == "sslfactory"]:
+        raise Misuse(f"the URL option {', '.join(unsupported)} is not supported: remove it")
+    startup = {"search_path": "currentschema", "application_name": "applicationname", "options": "options"}
     return DatabaseAddress(
         driver,
         user or given.get("user") or (unquote(parts.username) if parts.username else None),
@@ -69,10 +82,25 @@ def parse_address(text: str, user: str | None = None, password: str | None = Non
         port,
         unquote(parts.path.lstrip("/")),
         query,
-        has_tls="true" in (given.get("ssl", "").lower(), given.get("usessl", "").lower())
-        or mode in ("require", "required", "verify-ca", "verify-full"),
-        schema=given.get("currentschema"),
+        _tls_of(given),
+        {parameter: given[option] for parameter, option in startup.items() if option in given},
+        tuple(name for name in options if name.lower() in _IGNORED),
     )
 
 
-_KNOWN: Final = frozenset({"user", "password", "ssl", "usessl", "sslmode", "currentschema"})
+def _tls_of(given: Mapping[str, str]) -> Tls:
+    flags = {name: value.lower() in ("true", "") for name, value in given.items()}
+    mode = given.get("sslmode", "").lower().replace("_", "-")
+    if not mode and any(flags.get(name) for name in ("ssl", "usessl", "requiressl")):
+        skips_verification = flags.get("trustservercertificate") or flags.get("verifyservercertificate") is False
+        mode = "require" if skips_verification else "verify-full"
+    mode = _MYSQL_MODES.get(mode, mode) or "prefer"
+    if mode not in MODES:
+        raise Misuse(f"sslmode={given['sslmode']} in the URL is invalid: the modes are {', '.join(MODES)}")
+    return Tls(
+        mode=mode,
+        ca_file=given.get("sslrootcert") or given.get("serversslcert") or None,
+        certificate_file=given.get("sslcert") or None,
+        key_file=given.get("sslkey") or None,
+        key_password=given.get("sslpassword"),
+    )

@@ -1,70 +1,92 @@
-"""Connect's schema for the columns of a table, and what a row is as a struct of it."""
+"""Maps the columns of MySQL, MariaDB and SQLite to Connect schemas, and holds the rules for decimals and timestamps of all databases."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
-from datetime import date, datetime, time
-from decimal import Decimal
+from collections.abc import Mapping
+from datetime import UTC, date, datetime, time, timedelta, tzinfo
+from decimal import Context, Decimal
 from typing import Any, Final
 from uuid import UUID
 
 from odradek.connect.connectors.jdbc.library import mysql, sqlalchemy
 from odradek.connect.connectors.jdbc.values import ColumnValues
 from odradek.connect.converters.json_text import json_text
-from odradek.connect.data.inference import inferred_schema
-from odradek.connect.data.logical_types import DATE, DECIMAL_NAME, TIME, TIMESTAMP, decimal_schema, scale_of
+from odradek.connect.data.logical_types import DATE, DECIMAL_NAME, LOGICAL_NAMES, TIME, TIMESTAMP, decimal_schema, scale_of
 from odradek.connect.data.schema import BOOLEAN, BYTES, FLOAT64, INT16, INT32, INT64, STRING, Schema, array_of
 
-# Whole numbers of so many digits always fit.
+# An integer with this many digits always fits 64 bits.
 INT64_DIGITS: Final = 18
+# Confluent's connector gives an unconstrained numeric this scale. The precision is the largest that PostgreSQL lets a column declare.
+UNCONSTRAINED_SCALE: Final = 127
+UNCONSTRAINED_PRECISION: Final = 1_000
+# The Avro converter assumes this precision unless the schema has a larger one.
+_DEFAULT_PRECISION: Final = 64
+_EXACT: Final = Context(prec=150_000)
+_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _BY_PYTHON_TYPE: Final[Mapping[type, Schema]] = {
     bool: BOOLEAN, int: INT64, float: FLOAT64, str: STRING, bytes: BYTES, datetime: TIMESTAMP, date: DATE, time: TIME,
 }  # fmt: skip
 
 
 def schema_of_column(column_type: Any, *, is_nullable: bool, numeric_mapping: str, is_sqlite: bool) -> Schema:
-    """The schema of a column. JSON and whatever else Connect has no word for become text."""
+    """The schema of an SQLAlchemy type. JSON and other types that Connect lacks become strings."""
     found = _present(column_type, numeric_mapping, is_sqlite=is_sqlite)
     return found.as_optional() if is_nullable else found
 
 
 def _present(column_type: Any, numeric_mapping: str, *, is_sqlite: bool) -> Schema:
     if isinstance(column_type, mysql.TINYINT) and column_type.display_width == 1:
-        return BOOLEAN  # MySQL has no other
+        return BOOLEAN  # MySQL's BOOLEAN is an alias for it
     if isinstance(column_type, sqlalchemy.ARRAY) and column_type.dimensions in (None, 1):
         return array_of(_present(column_type.item_type, numeric_mapping, is_sqlite=is_sqlite).as_optional())
     if isinstance(column_type, sqlalchemy.Float):
         return FLOAT64
-    if isinstance(column_type, sqlalchemy.Integer) and not is_sqlite:  # in SQLite, every whole number may have eight bytes
-        is_small = isinstance(column_type, sqlalchemy.SmallInteger)
-        return INT16 if is_small else INT64 if isinstance(column_type, sqlalchemy.BigInteger) else INT32
+    if isinstance(column_type, sqlalchemy.Integer) and not is_sqlite:  # in SQLite, every integer may have eight bytes
+        size = 0 if isinstance(column_type, sqlalchemy.SmallInteger) else 2 if isinstance(column_type, sqlalchemy.BigInteger) else 1
+        # An unsigned column needs the next larger type, unless it is smaller than its signed schema.
+        is_widened = getattr(column_type, "unsigned", False) and not isinstance(column_type, mysql.TINYINT | mysql.MEDIUMINT)
+        return (INT16, INT32, INT64, decimal_schema(0))[size + is_widened]
     if isinstance(column_type, sqlalchemy.Numeric):
-        return _of_numeric(column_type.precision, column_type.scale, numeric_mapping)
+        if is_sqlite and column_type.scale is None:
+            return FLOAT64  # which is what SQLite stores
+        digits = None if column_type.precision is None else (column_type.precision, column_type.scale or 0)
+        return numeric_schema(digits, numeric_mapping)
+    if isinstance(column_type, mysql.TINYBLOB | mysql.MEDIUMBLOB | mysql.LONGBLOB):
+        return BYTES
+    if isinstance(column_type, mysql.BIT | mysql.YEAR):
+        return STRING
     try:
         return _BY_PYTHON_TYPE.get(column_type.python_type, STRING)
     except NotImplementedError:
         return STRING
 
 
-def _of_numeric(precision: int | None, scale: int | None, numeric_mapping: str) -> Schema:
-    if scale is None:
-        # Each value may have as many digits behind the point as it likes, and a schema has to say how many.
-        return FLOAT64
-    if scale == 0 and numeric_mapping != "none" and precision is not None and precision <= INT64_DIGITS:
+def numeric_schema(digits: tuple[int, int] | None, numeric_mapping: str) -> Schema:
+    """`digits` is the precision and the scale, or None for an unconstrained column. Only `numeric.mapping` makes it a float."""
+    if digits is None:
+        is_double = numeric_mapping.startswith("best_fit")
+        return FLOAT64 if is_double else decimal_schema(UNCONSTRAINED_SCALE, precision=UNCONSTRAINED_PRECISION)
+    precision, scale = digits
+    fits = precision <= INT64_DIGITS
+    if scale == 0 and fits and numeric_mapping != "none":
         return INT64
-    return FLOAT64 if numeric_mapping.startswith("best_fit") and scale > 0 else decimal_schema(scale)
+    if scale > 0 and (numeric_mapping == "best_fit_eager_double" or (numeric_mapping == "best_fit" and fits)):
+        return FLOAT64
+    return decimal_schema(scale, precision=precision if precision > _DEFAULT_PRECISION else None)
 
 
 def struct_value(value: Any, schema: Schema, values: ColumnValues) -> Any:
-    """A value of a row as its schema wants it."""
+    """A driver's value as its schema requires. Raises ValueError if the schema cannot hold it."""
     if value is None:
         return None
     if schema.name == DECIMAL_NAME:
-        return Decimal(value).quantize(Decimal(1).scaleb(-scale_of(schema)))
+        return scaled(value, scale_of(schema))
     if schema.type == "array" and schema.items is not None:
         items = schema.items
         return [struct_value(one, items, values) for one in value]
     found = values.from_column(value)
+    if schema.name in LOGICAL_NAMES and isinstance(found, str):
+        raise ValueError(f"{found} is outside the range of {schema.name}")
     match schema.type:
         case "int64" if isinstance(found, Decimal):
             return int(found)
@@ -77,10 +99,33 @@ def struct_value(value: Any, schema: Schema, values: ColumnValues) -> Any:
     return found
 
 
-def learned_schemas(known: dict[str, Schema], names: Iterable[str], row: Mapping[str, Any]) -> dict[str, Schema]:
-    """The schemas of a query's columns, which no table tells: from the first value that each of them has."""
-    for name in names:
-        value = row[name]
-        if value is not None and name not in known:
-            known[name] = FLOAT64.as_optional() if isinstance(value, Decimal) else inferred_schema(value)
-    return {name: known.get(name, STRING.as_optional()) for name in names}
+def scaled(value: Decimal | float | str, scale: int) -> Decimal:
+    """The number with exactly `scale` fraction digits. Raises ValueError if that would change it, unless it is one of SQLite's floats."""
+    number = Decimal(repr(value) if isinstance(value, float) else value)
+    if not number.is_finite():
+        raise ValueError(f"a decimal cannot hold {number}")
+    found = number.quantize(Decimal(1).scaleb(-scale), context=_EXACT)
+    if found != number and not isinstance(value, float):
+        raise ValueError(f"the value has more than {scale} fraction digits")
+    return found
+
+
+def granular_schema(schema: Schema, granularity: str) -> Schema:
+    """The schema of a timestamp column under `timestamp.granularity`."""
+    found = INT64 if granularity.endswith("_long") else STRING
+    return found.as_optional() if schema.is_optional else found
+
+
+def granular_value(timestamp: datetime | int, granularity: str, zone: tzinfo) -> int | str:
+    """A timestamp under `timestamp.granularity`. Raises ValueError if it does not fit."""
+    if not isinstance(timestamp, datetime):
+        raise ValueError(f"timestamp.granularity={granularity} cannot hold infinity")
+    is_nanos = granularity.startswith("nanos")
+    if granularity.endswith("iso_datetime_string"):
+        return timestamp.astimezone(zone).replace(tzinfo=None).isoformat(timespec="microseconds") + ("000" if is_nanos else "")
+    number = (timestamp - _EPOCH) // timedelta(microseconds=1) * (1_000 if is_nanos else 1)
+    if granularity.endswith("_string"):
+        return str(number)
+    if not -(1 << 63) <= number < 1 << 63:
+        raise ValueError("the timestamp does not fit 64 bits of nanoseconds")
+    return number

@@ -1,16 +1,18 @@
-"""A database as connectors need it: tables as they are, made and widened, and which errors pass by themselves.
-
-Everything here blocks; connectors call it in a thread.
-"""
+"""A database for the connectors: reflects, creates and alters tables, and classifies errors. Every call blocks."""
 
 from __future__ import annotations
 
-import ssl
-from collections.abc import Mapping
+import logging
+from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any, Final, final
 
-from odradek.connect.connectors.jdbc.address import DatabaseAddress, parse_address, shown_address
+from odradek.connect.connectors.debezium_types import VARIABLE_SCALE_DECIMAL
+from odradek.connect.connectors.jdbc.address import parse_address, shown_address
+from odradek.connect.connectors.jdbc.connecting import Connections
 from odradek.connect.connectors.jdbc.library import check_library, mysql, postgresql, sqlalchemy
+from odradek.connect.connectors.postgres.column_types import table_columns
+from odradek.connect.connectors.postgres.text_format import quoted
+from odradek.connect.connectors.tls import Tls
 from odradek.connect.data.logical_types import DATE_NAME, DECIMAL_NAME, TIME_NAME, TIMESTAMP_NAME, scale_of
 from odradek.connect.data.schema import Schema
 from odradek.connect.plugin.errors import ConnectError, RetriableError
@@ -19,9 +21,12 @@ if TYPE_CHECKING:
     from sqlalchemy import Connection, Engine, Table
     from sqlalchemy.types import TypeEngine
 
-# Digits of decimals that have no other limit; MySQL knows no more.
+log = logging.getLogger("odradek.connect")
+
+# The largest precision and scale in MySQL.
 DECIMAL_DIGITS: Final = 65
-# MySQL has no keys of unlimited text.
+DECIMAL_SCALE_MAX: Final = 30
+# MySQL cannot index text of unlimited length.
 KEY_LENGTH: Final = 256
 # By SQLSTATE: connection, transaction rolled back, resources, operator intervention.
 _PASSING_STATES: Final = ("08", "40", "53", "57", "55P03")
@@ -31,17 +36,24 @@ _PASSING_CODES: Final = frozenset({1040, 1205, 1213, 1053, 2002, 2003, 2006, 201
 
 @final
 class Database:
-    """One engine, and the tables that were looked at."""
+    """One engine, with a cache of reflected tables."""
 
-    def __init__(self, url: str, user: str | None, password: str | None) -> None:
-        """Raises Misuse when the address is none, or a library is missing."""
+    def __init__(self, url: str, user: str | None, password: str | None, tls_over: Callable[[Tls], Tls] | None = None) -> None:
+        """`tls_over` applies the connector's TLS settings to those of the URL.
+
+        Raises:
+            Misuse: the URL is invalid, or a library is missing.
+            SettingError: the TLS settings cannot be applied.
+        """
         check_library()
         address = parse_address(url, user, password)
         self.shown = shown_address(url)
+        self._ignored_options = address.ignored_options
         try:
-            self.engine: Engine = sqlalchemy.create_engine(_url_of(address), connect_args=_arguments_of(address), pool_pre_ping=True)
+            self.connections = Connections(address if tls_over is None else address._replace(tls=tls_over(address.tls)))
         except ModuleNotFoundError as error:
-            raise ConnectError(f"the driver {address.driver} is missing: {error}; pip install 'odradek[connect]'") from error
+            raise ConnectError(f"the driver {address.driver} is missing: {error}; install Odradek's `connect` extra") from error
+        self.engine: Engine = self.connections.engine
         self.kind = self.engine.dialect.name
         self.is_mysql = self.kind in ("mysql", "mariadb")
         self._tables: dict[tuple[str | None, str], Table] = {}
@@ -50,22 +62,52 @@ class Database:
         """Close all connections."""
         self.engine.dispose()
 
+    def warn_of_ignored_options(self, connector: str) -> None:
+        """Log the URL options that have no effect."""
+        if self._ignored_options:
+            reason = f"the connection.url options {', '.join(self._ignored_options)} only apply to a Java driver"
+            log.warning("a connector setting is ignored", extra={"connector": connector, "reason": reason})
+
+    def columns(self, connection: Connection, schema: str | None, name: str) -> list[Any]:
+        """The current columns of a table, as SQLAlchemy's inspector reports them."""
+        found: list[Any] = sqlalchemy.inspect(connection).get_columns(name, schema)
+        for column in found:
+            self._adjust_column(None, None, column)
+        return found
+
+    def _adjust_column(self, _inspector: object, _table: object, column: dict[str, Any]) -> None:
+        if self.is_mysql:
+            # SQLAlchemy keeps the doubled backtick with which MySQL escapes one in a name.
+            column["name"] = column["name"].replace("``", "`")
+        if isinstance(column["type"], sqlalchemy.JSON):
+            column["type"] = sqlalchemy.JSON(none_as_null=True)
+
     def table(self, connection: Connection, schema: str | None, name: str) -> Table | None:
-        """A table as it is; None where there is none."""
+        """The cached definition of a table; None if it does not exist."""
         found = self._tables.get((schema, name))
         if found is None:
             try:
-                listeners = [("column_reflect", _unescape_name)] if self.is_mysql else []
-                found = sqlalchemy.Table(name, sqlalchemy.MetaData(), schema=schema, autoload_with=connection, listeners=listeners)
+                found = self._reflected(connection, schema, name)
             except sqlalchemy.exc.NoSuchTableError:
                 return None
             self._tables[schema, name] = found
         return found
 
+    def _reflected(self, connection: Connection, schema: str | None, name: str) -> Table:
+        if self.kind != "postgresql":
+            listeners = [("column_reflect", self._adjust_column)]
+            return sqlalchemy.Table(name, sqlalchemy.MetaData(), schema=schema, autoload_with=connection, listeners=listeners)
+        # PostgresWriter resolves the types, of which SQLAlchemy knows only some.
+        qualified = ".".join(quoted(part) for part in (schema, name) if part)
+        if connection.exec_driver_sql("SELECT to_regclass(%s) IS NULL", (qualified,)).scalar():
+            raise sqlalchemy.exc.NoSuchTableError(name)
+        columns: list[Any] = [sqlalchemy.Column(one.name) for one in table_columns(connection, qualified)]
+        return sqlalchemy.Table(name, sqlalchemy.MetaData(), *columns, schema=schema)
+
     def create_table(
         self, connection: Connection, schema: str | None, name: str, columns: Mapping[str, Schema], keys: frozenset[str]
     ) -> Table:
-        """Make a table; another task may have been faster."""
+        """Create a table, unless another task has just created it."""
         made = [
             sqlalchemy.Column(
                 column, self._type_of(one, is_key=column in keys), primary_key=column in keys, autoincrement=False,
@@ -80,7 +122,7 @@ class Database:
         return found
 
     def widen_table(self, connection: Connection, table: Table, columns: Mapping[str, Schema]) -> Table:
-        """Add columns, which may be empty, since the rows that are there have nothing in them."""
+        """Add columns. They are nullable, because the existing rows have no values for them."""
         quote = self.engine.dialect.identifier_preparer
         for name, schema in columns.items():
             kind = self._type_of(schema, is_key=False).compile(self.engine.dialect)
@@ -92,14 +134,15 @@ class Database:
         return found
 
     def forget_tables(self) -> None:
-        """Look at all tables again, because somebody may have changed them."""
+        """Clear the cache, because a table may have been altered."""
         self._tables.clear()
 
     def _type_of(self, schema: Schema, *, is_key: bool) -> TypeEngine[Any]:
         """The column for a field, as Confluent's connector makes it."""
         match schema.name:
-            case _ if schema.name == DECIMAL_NAME:
-                return sqlalchemy.Numeric(DECIMAL_DIGITS, scale_of(schema)) if self.is_mysql else sqlalchemy.Numeric()
+            case _ if schema.name in (DECIMAL_NAME, VARIABLE_SCALE_DECIMAL.name):
+                scale = min(scale_of(schema), DECIMAL_SCALE_MAX) if schema.name == DECIMAL_NAME else DECIMAL_SCALE_MAX
+                return sqlalchemy.Numeric(DECIMAL_DIGITS, scale) if self.is_mysql else sqlalchemy.Numeric()
             case _ if schema.name == DATE_NAME:
                 return sqlalchemy.Date()
             case _ if schema.name == TIME_NAME:
@@ -126,36 +169,10 @@ class Database:
         return postgresql.JSONB() if self.kind == "postgresql" else sqlalchemy.JSON()
 
     def as_connect_error(self, error: Exception) -> Exception:
-        """RetriableError for what may pass by itself; anything else stays what it is."""
+        """A RetriableError for a transient error; any other error unchanged."""
         if not is_passing(error):
             return error
         return RetriableError(f"the database {self.shown} cannot be used now: {reason_of(error)}")
-
-
-def _unescape_name(inspector: object, table: object, column: dict[str, Any]) -> None:
-    """SQLAlchemy reads names as MySQL writes them, where a backtick is doubled."""
-    column["name"] = column["name"].replace("``", "`")
-
-
-def _url_of(address: DatabaseAddress) -> Any:
-    query = {**address.query, **({"charset": "utf8mb4"} if address.driver.startswith("mysql") else {})}
-    return sqlalchemy.URL.create(
-        address.driver, address.user, address.password, address.host, address.port, address.database, query
-    )  # fmt: skip
-
-
-def _arguments_of(address: DatabaseAddress) -> dict[str, Any]:
-    arguments: dict[str, Any] = {}
-    if address.driver == "sqlite":
-        # Each call comes from whatever thread is free, one after the other.
-        arguments["check_same_thread"] = False
-    if address.has_tls and address.driver == "postgresql+pg8000":
-        arguments["ssl_context"] = ssl.create_default_context()
-    if address.has_tls and address.driver == "mysql+pymysql":
-        arguments["ssl"] = ssl.create_default_context()
-    if address.schema is not None and address.driver == "postgresql+pg8000":
-        arguments["startup_params"] = {"search_path": address.schema}
-    return arguments
 
 
 def is_passing(error: Exception) -> bool:
@@ -174,7 +191,7 @@ def is_passing(error: Exception) -> bool:
 
 
 def reason_of(error: Exception) -> str:
-    """What the database says, without the statement and its values."""
+    """The database's message, without the statement and its parameters."""
     origin = getattr(error, "orig", None) or error
     first = origin.args[0] if origin.args else None
     if isinstance(first, dict):

@@ -1,19 +1,20 @@
-"""Which rows of a table or query are new, by a growing number, by a time, or by both. Everything here blocks.
+"""Finds the new rows of a table or query by an incrementing column, a timestamp, or both. Every call blocks.
 
-Where both are known, no row is passed over, whatever the size of an answer. By time alone, rows of one moment belong together: the offset
-goes past a moment only with the last of its rows, so that a restart repeats some rather than losing them.
+With both, no row is skipped, whatever the batch size. With a timestamp alone, rows with the same timestamp belong together: the offset
+passes a timestamp only with the last of its rows, so a restart repeats rows rather than losing them.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from datetime import datetime, timedelta
+from datetime import UTC, date, datetime, time, timedelta
 from typing import TYPE_CHECKING, Any, Final, final
 
 from odradek.connect.connectors.jdbc.library import sqlalchemy
 from odradek.connect.connectors.jdbc.values import ColumnValues
 from odradek.connect.data.logical_types import milliseconds_of, timestamp_of
+from odradek.connect.plugin.errors import ConnectError
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection
@@ -54,6 +55,7 @@ class NewRows:
     def __init__(
         self,
         everything: Any,
+        decode: Callable[[Sequence[Any]], dict[str, Any]],
         number: Any,
         moments: Sequence[Any],
         values: ColumnValues,
@@ -64,6 +66,7 @@ class NewRows:
     ) -> None:
         """`number` and `moments` are columns, where the mode has them."""
         self._everything = everything
+        self._decode = decode
         self._is_sqlite = is_sqlite
         self._number = number
         self._moments = moments
@@ -81,9 +84,9 @@ class NewRows:
         """The next rows, each with the position behind it, and whether there are more already."""
         statement = self._everything
         if not self._moments:
-            statement = statement.order_by(self._number)
+            statement = statement.where(self._number.is_not(None)).order_by(self._number)
             if position.incrementing is not None:
-                statement = statement.where(self._number > position.incrementing)
+                statement = statement.where(self._is_past(position.incrementing))
             rows = self._fetched(connection, statement.limit(self._count_max))
             return [(row, Position(int(row[self._number.name]))) for row in rows], len(rows) == self._count_max
         statement = statement.where(self._moment < self._bound(now - self._delay))
@@ -93,8 +96,8 @@ class NewRows:
     def _by_both(self, connection: Connection, statement: Any, position: Position) -> tuple[list[tuple[Row, Position]], bool]:
         if position.timestamp is not None:
             last = self._bound(position.timestamp)
-            number = -1 if position.incrementing is None else position.incrementing
-            statement = statement.where(sqlalchemy.or_(sqlalchemy.and_(self._moment == last, self._number > number), self._moment > last))
+            is_later = sqlalchemy.true() if position.incrementing is None else self._is_past(position.incrementing)
+            statement = statement.where(sqlalchemy.or_(sqlalchemy.and_(self._moment == last, is_later), self._moment > last))
         rows = self._fetched(connection, statement.order_by(self._moment, self._number).limit(self._count_max))
         return [(row, Position(int(row[self._number.name]), self._moment_of(row))) for row in rows], len(rows) == self._count_max
 
@@ -116,18 +119,27 @@ class NewRows:
             found.append((row, Position(None, passed)))
         return found, is_more
 
+    def _is_past(self, number: int) -> Any:
+        return self._number > sqlalchemy.literal(number, sqlalchemy.BigInteger() if abs(number) < 1 << 63 else sqlalchemy.Numeric())
+
     def _fetched(self, connection: Connection, statement: Any) -> list[Row]:
-        return [dict(row) for row in connection.execute(statement).mappings()]
+        has_rounded = self._is_sqlite and bool(self._moments)
+        return [self._decode(row) | ({_ROUNDED: row[-1]} if has_rounded else {}) for row in connection.execute(statement)]
 
     def _moment_of(self, row: Row) -> datetime:
-        if self._is_sqlite:
-            found: Any = datetime.fromisoformat(row[_ROUNDED])
-        else:
-            found = next(row[column.name] for column in self._moments if row[column.name] is not None)
-        moment: datetime = self._values.from_column(datetime.fromisoformat(found) if isinstance(found, str) else found)
+        found = row[_ROUNDED] if self._is_sqlite else next(row[column.name] for column in self._moments if row[column.name] is not None)
+        if isinstance(found, str):
+            found = datetime.fromisoformat(found)
+        if not isinstance(found, date):
+            raise ConnectError(f"the timestamp column {self._moments[0].name} has a value that is not a finite timestamp")
+        moment: datetime = self._values.from_column(found) if isinstance(found, datetime) else datetime.combine(found, time(), UTC)
         return moment
 
     def _bound(self, moment: datetime) -> Any:
+        """A parameter to compare with the timestamp column. Its type must be the column's, or the server would apply its own time zone."""
         if self._is_sqlite:
             return self._values.fitted(moment, sqlalchemy.DateTime()).isoformat(" ", "milliseconds")
-        return self._values.fitted(moment, self._moments[0].type)
+        column_type = self._moments[0].type
+        if not isinstance(column_type, sqlalchemy.DateTime | sqlalchemy.Date):
+            column_type = sqlalchemy.DateTime()
+        return sqlalchemy.literal(self._values.fitted(moment, column_type), column_type)

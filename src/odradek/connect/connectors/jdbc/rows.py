@@ -1,4 +1,4 @@
-"""What a record is in a table: which table, which columns are its key, and whether the row goes. Decides, and asks nobody."""
+"""Maps a record to a row: its table, its key columns, and whether it is deleted. It does no I/O."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final, final
 
+from odradek.connect.connectors.debezium_types import UNAVAILABLE_VALUE, unavailable_uuid
 from odradek.connect.connectors.jdbc.settings import JdbcSinkSettings
 from odradek.connect.converters.json_text import parsed_json
 from odradek.connect.data.errors import DataError
@@ -14,11 +15,16 @@ from odradek.connect.data.record import ConnectRecord
 from odradek.connect.data.schema import INT32, INT64, STRING, Schema
 
 KAFKA_COLUMNS: Final = ("__connect_topic", "__connect_partition", "__connect_offset")
+# What Debezium sends for an unchanged TOASTed value, by the type of the column.
+_PLACEHOLDERS: Final = (
+    UNAVAILABLE_VALUE, UNAVAILABLE_VALUE.encode(), [UNAVAILABLE_VALUE], [UNAVAILABLE_VALUE.encode()], list(UNAVAILABLE_VALUE.encode()),
+    {UNAVAILABLE_VALUE: UNAVAILABLE_VALUE}, [unavailable_uuid(UNAVAILABLE_VALUE)],
+)  # fmt: skip
 
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """`keys` and `values` by column; `schemas` has those of all columns. A row of which `values` are None is deleted."""
+    """`keys`, `values` and `schemas` are by field. `values` is None for a delete. `unavailable` names the fields with a placeholder."""
 
     record: ConnectRecord
     schema: str | None
@@ -26,11 +32,18 @@ class Row:
     keys: Mapping[str, Any]
     values: Mapping[str, Any] | None
     schemas: Mapping[str, Schema]
+    unavailable: tuple[str, ...] = ()
+
+    @property
+    def declared_schemas(self) -> Mapping[str, Schema]:
+        """The schemas that came with the record, as opposed to those inferred from its values."""
+        is_declared = (self.record.key_schema if self.values is None else self.record.value_schema) is not None
+        return self.schemas if is_declared else {}
 
     @property
     def shape(self) -> tuple[object, ...]:
-        """Rows of one shape can go in one statement."""
-        return self.schema, self.table, tuple(self.keys), None if self.values is None else tuple(self.values)
+        """Rows with the same shape can be written with one statement."""
+        return self.schema, self.table, tuple(self.keys), None if self.values is None else tuple(self.values), self.unavailable
 
 
 @final
@@ -68,7 +81,8 @@ class RowRules:
         if missing := [name for name, one in keys.items() if one is None]:
             raise DataError(f"the key column {missing[0]} is null")
         rest = {name: one for name, one in value.items() if name not in keys and (not self._allowed or name in self._allowed)}
-        return Row(record, schema, table, keys, rest, {**schemas, **{name: value_schemas[name] for name in rest}})
+        unavailable = tuple(name for name, one in rest.items() if isinstance(one, str | bytes | list | dict) and one in _PLACEHOLDERS)
+        return Row(record, schema, table, keys, rest, {**schemas, **{name: value_schemas[name] for name in rest}}, unavailable)
 
     def _keys(
         self, record: ConnectRecord, value: Mapping[str, Any], schemas: Mapping[str, Schema]

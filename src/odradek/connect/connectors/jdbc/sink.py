@@ -1,7 +1,7 @@
 """Writes topics into tables, with the configuration of `io.confluent.connect.jdbc.JdbcSinkConnector`.
 
-Records need no schema: what is plain gets the types of the table, and where the table is missing too, those that the values look like. All
-records of one call are one transaction. When the database refuses it, each row goes alone, and those that are at fault are reported.
+Records need no schema: the table's column types apply, and a missing table gets the types inferred from the values. Each call is one
+transaction. If the database rejects it, the rows are retried one by one, and those that fail are reported.
 """
 
 from __future__ import annotations
@@ -11,16 +11,17 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import groupby
 from typing import TYPE_CHECKING, ClassVar, final
 
-from odradek.base.errors import Misuse, OdradekError, SettingError
-from odradek.connect.connectors.jdbc.address import parse_address
+from odradek.base.errors import OdradekError
+from odradek.connect.connectors.jdbc.connection_checks import connection_problems
 from odradek.connect.connectors.jdbc.database import Database, reason_of
 from odradek.connect.connectors.jdbc.library import sqlalchemy
 from odradek.connect.connectors.jdbc.rows import Row, RowRules
-from odradek.connect.connectors.jdbc.settings import SINK_INERT, JdbcSinkSettings
+from odradek.connect.connectors.jdbc.settings import SINK_IGNORED, SINK_UNSUPPORTED, JdbcSinkSettings
 from odradek.connect.connectors.jdbc.statements import Statements
 from odradek.connect.connectors.jdbc.values import ColumnValues, zone_named
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.record import ConnectRecord
+from odradek.connect.plugin.compatibility import Unsupported
 from odradek.connect.plugin.connector import SinkConnector
 from odradek.connect.plugin.errors import ConnectError, RetriableError
 
@@ -37,30 +38,25 @@ class JdbcSink(SinkConnector[JdbcSinkSettings]):
     """Rows are inserted, changed and deleted by their keys."""
 
     aliases = ("io.confluent.connect.jdbc.JdbcSinkConnector", "io.aiven.connect.jdbc.JdbcSinkConnector")
-    inert: ClassVar[Mapping[str, str]] = SINK_INERT
+    ignored_settings: ClassVar[Mapping[str, str]] = SINK_IGNORED
+    unsupported_settings: ClassVar[Mapping[str, Unsupported]] = SINK_UNSUPPORTED
 
     @classmethod
     async def validate(cls, settings: JdbcSinkSettings) -> Mapping[str, str]:
-        """Settings that contradict each other, and an address that is none."""
-        problems = {}
+        """Check the connection settings, and settings that conflict."""
+        problems = connection_problems(settings)
         pk_mode = settings.pk_mode.lower()
         if settings.delete_enabled and pk_mode != "record_key":
             problems["delete.enabled"] = "Deletes are only supported for pk.mode record_key"
         if settings.insert_mode.lower() != "insert" and pk_mode == "none":
             problems["pk.mode"] = f"insert.mode={settings.insert_mode} needs a primary key: pk.mode is record_key, record_value or kafka"
-        try:
-            parse_address(settings.connection_url)
-        except Misuse as error:
-            problems["connection.url"] = str(error)
-        try:
-            zone_named(settings.db_timezone)
-        except SettingError as error:
-            problems["db.timezone"] = str(error)
         return problems
 
     async def open(self) -> None:
         """Prepare; the first rows connect."""
-        self._database = Database(self.settings.connection_url, self.settings.connection_user, self.settings.connection_password)
+        settings = self.settings
+        self._database = Database(settings.connection_url, settings.connection_user, settings.connection_password, settings.tls_over)
+        self._database.warn_of_ignored_options(self.context.connector)
         self._rules = RowRules(self.settings)
         values = ColumnValues(zone_named(self.settings.db_timezone))
         self._statements = Statements(self._database.engine.dialect, self.settings.insert_mode.lower(), values)

@@ -1,7 +1,7 @@
-"""Brings rows of tables, or of a query, into topics, with the configuration of `io.confluent.connect.jdbc.JdbcSourceConnector`.
+"""Reads the rows of tables or of a query into topics, with the configuration of `io.confluent.connect.jdbc.JdbcSourceConnector`.
 
-Rows that are deleted leave no trace in a table, and so none in its topic. Rows that transactions commit later than others which began after
-them are passed over, unless `timestamp.delay.interval.ms` waits for them.
+Polling cannot see deleted rows. It also skips a row that is committed after a row with a later timestamp or number was read, unless
+`timestamp.delay.interval.ms` waits for it.
 """
 
 from __future__ import annotations
@@ -9,109 +9,127 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Generator, Mapping, Sequence
+from contextlib import closing
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any, ClassVar, Final, final
 
-from odradek.base.errors import Misuse, SettingError
-from odradek.connect.connectors.jdbc.address import parse_address
-from odradek.connect.connectors.jdbc.column_schemas import learned_schemas, schema_of_column, struct_value
-from odradek.connect.connectors.jdbc.database import Database
+from odradek.base.errors import SettingError
+from odradek.connect.connectors.jdbc.column_schemas import granular_schema, granular_value
+from odradek.connect.connectors.jdbc.connection_checks import connection_problems
+from odradek.connect.connectors.jdbc.database import Database, is_passing
 from odradek.connect.connectors.jdbc.library import sqlalchemy
 from odradek.connect.connectors.jdbc.new_rows import NewRows, Position, Row
-from odradek.connect.connectors.jdbc.settings import SOURCE_INERT, JdbcSourceSettings
+from odradek.connect.connectors.jdbc.selections import Selection, Selections
+from odradek.connect.connectors.jdbc.settings import SOURCE_IGNORED, SOURCE_UNSUPPORTED, JdbcSourceSettings
+from odradek.connect.connectors.jdbc.table_selection import TableName, TableSelection, check_patterns
 from odradek.connect.connectors.jdbc.values import ColumnValues, zone_named
-from odradek.connect.data.logical_types import timestamp_of
+from odradek.connect.data.logical_types import TIMESTAMP_NAME, timestamp_of
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.data.schema import Schema, struct_of
+from odradek.connect.plugin.compatibility import Unsupported
 from odradek.connect.plugin.connector import SourceConnector
 from odradek.connect.plugin.errors import ConnectError
 
 if TYPE_CHECKING:
-    from sqlalchemy import Connection, Table
+    from sqlalchemy import Connection
 
-# What `divide` gives each task, as Java's connector does.
+# The task setting with the names of its tables, as in Java's connector.
 TABLES: Final = "tables"
 QUERY_PARTITION: Final = {"query": "query"}
-# A task shall notice soon that it has to stop.
+# A task must notice soon that it has to stop.
 PAUSE_S_MAX: Final = 0.5
+
+Batch = list[tuple[Row, Position]]
 
 
 @dataclass(slots=True)
 class _Target:
-    """A table or the query, and where reading it stands."""
+    """A table, or the query if `table` is None, and how far it was read."""
 
+    table: TableName | None
     topic: str
     partition: Mapping[str, str]
-    everything: Any
+    selection: Selection
     new_rows: NewRows | None
-    schemas: dict[str, Schema]
     position: Position = field(default_factory=Position)
     due_s: float = 0.0
-    # Of a table that is read as a whole: what is left of it.
-    rest: Generator[Sequence[Row], None, None] | None = None
-    # Of a query: what its columns have turned out to be.
-    learned: dict[str, Schema] = field(default_factory=dict)
+    # In bulk mode, the remaining batches of the current pass.
+    rest: Generator[Batch, None, None] | None = None
     structs: dict[tuple[tuple[str, Schema], ...], Schema] = field(default_factory=dict)
 
 
 @final
 class JdbcSource(SourceConnector[JdbcSourceSettings]):
-    """A record for each row; with a growing number or a time, only for those that are new."""
+    """Writes one record for each row."""
 
     aliases = ("io.confluent.connect.jdbc.JdbcSourceConnector", "io.aiven.connect.jdbc.JdbcSourceConnector")
-    inert: ClassVar[Mapping[str, str]] = SOURCE_INERT
-    # With a growing number or a time: rows of one moment come in one answer, and so count together.
+    ignored_settings: ClassVar[Mapping[str, str]] = SOURCE_IGNORED
+    unsupported_settings: ClassVar[Mapping[str, Unsupported]] = SOURCE_UNSUPPORTED
+    # Except in bulk mode. Rows with the same timestamp come in one batch, so they are committed together.
     goes_on_exactly = True
 
     @classmethod
     async def validate(cls, settings: JdbcSourceSettings) -> Mapping[str, str]:
-        """Settings that contradict each other, and an address that is none."""
-        problems = {}
-        if "timestamp" in settings.mode.lower() and not settings.timestamp_column_name:
-            problems["timestamp.column.name"] = f"mode={settings.mode} needs the column with the time of the last change"
-        if settings.query and (settings.table_whitelist or settings.table_blacklist):
-            problems["query"] = "a query is read instead of tables: leave out table.whitelist and table.blacklist"
-        if settings.query and "incrementing" in settings.mode.lower() and not settings.incrementing_column_name:
-            problems["incrementing.column.name"] = "a query does not say which of its columns grows"
-        if settings.has_to_be_exact and settings.mode.lower() == "bulk":
+        """Check the connection settings, the patterns, and settings that conflict."""
+        problems, mode = connection_problems(settings), settings.mode.lower()
+        patterns = {
+            "table.include.list": settings.table_include_list, "table.exclude.list": settings.table_exclude_list,
+            "incrementing.column.mapping": settings.incrementing_column_mapping,
+            "timestamp.columns.mapping": settings.timestamp_columns_mapping,
+        }  # fmt: skip
+        for name, entries in patterns.items():
+            try:
+                check_patterns(name, entries)
+            except SettingError as error:
+                problems[name] = str(error)
+        if "timestamp" in mode and not (settings.timestamp_column_name or settings.timestamp_columns_mapping):
+            problems["timestamp.column.name"] = f"mode={settings.mode} needs timestamp.column.name or timestamp.columns.mapping"
+        if settings.table_include_list and settings.table_whitelist:
+            problems["table.include.list"] = "table.include.list and table.whitelist are mutually exclusive"
+        if settings.query and settings.query_masked:
+            problems["query.masked"] = "query and query.masked are mutually exclusive"
+        if settings.query_text and (settings.table_whitelist or settings.table_blacklist or any(patterns.values())):
+            problems["query"] = "a query is read instead of tables: remove the table lists and column mappings"
+        if settings.query_text and "incrementing" in mode and not settings.incrementing_column_name:
+            problems["incrementing.column.name"] = f"a query with mode={settings.mode} needs incrementing.column.name"
+        if settings.has_to_be_exact and mode == "bulk":
             problems["mode"] = (
-                "with mode=bulk every row comes again and again, and exactly.once.support=required wants each once: "
-                "use incrementing, timestamp or both"
+                "mode=bulk repeats every row at each poll, which exactly.once.support=required forbids: use incrementing, timestamp or both"
             )
-        try:
-            parse_address(settings.connection_url)
-        except Misuse as error:
-            problems["connection.url"] = str(error)
-        try:
-            zone_named(settings.db_timezone)
-        except SettingError as error:
-            problems["db.timezone"] = str(error)
         return problems
 
     @classmethod
     async def divide(cls, settings: JdbcSourceSettings, task_count_max: int) -> Sequence[Mapping[str, str]]:
-        """The tables among the tasks; a query is one task."""
-        if settings.query:
+        """Distribute the tables among the tasks. A query has one task."""
+        if settings.query_text:
             return [{}]
-        names = await asyncio.to_thread(_table_names, settings)
+
+        def list_names() -> list[str]:
+            with closing(_database_of(settings)) as database:
+                try:
+                    return [_task_name(table) for table in _list_tables(database, settings)[1]]
+                except (sqlalchemy.exc.SQLAlchemyError, OSError) as error:
+                    raise database.as_connect_error(error) from error
+
+        names = await asyncio.to_thread(list_names)
         return [{TABLES: ",".join(names[index::task_count_max])} for index in range(min(task_count_max, len(names)))]
 
     async def open(self) -> None:
-        """Look at the tables."""
-        self._database = Database(self.settings.connection_url, self.settings.connection_user, self.settings.connection_password)
-        self._values = ColumnValues(zone_named(self.settings.db_timezone))
-        given = self.context.config.get(TABLES)
-        names = [""] if self.settings.query else given.split(",") if given else await asyncio.to_thread(_table_names, self.settings)
+        """Describe the tables and load their offsets."""
+        settings = self.settings
+        self._database = _database_of(settings)
+        self._database.warn_of_ignored_options(self.context.connector)
+        self._values = ColumnValues(zone_named(settings.db_timezone))
+        self._selections = Selections(self._database, self._values, settings.query_text, settings.numeric_mapping.lower())
         try:
-            self._targets = await asyncio.to_thread(self._look_at, names)
+            self._targets = await asyncio.to_thread(self._open_targets)
         except (sqlalchemy.exc.SQLAlchemyError, OSError) as error:
             raise self._database.as_connect_error(error) from error
         for target in self._targets:
             if (stored := await self.context.offset(target.partition)) is not None:
                 target.position = Position.read(stored)
-            elif self.settings.timestamp_initial is not None and "timestamp" in self.settings.mode:
-                initial = self.settings.timestamp_initial
+            elif (initial := settings.timestamp_initial) is not None and "timestamp" in settings.mode.lower():
                 target.position = Position(None, datetime.now(UTC) if initial < 0 else timestamp_of(initial))
 
     async def close(self) -> None:
@@ -123,7 +141,7 @@ class JdbcSource(SourceConnector[JdbcSourceSettings]):
             await asyncio.to_thread(self._database.close)
 
     async def poll(self) -> Sequence[ConnectRecord]:
-        """New rows of the table whose turn it is."""
+        """The new rows of the table that is due next."""
         if not self._targets:
             await asyncio.sleep(PAUSE_S_MAX)
             return []
@@ -133,124 +151,144 @@ class JdbcSource(SourceConnector[JdbcSourceSettings]):
             await asyncio.sleep(min(wait_s, PAUSE_S_MAX))
             return []
         try:
-            found, is_more = await asyncio.to_thread(self._read, target)
+            found, has_more = await asyncio.to_thread(self._read_all if target.new_rows is None else self._read_new, target)
         except (sqlalchemy.exc.SQLAlchemyError, OSError) as error:
             raise self._database.as_connect_error(error) from error
-        if not is_more:
+        if not has_more:
             target.due_s = time.monotonic() + self.settings.poll_interval_ms / 1_000
         if found:
             target.position = found[-1][1]
         return [self._record(target, row, position) for row, position in found]
 
-    def _look_at(self, names: Sequence[str]) -> list[_Target]:
-        if self.settings.query:
-            source = sqlalchemy.text(f"({self.settings.query.strip().rstrip(';')}) AS new_rows".replace(":", "\\:"))
-            found: Any = sqlalchemy.select(sqlalchemy.literal_column("*")).select_from(source)
-            number = sqlalchemy.column(self.settings.incrementing_column_name, sqlalchemy.BigInteger())
-            return [_Target(self.settings.topic_prefix, QUERY_PARTITION, found, self._new_rows(found, number, {}), {})]
-        with self._database.engine.connect() as connection:
-            return [self._target(connection, name) for name in names]
+    def _open_targets(self) -> list[_Target]:
+        settings, engine = self.settings, self._database.engine
+        if settings.query_text:
+            self._tables = TableSelection(settings, None, None)
+            with engine.connect() as connection:
+                return [_Target(None, settings.topic_prefix, QUERY_PARTITION, *self._describe(connection, None))]
+        self._tables, tables = _list_tables(self._database, settings)
+        if given := self.context.config.get(TABLES):
+            tables = [table for table in tables if _task_name(table) in given.split(",")]
+        targets = []
+        with engine.connect() as connection:
+            for table in tables:
+                parts = (engine.url.database, table.schema or engine.dialect.default_schema_name, table.name)
+                partition = {"protocol": "1", "table": ".".join(part for part in parts if part)}
+                targets.append(_Target(table, f"{settings.topic_prefix}{table.name}", partition, *self._describe(connection, table)))
+        return targets
 
-    def _target(self, connection: Connection, name: str) -> _Target:
-        table = self._database.table(connection, self.settings.schema_pattern, name)
-        if table is None:
-            raise ConnectError(f"there is no table {name} in {self._database.shown}")
-        is_sqlite = self._database.kind == "sqlite"
-        schemas = {
-            column.name: schema_of_column(
-                column.type, is_nullable=bool(column.nullable), numeric_mapping=self.settings.numeric_mapping.lower(), is_sqlite=is_sqlite
-            )
-            for column in table.columns
-        }
-        place = [
-            self._database.engine.url.database,
-            self.settings.schema_pattern or self._database.engine.dialect.default_schema_name,
-            name,
-        ]
-        partition = {"protocol": "1", "table": ".".join(one for one in place if one)}
-        number = self._number_column(table) if "incrementing" in self.settings.mode else None
-        everything = sqlalchemy.select(table)
-        new_rows = self._new_rows(everything, number, dict(table.c))
-        return _Target(f"{self.settings.topic_prefix}{name}", partition, everything, new_rows, schemas)
-
-    def _number_column(self, table: Table) -> Any:
-        name = self.settings.incrementing_column_name
-        if name:
-            if name not in table.c:
-                raise ConnectError(f"the table {table.name} has no column {name}; it has {', '.join(table.c.keys())}")
-            return table.c[name]
-        keys = [column for column in table.primary_key.columns if isinstance(column.type, sqlalchemy.Integer)]
-        if len(keys) != 1:
-            raise ConnectError(f"the table {table.name} has no single key that is a number: set incrementing.column.name")
-        return keys[0]
-
-    def _new_rows(self, everything: Any, number: Any, columns: Mapping[str, Any]) -> NewRows | None:
-        mode = self.settings.mode.lower()
+    def _describe(self, connection: Connection, table: TableName | None) -> tuple[Selection, NewRows | None]:
+        selection, mode = self._selections.describe(connection, table), self.settings.mode.lower()
         if mode == "bulk":
-            return None
-        moments = []
-        for name in self.settings.timestamp_column_name if "timestamp" in mode else ():
-            if columns and name not in columns:
-                raise ConnectError(f"there is no column {name}; there are {', '.join(columns)}")
-            moments.append(columns.get(name, sqlalchemy.column(name, sqlalchemy.DateTime())))
-        delay = timedelta(milliseconds=self.settings.timestamp_delay_interval_ms)
-        return NewRows(
-            everything,
-            number if "incrementing" in mode else None,
-            moments,
+            return selection, None
+        number = None
+        if "incrementing" in mode:
+            number = selection.column(self._tables.incrementing_column(table) or _integer_key(connection, table, selection))
+        return selection, NewRows(
+            selection.everything,
+            selection.decode,
+            number,
+            [selection.column(name) for name in self._tables.timestamp_columns(table)] if "timestamp" in mode else [],
             self._values,
             count_max=self.settings.batch_max_rows,
-            delay=delay,
+            delay=timedelta(milliseconds=self.settings.timestamp_delay_interval_ms),
             is_sqlite=self._database.kind == "sqlite",
         )
 
-    def _read(self, target: _Target) -> tuple[list[tuple[Row, Position]], bool]:
-        if target.new_rows is None:
-            return self._read_all(target)
-        with self._database.engine.connect() as connection:
-            return target.new_rows.after(connection, target.position, datetime.now(UTC))
+    def _refresh(self, connection: Connection, target: _Target) -> bool:
+        """Describe the target again if its columns have changed; returns whether they have."""
+        if not self._selections.has_changed(connection, target.table, target.selection):
+            return False
+        target.selection, target.new_rows = self._describe(connection, target.table)
+        return True
 
-    def _read_all(self, target: _Target) -> tuple[list[tuple[Row, Position]], bool]:
-        """The next part of a table that is read as a whole."""
+    def _read_new(self, target: _Target) -> tuple[Batch, bool]:
+        assert target.new_rows is not None, "only bulk mode has none"
+        with self._database.engine.connect() as connection:
+            try:
+                batch, has_more = target.new_rows.after(connection, target.position, datetime.now(UTC))
+            except (sqlalchemy.exc.SQLAlchemyError, ConnectError) as error:
+                connection.rollback()
+                if is_passing(error) or not self._refresh(connection, target):
+                    raise
+                return [], True
+            # Checking after the read leaves no window in which a row could be published without a new column.
+            return ([], True) if batch and self._refresh(connection, target) else (batch, has_more)
+
+    def _read_all(self, target: _Target) -> tuple[Batch, bool]:
         if target.rest is None:
-            target.rest = self._parts(target.everything)
-        rows = next(target.rest, None)
-        if rows is None:
+            target.rest = self._bulk_batches(target)
+        batch = next(target.rest, None)
+        if batch is None:
             target.rest = None
-            return [], False
-        return [(row, Position()) for row in rows], True
+        return batch or [], batch is not None
 
-    def _parts(self, everything: Any) -> Generator[Sequence[Row], None, None]:
+    def _bulk_batches(self, target: _Target) -> Generator[Batch, None, None]:
         with self._database.engine.connect() as connection:
-            result = connection.execution_options(stream_results=True).execute(everything)
-            for rows in result.mappings().partitions(self.settings.batch_max_rows):
-                yield [dict(row) for row in rows]
+            self._refresh(connection, target)
+            result = connection.execution_options(stream_results=True).execute(target.selection.everything)
+            for rows in result.partitions(self.settings.batch_max_rows):
+                yield [(target.selection.decode(row), Position()) for row in rows]
 
     def _record(self, target: _Target, row: Row, position: Position) -> ConnectRecord:
-        schemas = target.schemas or learned_schemas(target.learned, tuple(row), row)
-        value = {name: struct_value(one, schemas[name], self._values) for name, one in row.items()}
-        name = target.partition.get("table", "").rpartition(".")[2] or None
+        schemas, value = target.selection.schemas(row), dict(row)
+        if (granularity := self.settings.timestamp_granularity.lower()) != "connect_logical":
+            for name in [name for name, schema in schemas.items() if schema.name == TIMESTAMP_NAME]:
+                schemas[name] = granular_schema(schemas[name], granularity)
+                try:
+                    value[name] = None if row[name] is None else granular_value(row[name], granularity, self._values.zone)
+                except ValueError as error:
+                    raise ConnectError(f"cannot convert the column {name} of {target.selection.label}: {error}") from error
         shape = tuple(schemas.items())
-        schema = target.structs.get(shape) or target.structs.setdefault(shape, struct_of(schemas, name=name))
+        if shape not in target.structs:
+            target.structs[shape] = struct_of(schemas, name=None if target.table is None else target.table.name.rpartition(".")[2])
         return ConnectRecord(
-            target.topic, value, value_schema=schema, source_partition=target.partition, source_offset=position.as_json()
-        )  # fmt: skip
+            target.topic, value, value_schema=target.structs[shape], source_partition=target.partition, source_offset=position.as_json()
+        )
 
 
-def _table_names(settings: JdbcSourceSettings) -> list[str]:
-    """The tables that are wanted, in their order."""
-    database = Database(settings.connection_url, settings.connection_user, settings.connection_password)
-    try:
-        inspector = sqlalchemy.inspect(database.engine)
-        kinds = {one.upper() for one in settings.table_types}
-        found = inspector.get_table_names(settings.schema_pattern) if "TABLE" in kinds else []
-        found += inspector.get_view_names(settings.schema_pattern) if "VIEW" in kinds else []
-    except (sqlalchemy.exc.SQLAlchemyError, OSError) as error:
-        raise database.as_connect_error(error) from error
-    finally:
-        database.close()
-    # A name may have its schema before it.
-    wanted, left_out = ({one.rpartition(".")[2] for one in names} for names in (settings.table_whitelist, settings.table_blacklist))
-    if missing := wanted - set(found):
-        raise ConnectError(f"there is no table {', '.join(sorted(missing))} in {database.shown}")
-    return sorted(name for name in found if (not wanted or name in wanted) and name not in left_out)
+def _database_of(settings: JdbcSourceSettings) -> Database:
+    return Database(settings.connection_url, settings.connection_user, settings.connection_password, settings.tls_over)
+
+
+def _task_name(table: TableName) -> str:
+    """Identifies a table in a task's list. The schema is not needed, because the selected tables have distinct names."""
+    return table.name.replace(",", "%2C")
+
+
+def _integer_key(connection: Connection, table: TableName | None, selection: Selection) -> str:
+    key: list[str] = []
+    if table is not None:
+        key = sqlalchemy.inspect(connection).get_pk_constraint(table.name, table.schema)["constrained_columns"]
+    integers = [one.name for one in selection.columns if one.name in key and one.schema is not None and _is_integer(one.schema)]
+    if len(integers) != 1:
+        raise ConnectError(f"the primary key of {selection.label} does not have exactly one integer column: set incrementing.column.name")
+    return integers[0]
+
+
+def _is_integer(schema: Schema) -> bool:
+    # MySQL's BIGINT UNSIGNED is a decimal.
+    return schema.parameters.get("scale") == "0" or (schema.type.startswith("int") and schema.name is None)
+
+
+def _list_tables(database: Database, settings: JdbcSourceSettings) -> tuple[TableSelection, list[TableName]]:
+    """The tables that the settings select. Raises ConnectError if one is missing."""
+    inspector: Any = sqlalchemy.inspect(database.engine)
+    catalog = database.engine.url.database
+    if settings.catalog_pattern and not database.is_mysql and settings.catalog_pattern not in (catalog, "%"):
+        raise ConnectError(f"catalog.pattern={settings.catalog_pattern} is not the database of connection.url")
+    only_schema = settings.schema_pattern or (settings.catalog_pattern if database.is_mysql else None)
+    home = only_schema or inspector.default_schema_name
+    selection = TableSelection(settings, catalog, home)
+    schemas = [home]
+    # In MySQL the other schemas are other databases, which only an exact name in table.whitelist selects.
+    if not only_schema and not (database.is_mysql and settings.table_include_list):
+        others = (name for name in inspector.get_schema_names() if name not in (home, "information_schema"))
+        schemas += filter(selection.needs_schema, others)
+    kinds = {one.upper() for one in settings.table_types}
+    found = []
+    for schema in schemas:
+        names = inspector.get_table_names(schema) if kinds & {"TABLE", "PARTITIONED TABLE"} else []
+        names = names + (inspector.get_view_names(schema) if "VIEW" in kinds else [])
+        found += [TableName(schema, name) for name in names]
+    return selection, selection.select(found)

@@ -1,8 +1,4 @@
-"""Many rows of one shape in one statement.
-
-PostgreSQL gets them as one JSON text, which it takes apart by the types of the table itself: one round trip, however many rows. The others
-get one statement with many parameters.
-"""
+"""Writes a batch of rows that have the same table and columns with one statement."""
 
 from __future__ import annotations
 
@@ -10,9 +6,9 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, final
 
 from odradek.connect.connectors.jdbc.library import mysql, sqlalchemy, sqlite
+from odradek.connect.connectors.jdbc.postgres_writer import PostgresWriter
 from odradek.connect.connectors.jdbc.rows import Row
 from odradek.connect.connectors.jdbc.values import ColumnValues
-from odradek.connect.converters.json_text import json_text
 from odradek.connect.plugin.errors import ConnectError
 
 if TYPE_CHECKING:
@@ -27,32 +23,52 @@ class Statements:
         self._dialect = dialect
         self._mode = mode
         self._values = values
+        self._postgres = PostgresWriter(values) if dialect.name == "postgresql" else None
 
     def execute(self, connection: Connection, table: Table, names: Mapping[str, str], rows: Sequence[Row]) -> None:
-        """Write rows of one shape; `names` has the table's column for each of theirs."""
-        keys, is_deleting = [names[name] for name in rows[0].keys], rows[0].values is None
-        rest = [] if is_deleting else [names[name] for name in rows[0].values or ()]
-        content = [self._content(table, names, row) for row in rows]
-        if self._mode != "insert" or is_deleting:
-            # The last word on a row is enough, and one statement may not change a row twice.
-            content = list({tuple(map(str, (one[name] for name in keys))): one for one in content}.values())
-        if self._dialect.name == "postgresql":
-            self._execute_postgresql(connection, table, keys, rest, content, is_deleting=is_deleting)
-        elif is_deleting or self._mode == "update":
-            where = [table.c[name] == sqlalchemy.bindparam(f"key {name}") for name in keys]
-            statement: Any = sqlalchemy.delete(table).where(*where) if is_deleting else sqlalchemy.update(table).where(*where)
-            if not is_deleting:
-                statement = statement.values({name: sqlalchemy.bindparam(f"new {name}") for name in rest})
-            connection.execute(
-                statement,
-                [{**{f"key {name}": one[name] for name in keys}, **{f"new {name}": one[name] for name in rest}} for one in content],
-            )
-        else:
-            connection.execute(self._insert(table, keys, rest), content)
+        """Write rows of one shape; `names` has the column of each field.
 
-    def _content(self, table: Table, names: Mapping[str, str], row: Row) -> dict[str, Any]:
-        both = {**row.keys, **(row.values or {})}
-        return {names[name]: self._values.fitted(value, table.c[names[name]].type) for name, value in both.items()}
+        Raises:
+            DataError: a value does not fit its column.
+        """
+        first = rows[0]
+        mode = "delete" if first.values is None else self._mode
+        if not first.unavailable or mode == "insert":
+            self._write(connection, table, names, rows, mode, tuple(first.values or ()))
+            return
+        # Debezium's placeholder must not overwrite the value that the row already has.
+        available = [field for field in first.values or () if field not in first.unavailable]
+        for row in rows:
+            if not self._write(connection, table, names, [row], "update", available) and mode == "upsert":
+                self._write(connection, table, names, [row], mode, tuple(row.values or ()))
+
+    def _write(
+        self, connection: Connection, table: Table, names: Mapping[str, str], rows: Sequence[Row], mode: str, fields: Sequence[str]
+    ) -> int:
+        keys, rest = [names[field] for field in rows[0].keys], [names[field] for field in fields]
+        content = [self._content(connection, table, names, row, fields) for row in rows]
+        if mode != "insert":
+            # Only the last record for a key matters, and one statement must not change a row twice.
+            content = list({tuple(map(str, (one[name] for name in keys))): one for one in content}.values())
+        if self._postgres is not None:
+            return self._postgres.execute(connection, table, mode, keys, rest, content)
+        if mode in ("insert", "upsert"):
+            return connection.execute(self._insert(table, keys, rest), content).rowcount
+        where = [table.c[name] == sqlalchemy.bindparam(f"key {name}") for name in keys]
+        changed = [] if mode == "delete" else rest or keys
+        statement: Any = sqlalchemy.delete(table).where(*where)
+        if mode == "update":
+            statement = sqlalchemy.update(table).where(*where).values({name: sqlalchemy.bindparam(f"new {name}") for name in changed})
+        parameters = [{**{f"key {name}": one[name] for name in keys}, **{f"new {name}": one[name] for name in changed}} for one in content]
+        return connection.execute(statement, parameters).rowcount
+
+    def _content(self, connection: Connection, table: Table, names: Mapping[str, str], row: Row, fields: Sequence[str]) -> dict[str, Any]:
+        values = {**row.keys, **{field: (row.values or {})[field] for field in fields}}
+        schemas = row.declared_schemas
+        if self._postgres is None:
+            return {names[name]: self._values.fitted(one, table.c[names[name]].type, schemas.get(name)) for name, one in values.items()}
+        columns = self._postgres.columns(connection, table)
+        return {names[name]: self._postgres.fitted(one, columns[names[name]].kind, schemas.get(name)) for name, one in values.items()}
 
     def _insert(self, table: Table, keys: Sequence[str], rest: Sequence[str]) -> Any:
         if self._mode == "insert":
@@ -65,34 +81,7 @@ class Statements:
         if self._dialect.name in ("mysql", "mariadb"):
             of_mysql = mysql.insert(table)
             return of_mysql.on_duplicate_key_update({name: _inserted(of_mysql, name) for name in rest or keys})
-        raise ConnectError(f"insert.mode=upsert is not known for {self._dialect.name}; insert and update are")
-
-    def _execute_postgresql(
-        self,
-        connection: Connection,
-        table: Table,
-        keys: Sequence[str],
-        rest: Sequence[str],
-        content: Sequence[Mapping[str, Any]],
-        *,
-        is_deleting: bool,
-    ) -> None:
-        prepared = self._dialect.identifier_preparer
-        quote, name = prepared.quote_identifier, prepared.format_table(table)
-        rows = f"json_populate_recordset(NULL::{name}, CAST(%s AS json)) AS new_rows"
-        where = " AND ".join(f"{name}.{quote(key)} = new_rows.{quote(key)}" for key in keys)
-        columns = ", ".join(quote(one) for one in [*keys, *rest])
-        if is_deleting:
-            text = f"DELETE FROM {name} USING {rows} WHERE {where}"
-        elif self._mode == "update":
-            text = f"UPDATE {name} SET {', '.join(f'{quote(one)} = new_rows.{quote(one)}' for one in rest)} FROM {rows} WHERE {where}"
-        else:
-            text = f"INSERT INTO {name} ({columns}) SELECT {columns} FROM {rows}"
-        if self._mode == "upsert" and not is_deleting:
-            changes = ", ".join(f"{quote(one)} = EXCLUDED.{quote(one)}" for one in rest)
-            text += f" ON CONFLICT ({', '.join(map(quote, keys))}) DO {f'UPDATE SET {changes}' if rest else 'NOTHING'}"
-        # The driver finds its parameter, since it leaves what stands in quotes as it is.
-        connection.exec_driver_sql(text, (json_text([_for_json(one) for one in content]),))
+        raise ConnectError(f"insert.mode=upsert is not supported for {self._dialect.name}; use insert or update")
 
 
 def _inserted(statement: Any, name: str) -> Any:
@@ -100,10 +89,3 @@ def _inserted(statement: Any, name: str) -> Any:
     if "%" not in name:
         return statement.inserted[name]
     return sqlalchemy.literal_column(f"VALUES(`{name.replace('`', '``')}`)")
-
-
-def _for_json(row: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Bytes as PostgreSQL writes them."""
-    if not any(isinstance(one, bytes) for one in row.values()):
-        return row
-    return {name: f"\\x{one.hex()}" if isinstance(one, bytes) else one for name, one in row.items()}

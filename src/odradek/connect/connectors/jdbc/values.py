@@ -1,86 +1,137 @@
-"""Values of records as columns take them, and back.
+"""Converts record values to what a column takes, and a driver's values to record values.
 
-Plain JSON has no moments: they come as text in ISO 8601, or as milliseconds since 1970, and the column says what they are. In columns
-without a zone moments stand as a clock in `db.timezone` shows them.
+Schemaless JSON has no temporal types, so the column type decides: a timestamp is ISO 8601 or milliseconds since 1970. A column without a
+time zone holds the local time of `db.timezone`. Debezium's types have no zone to apply, and are written as they are.
 """
 
 from __future__ import annotations
 
+import json
 from datetime import UTC, date, datetime, time, timedelta, tzinfo
-from decimal import Decimal, InvalidOperation
-from typing import Any, final
+from decimal import Decimal
+from typing import Any, Final, final
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from odradek.base.errors import SettingError
+from odradek.connect.connectors import debezium_types as debezium
+from odradek.connect.connectors.jdbc.connecting import JsonText
+from odradek.connect.connectors.jdbc.library import mysql, sqlalchemy
 from odradek.connect.converters.json_text import json_text
 from odradek.connect.data.errors import DataError
-from odradek.connect.data.logical_types import timestamp_of
+from odradek.connect.data.logical_types import INFINITE_DATES, timestamp_of
+from odradek.connect.data.schema import Schema
+
+_EPOCH: Final = datetime(1970, 1, 1)
+# The years 1 to 9999 in days since 1970. As milliseconds, all of these numbers would be within an hour of 1970-01-01.
+_DAYS: Final = range(-719_162, 2_932_897)
 
 
 def zone_named(name: str) -> tzinfo:
-    """Raises SettingError when there is no such zone."""
+    """Raises SettingError if there is no such zone."""
     if name.strip().upper() in ("", "UTC", "GMT", "Z"):
         return UTC
     try:
         return ZoneInfo(name.strip())
     except (ZoneInfoNotFoundError, ValueError, OSError):
-        raise SettingError(f"db.timezone={name} is no time zone; write it as Europe/Berlin") from None
+        raise SettingError(f"db.timezone={name} is not a time zone, such as Europe/Berlin") from None
+
+
+def is_day_count(value: Any, schema: Schema | None) -> bool:
+    """Whether an integer for a date column counts days. Debezium's dates do, also after a converter has dropped their schema name."""
+    return type(value) is int and (value in _DAYS or value in INFINITE_DATES.values() or (schema is not None and schema.type == "int32"))
+
+
+def as_json(value: Any, *, has_schema: bool) -> JsonText:
+    """The content of a JSON column. A string that holds a JSON document is that document.
+
+    In a schemaless record, only an object or an array counts as a document, because "1" was distinct from 1 in the record's own JSON.
+    """
+    if isinstance(value, str) and (has_schema or value.lstrip().startswith(("{", "["))):
+        try:
+            # Only the syntax matters. `int` rejects NaN, which Python's parser would accept.
+            json.loads(value, parse_int=len, parse_constant=int)
+        except (ValueError, RecursionError):
+            pass
+        else:
+            return JsonText(value)
+    return JsonText(json_text(value))
+
+
+def without_debezium_struct(value: Any, schema: Schema | None) -> Any:
+    """A `VariableScaleDecimal` as a number. Protobuf does not keep the name of a nested message, so the fields identify it too."""
+    if isinstance(value, dict) and value.keys() == {"scale", "value"} and schema is not None and isinstance(value["value"], bytes):
+        return debezium.variable_scale_number(value)
+    return value
 
 
 @final
 class ColumnValues:
-    """For databases that are given values by their drivers."""
+    """Applies `db.timezone`."""
 
     def __init__(self, zone: tzinfo) -> None:
-        self._zone = zone
+        self.zone = zone
 
-    def fitted(self, value: Any, column_type: Any) -> Any:
-        """A value for a column of SQLAlchemy.
+    def fitted(self, value: Any, column_type: Any, schema: Schema | None = None) -> Any:
+        """A value for a column of an SQLAlchemy type; `schema` is None in a schemaless record.
 
         Raises:
-            DataError: it is nothing for this column.
+            DataError: the column cannot hold the value.
         """
         if value is None:
             return None
+        value = without_debezium_struct(value, schema)
+        if isinstance(column_type, sqlalchemy.JSON):
+            return as_json(value, has_schema=schema is not None)
         try:
-            wanted = column_type.python_type
+            # SQLAlchemy reports Decimal for MySQL's DOUBLE, which would limit it to 65 digits.
+            wanted = float if isinstance(column_type, sqlalchemy.Float) else column_type.python_type
         except NotImplementedError:
-            return value
+            wanted = object
         try:
-            return self._as(value, wanted, has_zone=bool(getattr(column_type, "timezone", False)))
-        except (ValueError, TypeError, InvalidOperation) as error:
-            raise DataError(f"{value!r} is nothing for a column of type {column_type}: {error}") from error
+            if isinstance(column_type, mysql.BIT):
+                return int.from_bytes(value, "little") if isinstance(value, bytes) else int(value)
+            return self.converted(value, wanted, schema, has_zone=bool(getattr(column_type, "timezone", False)))
+        except (ValueError, TypeError, ArithmeticError) as error:
+            raise DataError(f"a column of type {column_type} cannot hold {value!r:.80}: {error}") from error
 
-    def _as(self, value: Any, wanted: type, *, has_zone: bool) -> Any:
+    def converted(self, value: Any, wanted: type, schema: Schema | None, *, has_zone: bool = False) -> Any:
+        """The value as the Python type `wanted`, if the driver cannot convert it. Raises ValueError, TypeError or ArithmeticError."""
+        if wanted in (datetime, date, time) and (microseconds := debezium.microseconds_of(value, schema)) is not None:
+            local = _EPOCH + timedelta(microseconds=microseconds)
+            if wanted is time and local.date() != _EPOCH.date():
+                raise ValueError("it is not a time of day")
+            return local.date() if wanted is date else local.time() if wanted is time else local.replace(tzinfo=UTC if has_zone else None)
         if wanted is datetime:
-            moment = _moment(value)
-            return moment if has_zone else moment.astimezone(self._zone).replace(tzinfo=None)
+            moment = _timestamp(value, self.zone if schema is not None else UTC)
+            return moment if has_zone else moment.astimezone(self.zone).replace(tzinfo=None)
         if wanted is date:
-            return date.fromisoformat(value[:10]) if isinstance(value, str) else _moment(value).date()
-        if wanted is time and isinstance(value, str):
+            if is_day_count(value, schema):
+                return _EPOCH.date() + timedelta(days=value)
+            return date.fromisoformat(value[:10]) if isinstance(value, str) else _timestamp(value, UTC).date()
+        if wanted is time and not isinstance(value, time | datetime):
             return time.fromisoformat(value)
         if wanted is Decimal and not isinstance(value, Decimal):
             return Decimal(str(value))
-        if wanted is str and isinstance(value, dict | list):
-            return json_text(value)
+        if wanted is str and isinstance(value, dict | list | Decimal):
+            return f"{value:f}" if isinstance(value, Decimal) else json_text(value)
         if wanted is bytes and isinstance(value, str):
             return value.encode()
         return value
 
     def from_column(self, value: Any) -> Any:
-        """What a record gets of a row's value."""
+        """A driver's value as a record has it."""
         match value:
             case datetime():
-                return (value if value.tzinfo is not None else value.replace(tzinfo=self._zone)).astimezone(UTC)
+                return (value if value.tzinfo is not None else value.replace(tzinfo=self.zone)).astimezone(UTC)
             case timedelta():
-                # MySQL's TIME is a length, and nearly always one of a day.
+                # MySQL's TIME is a duration, which is nearly always a time of day.
                 return (datetime.min + value).time() if timedelta() <= value < timedelta(days=1) else str(value)
             case memoryview() | bytearray():
                 return bytes(value)
         return value
 
 
-def _moment(value: Any) -> datetime:
+def _timestamp(value: Any, zone_of_text: tzinfo) -> datetime:
     match value:
         case datetime():
             return value if value.tzinfo is not None else value.replace(tzinfo=UTC)
@@ -90,5 +141,5 @@ def _moment(value: Any) -> datetime:
             return timestamp_of(value)
         case str():
             found = datetime.fromisoformat(value)
-            return found if found.tzinfo is not None else found.replace(tzinfo=UTC)
-    raise TypeError("it is no moment")
+            return found if found.tzinfo is not None else found.replace(tzinfo=zone_of_text)
+    raise TypeError("it is not a timestamp")

@@ -1,93 +1,213 @@
-"""Columns of PostgreSQL as Debezium has them: a schema, and what reads the text of a value. The log and a snapshot have the same text."""
+"""Maps PostgreSQL's types to Debezium's: a schema, and a function that parses a value. The WAL and a snapshot supply the same text."""
 
 from __future__ import annotations
 
+import base64
+import struct
 from collections.abc import Callable
-from datetime import UTC, date, datetime, time
+from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, final
 
-from odradek.connect.connectors.postgres_changes.pgoutput import UNCHANGED, Column
-from odradek.connect.data.logical_types import DATE, TIME, TIMESTAMP, decimal_schema
-from odradek.connect.data.schema import BOOLEAN, BYTES, FLOAT64, INT16, INT32, INT64, STRING, Schema, replace_schema
+from odradek.connect.connectors import debezium_types as debezium
+from odradek.connect.connectors.postgres import text_format
+from odradek.connect.connectors.postgres.column_types import ColumnType
+from odradek.connect.connectors.postgres.text_format import DAY_US, parse_time, parse_timestamp
+from odradek.connect.connectors.postgres_changes.settings import ChangesSettings
+from odradek.connect.converters.json_text import json_text
+from odradek.connect.data import logical_types as logical
+from odradek.connect.data.logical_types import INFINITE_DATES, INFINITE_TIMESTAMPS, decimal_schema
+from odradek.connect.data.schema import (
+    BOOLEAN,
+    BYTES,
+    FLOAT32,
+    FLOAT64,
+    INT16,
+    INT32,
+    INT64,
+    OPTIONAL_STRING,
+    STRING,
+    Schema,
+    array_of,
+    map_of,
+    replace_schema,
+)
 
-_NUMERIC: Final = 1700
-_FIRST_DAY: Final = date(1970, 1, 1)
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
+_MILLISECOND_DIGITS: Final = 3
+# A `money` value is a 64-bit integer.
+_MONEY_DIGITS: Final = 19
 
 
 class ColumnReader(NamedTuple):
-    """The schema of values that are there, and what makes them of text."""
+    """The schema of a column's non-null values. `read` raises ValueError or OverflowError for a value that the schema cannot hold."""
 
     schema: Schema
     read: Callable[[str], Any]
 
 
-def _named(schema: Schema, name: str) -> Schema:
-    return replace_schema(schema, name=f"io.debezium.{name}", version=1)
+def _int64(number: int) -> int:
+    if not -(1 << 63) <= number < 1 << 63:
+        raise OverflowError("the value does not fit 64 bits of microseconds")
+    return number
 
 
-def _moment(text: str) -> datetime:
-    # Years beyond 9999, before Christ, and infinity have no moment in Python: they end the task with their text.
-    found = datetime.fromisoformat(text)
-    return found if found.tzinfo is not None else found.replace(tzinfo=UTC)
+def _finite(text: str) -> Decimal:
+    number = Decimal(text)
+    if not number.is_finite():
+        raise ValueError(f"a decimal cannot hold {text}, but decimal.handling.mode=string and double can")
+    return number
+
+
+def _days(text: str) -> int:
+    return INFINITE_DATES.get(text) or parse_timestamp(text) // DAY_US
+
+
+def _milliseconds(text: str) -> int:
+    return INFINITE_TIMESTAMPS.get(text) or parse_timestamp(text) // 1_000
 
 
 def _microseconds(text: str) -> int:
-    span = _moment(text) - _EPOCH
-    return (span.days * 86_400 + span.seconds) * 1_000_000 + span.microseconds
+    return INFINITE_TIMESTAMPS.get(text) or _int64(parse_timestamp(text))
 
 
-def _time_microseconds(text: str) -> int:
-    found = time.fromisoformat(text)
-    return ((found.hour * 60 + found.minute) * 60 + found.second) * 1_000_000 + found.microsecond
+def _zoned_timestamp(text: str) -> str:
+    return text if text in INFINITE_TIMESTAMPS else text_format.iso_timestamp_text(parse_timestamp(text))
 
 
-def _zoned(text: str) -> str:
-    return _moment(text).astimezone(UTC).isoformat().replace("+00:00", "Z")
+def _zoned_time(text: str) -> str:
+    microseconds = parse_time(text)
+    return f"{text_format.time_text(microseconds if microseconds == DAY_US else microseconds % DAY_US)}Z"
 
 
-_ALWAYS: Final = {
-    16: ColumnReader(BOOLEAN, lambda text: text in ("t", "true")),
-    17: ColumnReader(BYTES, lambda text: bytes.fromhex(text.removeprefix("\\x"))),
-    20: ColumnReader(INT64, int),
-    21: ColumnReader(INT16, int),
-    23: ColumnReader(INT32, int),
-    26: ColumnReader(INT64, int),
-    114: ColumnReader(_named(STRING, "data.Json"), str),
-    700: ColumnReader(Schema(type="float32"), float),
-    701: ColumnReader(FLOAT64, float),
-    2950: ColumnReader(_named(STRING, "data.Uuid"), str),
-    3802: ColumnReader(_named(STRING, "data.Json"), str),
-}
-_ADAPTIVE: Final = {
-    1082: ColumnReader(_named(INT32, "time.Date"), lambda text: (date.fromisoformat(text) - _FIRST_DAY).days),
-    1083: ColumnReader(_named(INT64, "time.MicroTime"), _time_microseconds),
-    1114: ColumnReader(_named(INT64, "time.MicroTimestamp"), _microseconds),
-    1184: ColumnReader(_named(STRING, "time.ZonedTimestamp"), _zoned),
-}
-_CONNECT: Final = {
-    1082: ColumnReader(DATE, date.fromisoformat),
-    1083: ColumnReader(TIME, time.fromisoformat),
-    1114: ColumnReader(TIMESTAMP, _moment),
-    1184: _ADAPTIVE[1184],
-}
+def _interval_text(text: str) -> str:
+    return "P{}Y{}M{}DT{}H{}M{:f}S".format(*text_format.parse_interval(text))
+
+
+def _point(text: str) -> dict[str, Any]:
+    x, y = map(float, text.strip("()").split(","))
+    return {"x": x, "y": y, "wkb": struct.pack("<BIdd", 1, 1, x, y), "srid": None}
+
+
+def _bits(text: str) -> bytes:
+    return int(text, 2).to_bytes((len(text) + 7) // 8, "little")
+
+
 _TEXT: Final = ColumnReader(STRING, str)
+_DOUBLE: Final = ColumnReader(FLOAT64, float)
+_MICRO_TIME: Final = ColumnReader(debezium.MICRO_TIME, parse_time)
+_MICRO_TIMESTAMP: Final = ColumnReader(debezium.MICRO_TIMESTAMP, _microseconds)
+_FIXED: Final = {
+    "bool": ColumnReader(BOOLEAN, lambda text: text == "t"),
+    "int2": ColumnReader(INT16, int),
+    "int4": ColumnReader(INT32, int),
+    "int8": ColumnReader(INT64, int),
+    "oid": ColumnReader(INT64, int),
+    "float4": ColumnReader(FLOAT32, float),
+    "float8": _DOUBLE,
+    "json": ColumnReader(debezium.JSON, str),
+    "jsonb": ColumnReader(debezium.JSON, str),
+    "xml": ColumnReader(debezium.XML, str),
+    "uuid": ColumnReader(debezium.UUID, str),
+    "ltree": ColumnReader(debezium.LTREE, str),
+    "point": ColumnReader(debezium.POINT, _point),
+    "timetz": ColumnReader(debezium.ZONED_TIME, _zoned_time),
+    "timestamptz": ColumnReader(debezium.ZONED_TIMESTAMP, _zoned_timestamp),
+}
+_CONNECT_TEMPORAL: Final = {
+    "date": ColumnReader(logical.DATE, lambda text: INFINITE_DATES.get(text) or date(1970, 1, 1) + timedelta(days=_days(text))),
+    "time": ColumnReader(logical.TIME, time.fromisoformat),
+    "timestamp": ColumnReader(
+        logical.TIMESTAMP, lambda text: INFINITE_TIMESTAMPS.get(text) or _EPOCH + timedelta(microseconds=parse_timestamp(text))
+    ),
+}
+_BINARY: Final = {
+    "bytes": ColumnReader(BYTES, text_format.parse_bytes),
+    "hex": ColumnReader(STRING, lambda text: text[2:]),
+    "base64": ColumnReader(STRING, lambda text: base64.b64encode(text_format.parse_bytes(text)).decode()),
+    "base64-url-safe": ColumnReader(STRING, lambda text: base64.urlsafe_b64encode(text_format.parse_bytes(text)).decode()),
+}
 
 
-def reader_of(column: Column, *, decimal_mode: str, time_mode: str) -> ColumnReader:
-    """Lists, ranges and whatever else has no type in Connect are text, as PostgreSQL writes it."""
-    if column.type_id == _NUMERIC:
-        if decimal_mode == "precise" and column.modifier >= 4:
-            return ColumnReader(decimal_schema((column.modifier - 4) & 0x7FF), Decimal)
-        # Without a limit on their digits, decimals have no schema that all of them fit.
-        return _TEXT if decimal_mode != "double" else _ALWAYS[701]
-    found = _ALWAYS.get(column.type_id) or (_CONNECT if time_mode == "connect" else _ADAPTIVE).get(column.type_id)
-    return found or _TEXT
+@final
+class ColumnReaders:
+    """Applies the `*.handling.mode` settings. `money_scale` is the number of fraction digits in the server's `lc_monetary`."""
+
+    def __init__(self, settings: ChangesSettings, money_scale: int) -> None:
+        self._settings = settings
+        self._money_scale = money_scale
+
+    def reader_of(self, kind: ColumnType) -> ColumnReader:
+        """A type without a mapping, such as a range, is PostgreSQL's text."""
+        settings = self._settings
+        match kind.name:
+            case "array" if kind.element is not None:
+                item = self.reader_of(kind.element)
+                return ColumnReader(
+                    array_of(item.schema.as_optional()),
+                    lambda text: [None if one is None else item.read(one) for one in text_format.parse_array(text)],
+                )
+            case "numeric":
+                return self._decimal(kind.digits)
+            case "money":
+                number = self._decimal((_MONEY_DIGITS, self._money_scale))
+                return ColumnReader(number.schema, lambda text: number.read(self._amount(text)))
+            case "date" | "time" | "timestamp":
+                return self._temporal(kind)
+            case "interval" if settings.interval_handling_mode.lower() == "string":
+                return ColumnReader(debezium.INTERVAL, _interval_text)
+            case "interval":
+                return ColumnReader(debezium.MICRO_DURATION, lambda text: _int64(text_format.parse_interval(text).microseconds))
+            case "bytea":
+                return _BINARY[settings.binary_handling_mode.lower()]
+            case "bit" if kind.modifier == 1:
+                return ColumnReader(BOOLEAN, lambda text: text == "1")
+            case "bit" if kind.modifier > 1:
+                return ColumnReader(replace_schema(debezium.BITS, parameters={"length": str(kind.modifier)}), _bits)
+            case "enum":
+                return ColumnReader(replace_schema(debezium.ENUM, parameters={"allowed": ",".join(kind.labels)}), str)
+            case "hstore" if settings.hstore_handling_mode.lower() == "map":
+                return ColumnReader(map_of(STRING, OPTIONAL_STRING), text_format.parse_hstore)
+            case "hstore":
+                return ColumnReader(debezium.JSON, lambda text: json_text(text_format.parse_hstore(text)))
+        return _FIXED.get(kind.name, _TEXT)
+
+    def _decimal(self, digits: tuple[int, int] | None) -> ColumnReader:
+        mode = self._settings.decimal_handling_mode.lower()
+        if mode != "precise":
+            return _DOUBLE if mode == "double" else _TEXT
+        if digits is None:
+            return ColumnReader(debezium.VARIABLE_SCALE_DECIMAL, lambda text: debezium.variable_scale_struct(_finite(text)))
+        return ColumnReader(decimal_schema(digits[1], precision=digits[0]), _finite)
+
+    def _amount(self, text: str) -> str:
+        """A `money` value without its currency symbol and separators, which depend on the locale."""
+        is_negative = "-" in text or "(" in text
+        return f"{Decimal((is_negative, tuple(int(one) for one in text if one.isdigit()), -self._money_scale)):f}"
+
+    def _temporal(self, kind: ColumnType) -> ColumnReader:
+        mode = self._settings.time_precision_mode.lower()
+        if mode == "connect":
+            return _CONNECT_TEMPORAL[kind.name]
+        if kind.name == "date":
+            return ColumnReader(debezium.DATE, _days)
+        fits_milliseconds = mode != "microseconds" and 0 <= kind.modifier <= _MILLISECOND_DIGITS
+        if kind.name == "timestamp":
+            return ColumnReader(debezium.TIMESTAMP, _milliseconds) if fits_milliseconds else _MICRO_TIMESTAMP
+        if fits_milliseconds and mode == "adaptive":
+            return ColumnReader(debezium.TIME, lambda text: parse_time(text) // 1_000)
+        return _MICRO_TIME
 
 
-def value_of(reader: ColumnReader, text: str | None) -> Any:
-    """None stays None, and so does an unchanged value of a type that has no word for it."""
-    if text is None or text == UNCHANGED:
-        return text if reader.schema.type == "string" else None
-    return reader.read(text)
+def unavailable_value(schema: Schema, placeholder: str) -> Any:
+    """The value that stands for an unchanged TOASTed value; None if the schema has no way to express it."""
+    if schema.type == "map":
+        return {placeholder: placeholder}
+    if schema.items is None:
+        return placeholder if schema.type == "string" else placeholder.encode() if schema.type == "bytes" and not schema.name else None
+    if schema.items.name == debezium.UUID.name:
+        return [debezium.unavailable_uuid(placeholder)]
+    if schema.items.type.startswith(("int", "float")) and schema.items.name not in logical.LOGICAL_NAMES:
+        return [float(byte) if schema.items.type.startswith("float") else byte for byte in placeholder.encode()]
+    item = unavailable_value(schema.items, placeholder)
+    return None if item is None else [item]

@@ -1,4 +1,4 @@
-"""What PostgreSQL's own plugin `pgoutput` says of a transaction, message by message (version 1 of its protocol)."""
+"""Decodes the messages of PostgreSQL's `pgoutput` plugin, protocol version 1."""
 
 from __future__ import annotations
 
@@ -8,16 +8,22 @@ from typing import Final, NamedTuple, final
 
 from odradek.base.errors import ProtocolViolation
 
-# Milliseconds between 1970 and 2000, where PostgreSQL's clock begins.
+# Milliseconds from 1970 to 2000, which is PostgreSQL's epoch.
 EPOCH_MS: Final = 946_684_800_000
 
-# The text of each column; None is null, UNCHANGED a long value that the change did not touch, and that is not in the log.
-UNCHANGED: Final = "__debezium_unavailable_value"
-Values = tuple[str | None, ...]
+
+@final
+class Unchanged:
+    """A TOASTed value that an update did not change, and that is not in the WAL."""
+
+
+UNCHANGED: Final = Unchanged()
+# The text of each column, or None for null.
+Values = tuple[str | Unchanged | None, ...]
 
 
 class Column(NamedTuple):
-    """A column of a relation: PostgreSQL's number of its type, and what the type was given, such as digits."""
+    """A column with the OID of its type and the type modifier, such as a precision."""
 
     name: str
     type_id: int
@@ -27,12 +33,13 @@ class Column(NamedTuple):
 @final
 @dataclass(frozen=True, slots=True)
 class Relation:
-    """A table as it was when the changes after this message were made."""
+    """A table as it was at the time of the changes that follow. `primary_key` is only known with the default replica identity."""
 
     id: int
     schema: str
     name: str
     columns: tuple[Column, ...]
+    primary_key: tuple[str, ...] | None
 
 
 @final
@@ -48,7 +55,7 @@ class Begin:
 @final
 @dataclass(frozen=True, slots=True)
 class Commit:
-    """Its end; the log goes on at `end_lsn`."""
+    """The end of a transaction. The WAL continues at `end_lsn`."""
 
     end_lsn: int
 
@@ -64,25 +71,33 @@ class Change:
     after: Values | None
 
 
-Message = Relation | Begin | Commit | Change
+@final
+@dataclass(frozen=True, slots=True)
+class Truncate:
+    """Tables that were truncated."""
+
+    relation_ids: tuple[int, ...]
+
+
+Message = Relation | Begin | Commit | Change | Truncate
 
 
 def read_message(data: bytes) -> Message | None:
     """One message; None for those that change no row.
 
     Raises:
-        ProtocolViolation: it ends too soon.
+        ProtocolViolation: the message is truncated.
     """
     try:
         return _read(data)
     except (struct.error, ValueError, IndexError) as error:
-        raise ProtocolViolation(f"pgoutput has sent what cannot be read: {data[:40]!r} ({error})") from error
+        raise ProtocolViolation(f"cannot decode a pgoutput message of type {data[:1]!r}: {error}") from error
 
 
 def _read(data: bytes) -> Message | None:
     match data[:1]:
         case b"B":
-            commit_lsn, time_us, transaction_id = struct.unpack_from(">qqi", data, 1)
+            commit_lsn, time_us, transaction_id = struct.unpack_from(">qqI", data, 1)
             return Begin(commit_lsn, EPOCH_MS + time_us // 1_000, transaction_id)
         case b"C":
             return Commit(struct.unpack_from(">bqqq", data, 1)[2])
@@ -92,7 +107,13 @@ def _read(data: bytes) -> Message | None:
             return Change("c", struct.unpack_from(">I", data, 1)[0], None, _values(data, 6)[0])
         case b"U":
             before, position = (None, 5) if data[5:6] == b"N" else _values(data, 6)
-            return Change("u", struct.unpack_from(">I", data, 1)[0], before, _values(data, position + 1)[0])
+            after = _values(data, position + 1)[0]
+            if before is not None:
+                # The old row has the unchanged TOASTed values of the replica identity's columns. Its other columns are null.
+                after = tuple(old if new is UNCHANGED and old is not None else new for old, new in zip(before, after, strict=True))
+            return Change("u", struct.unpack_from(">I", data, 1)[0], before, after)
+        case b"T":
+            return Truncate(struct.unpack_from(f">{struct.unpack_from('>i', data, 1)[0]}I", data, 6))
         case b"D":
             return Change("d", struct.unpack_from(">I", data, 1)[0], _values(data, 6)[0], None)
     return None
@@ -102,15 +123,18 @@ def _relation(data: bytes) -> Relation:
     relation_id = struct.unpack_from(">I", data, 1)[0]
     schema, position = _text(data, 5)
     name, position = _text(data, position)
-    count = struct.unpack_from(">bh", data, position)[1]
+    identity, count = struct.unpack_from(">ch", data, position)
     position += 3
-    columns = []
+    columns, key = [], []
     for _ in range(count):
+        is_key = data[position] & 1
         column, position = _text(data, position + 1)
+        if is_key:
+            key.append(column)
         type_id, modifier = struct.unpack_from(">Ii", data, position)
         columns.append(Column(column, type_id, modifier))
         position += 8
-    return Relation(relation_id, schema or "pg_catalog", name, tuple(columns))
+    return Relation(relation_id, schema or "pg_catalog", name, tuple(columns), tuple(key) if identity == b"d" else None)
 
 
 def _text(data: bytes, position: int) -> tuple[str, int]:
@@ -122,7 +146,7 @@ def _values(data: bytes, position: int) -> tuple[Values, int]:
     """The columns of a row, and where they end."""
     count = struct.unpack_from(">h", data, position)[0]
     position += 2
-    found: list[str | None] = []
+    found: list[str | Unchanged | None] = []
     for _ in range(count):
         kind = data[position : position + 1]
         position += 1

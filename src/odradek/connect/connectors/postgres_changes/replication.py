@@ -1,81 +1,94 @@
-"""The replication slot of a connector, read and moved with plain SQL. Everything here blocks.
+"""Manages the publication and the replication slot of a connector with plain SQL. Every call blocks. Needs PostgreSQL 12 or newer.
 
-A slot keeps the log until it is told that it was read. So that reading does not tell it, the changes are taken out of a temporary copy,
-which ends with its connection; the slot itself follows when the records are safe in their topics. Needs PostgreSQL 12 or newer.
+A slot retains the WAL until it is advanced. Reading a slot advances it, so changes are read from a temporary copy, which ends with its
+connection. The slot itself advances only after the records are stored in Kafka.
+
+A slot that replaces a lost one is created under a pending name. It gets its real name only after an offset of the new snapshot is stored.
+Otherwise a crash in between would leave the old offset with a slot that looks intact, and the gap would go unnoticed.
 """
 
 from __future__ import annotations
 
-import re
-from collections.abc import Generator, Iterator, Sequence
+import logging
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from hashlib import sha256
 from typing import TYPE_CHECKING, Any, Final, final
+from urllib.parse import quote
 from uuid import uuid4
 
 from odradek.connect.connectors.jdbc.database import Database
-from odradek.connect.connectors.jdbc.library import sqlalchemy
-from odradek.connect.connectors.postgres_changes.pgoutput import Column, Message, Relation, read_message
+from odradek.connect.connectors.postgres.text_format import quoted
+from odradek.connect.connectors.postgres_changes.pgoutput import Message, read_message
 from odradek.connect.connectors.postgres_changes.settings import ChangesSettings
+from odradek.connect.connectors.postgres_changes.tables import CapturedTable
 from odradek.connect.plugin.errors import ConnectError
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection
 
-# The text of values is the same in the log and in a snapshot, whatever the server's settings are.
-_FORMS: Final = (
-    "SET datestyle = 'ISO'",
-    "SET intervalstyle = 'iso_8601'",
-    "SET bytea_output = 'hex'",
-    "SET extra_float_digits = 3",
-    "SET timezone = 'UTC'",
-)
-_TABLES: Final = """
-    SELECT c.oid, n.nspname, c.relname FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
-    WHERE c.relkind IN ('r', 'p') AND NOT c.relispartition AND n.nspname NOT IN ('pg_catalog', 'information_schema', 'pg_toast')
-    ORDER BY 2, 3"""
-_COLUMNS: Final = """
-    SELECT attname, atttypid::bigint, atttypmod FROM pg_attribute WHERE attrelid = :relation AND attnum > 0 AND NOT attisdropped
-    AND attgenerated = '' ORDER BY attnum"""
-_KEYS: Final = """
-    SELECT a.attname FROM pg_index i JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = ANY (i.indkey)
-    WHERE i.indrelid = :relation AND i.indisprimary"""
+log = logging.getLogger("odradek.connect")
+
+# The text of a timestamptz range, for example, must not depend on the server's time zone.
+_UTC: Final = "SET timezone = 'UTC'"
 
 
 def lsn_text(lsn: int) -> str:
-    """A place in the log as PostgreSQL writes it."""
+    """A WAL position in PostgreSQL's notation."""
     return f"{lsn >> 32:X}/{lsn & 0xFFFFFFFF:X}"
 
 
 @final
 class Replication:
-    """One connection, which is made anew after it was lost."""
+    """Holds one connection, and reconnects after it was lost."""
 
     def __init__(self, settings: ChangesSettings) -> None:
         self._settings = settings
-        mode = settings.database_sslmode.lower()
-        tls = f"?sslmode={mode}" if mode in ("require", "verify-ca", "verify-full") else ""
-        url = f"postgresql://{settings.database_hostname}:{settings.database_port}/{settings.database_dbname}{tls}"
+        host = settings.database_hostname
+        host = f"[{host}]" if ":" in host and not host.startswith("[") else host
+        url = f"postgresql://{host}:{settings.database_port}/{quote(settings.database_dbname, safe='')}"
         password = None if settings.database_password is None else str.__str__(settings.database_password)
-        self._database = Database(url, settings.database_user, password)
+        self._database = Database(url, settings.database_user, password, lambda _: settings.tls)
         self._connection: Connection | None = None
+        self._slot = settings.slot_name
+        self._pending_slot = f"odradek_pending_{sha256(settings.slot_name.encode()).hexdigest()[:32]}"
         self._copy = ""
 
+    @property
+    def connection(self) -> Connection:
+        """The shared connection, in autocommit mode."""
+        if self._connection is None:
+            connection = self._database.engine.connect().execution_options(isolation_level="AUTOCOMMIT")
+            connection.exec_driver_sql(_UTC)
+            self._connection = connection
+        return self._connection
+
+    @contextmanager
+    def snapshot_connection(self) -> Iterator[Connection]:
+        """A separate connection that is closed with the block.
+
+        It must not return to the pool: the pool's liveness check would start a transaction on it that is never committed.
+        """
+        connection = self._database.engine.connect()
+        try:
+            connection.exec_driver_sql(_UTC)
+            yield connection
+        finally:
+            connection.invalidate()
+            connection.close()
+
     def close(self) -> None:
-        """End the connection, and with it the copy of the slot."""
+        """Close the connection, which drops the copy of the slot."""
         self.disconnect()
         if self._settings.slot_drop_on_stop:
-            self._run(
-                "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = :slot",
-                slot=self._settings.slot_name,
-            )
+            self._drop_slot(self._slot)
             self.disconnect()
         self._database.close()
 
     def disconnect(self) -> None:
-        """Begin with a new connection the next time."""
+        """End the session; the next call opens a new one."""
         connection, self._connection, self._copy = self._connection, None, ""
         if connection is not None:
-            # The session has to end, and not to wait for others in a pool.
             connection.invalidate()
             connection.close()
 
@@ -83,126 +96,90 @@ class Replication:
         """See `Database.as_connect_error`."""
         return self._database.as_connect_error(error)
 
-    def prepare(self) -> bool:
-        """Make publication and slot where they are missing; whether the slot is new."""
+    def prepare_publication(self, tables: Sequence[CapturedTable]) -> None:
+        """Create the publication if it is missing, and check that it has the captured tables. Raises ConnectError."""
         level = self._run("SHOW wal_level")[0][0]
         if level != "logical":
-            raise ConnectError(f"wal_level is {level}, and changes need logical: set it in postgresql.conf and start the server anew")
-        name, slot = self._settings.publication_name, self._settings.slot_name
-        if not self._run("SELECT 1 FROM pg_publication WHERE pubname = :name", name=name):
-            self._create_publication(name)
-        if self._run("SELECT 1 FROM pg_replication_slots WHERE slot_name = :slot", slot=slot):
-            return False
-        self._run("SELECT pg_create_logical_replication_slot(:slot, 'pgoutput')", slot=slot)
-        return True
+            raise ConnectError(f"wal_level is {level}, but CDC needs logical: set it in postgresql.conf and restart the server")
+        name, mode = self._settings.publication_name, self._settings.publication_autocreate_mode.lower()
+        if not self._run("SELECT 1 FROM pg_publication WHERE pubname = %s", name):
+            self._create_publication(name, mode, tables)
+        published = {tuple(row) for row in self._run("SELECT schemaname, tablename FROM pg_publication_tables WHERE pubname = %s", name)}
+        missing = [
+            one for one in tables if not all(any((table.schema, table.name) in published for table in lineage) for lineage in one.lineages)
+        ]
+        if missing and mode == "filtered":
+            self._run(f"ALTER PUBLICATION {quoted(name)} ADD TABLE {_table_list(missing)}")
+        elif missing:
+            names = ", ".join(str(one.table) for one in missing)
+            log.warning("captured tables are not in the publication", extra={"publication": name, "tables": names})
 
-    def _create_publication(self, name: str) -> None:
-        mode = self._settings.publication_autocreate_mode.lower()
+    def _create_publication(self, name: str, mode: str, tables: Sequence[CapturedTable]) -> None:
         if mode == "disabled":
-            raise ConnectError(f"there is no publication {name}, and publication.autocreate.mode=disabled")
-        tables = ", ".join(f"{_quoted(one.schema)}.{_quoted(one.name)}" for one in self.tables())
+            raise ConnectError(f"the publication {name} does not exist, and publication.autocreate.mode=disabled")
         if mode == "filtered" and not tables:
-            raise ConnectError("none of the tables of table.include.list is there")
-        self._run(f"CREATE PUBLICATION {_quoted(name)} FOR {f'TABLE {tables}' if mode == 'filtered' else 'ALL TABLES'}")
+            raise ConnectError("no table matches table.include.list, so a filtered publication cannot be created")
+        scope = f"TABLE {_table_list(tables)}" if mode == "filtered" else "ALL TABLES"
+        options = " WITH (publish_via_partition_root = true)" if self._settings.publish_via_partition_root else ""
+        self._run(f"CREATE PUBLICATION {quoted(name)} FOR {scope}{options}")
 
-    def tables(self) -> list[Relation]:
-        """The tables that are wanted, as they are now."""
-        found = [(int(oid), str(schema), str(name)) for oid, schema, name in self._run(_TABLES)]
-        return [self.relation(oid, schema, name) for oid, schema, name in found if self.is_wanted(schema, name)]
-
-    def relation(self, oid: int, schema: str, name: str) -> Relation:
-        """One table with its columns."""
-        return Relation(
-            oid, schema, name, tuple(Column(str(one[0]), int(one[1]), int(one[2])) for one in self._run(_COLUMNS, relation=oid))
+    def has_slot(self) -> bool:
+        """Whether the slot exists and still has its WAL. The server invalidates a slot that exceeds `max_slot_wal_keep_size`."""
+        self._drop_slot(self._pending_slot)
+        return bool(
+            self._run(
+                "SELECT 1 FROM pg_replication_slots s WHERE slot_name = %s AND to_jsonb(s) ->> 'wal_status' IS DISTINCT FROM 'lost'",
+                self._settings.slot_name,
+            )
         )
 
-    def keys(self, oid: int) -> frozenset[str]:
-        """The columns of a table's primary key; none, if it has no such key."""
-        return frozenset(str(one[0]) for one in self._run(_KEYS, relation=oid))
+    def create_slot(self, *, is_pending: bool) -> None:
+        """Create the slot, replacing an invalidated one. A pending slot needs `confirm_slot`."""
+        self._drop_slot(self._settings.slot_name)
+        self._slot = self._pending_slot if is_pending else self._settings.slot_name
+        self._run("SELECT pg_create_logical_replication_slot(%s, 'pgoutput')", self._slot)
 
-    def is_wanted(self, schema: str, name: str) -> bool:
-        """Whether the settings name this table."""
-        settings, whole = self._settings, f"{schema}.{name}"
-        rules = (
-            (settings.schema_include_list, settings.schema_exclude_list, schema),
-            (settings.table_include_list, settings.table_exclude_list, whole),
-        )
-        return all((not included or _matches(included, text)) and not _matches(excluded, text) for included, excluded, text in rules)
-
-    def rows(
-        self, relation: Relation, keys: Sequence[str], after: Sequence[str], count_max: int
-    ) -> Generator[Sequence[Sequence[str | None]], None, None]:
-        """Rows of a table, as text, in the order of their keys if there are some; `after` is the key behind which to begin."""
-        columns = ", ".join(f"{_quoted(one.name)}::text" for one in relation.columns) or "NULL"
-        order = ", ".join(map(_quoted, keys))
-        with self._own_connection() as connection:
-            for form in _FORMS:
-                connection.exec_driver_sql(form)
-            text = f"SELECT {columns} FROM {_quoted(relation.schema)}.{_quoted(relation.name)}"
-            # The driver leaves a percent sign in a quoted name as it is.
-            if after:
-                # The server finds out by itself which types the parts of a key have.
-                text += f" WHERE ({order}) > ({', '.join(['%s'] * len(after))})"
-            if keys:
-                text += f" ORDER BY {order}"
-            result = connection.execution_options(stream_results=True).exec_driver_sql(text, tuple(after))
-            for rows in result.partitions(count_max):
-                yield [tuple(row) for row in rows]
-
-    @contextmanager
-    def _own_connection(self) -> Iterator[Connection]:
-        """One that ends with the block, which may be left because the server is gone.
-
-        In a pool the driver would ask it for a sign of life before the next use, and so begin a transaction that nobody ends, in which
-        each statement of `_run` would then be.
-        """
-        connection = self._database.engine.connect()
-        try:
-            yield connection
-        finally:
-            connection.invalidate()
-            connection.close()
+    def confirm_slot(self) -> None:
+        """Give a pending slot its real name."""
+        if self._slot == self._pending_slot:
+            self._run("SELECT pg_copy_logical_replication_slot(%s, %s, false)", self._pending_slot, self._settings.slot_name)
+            self._slot = self._settings.slot_name
+            self._drop_slot(self._pending_slot)
 
     def changes(self, count_max: int) -> list[tuple[int, Message]]:
-        """The next messages, each with its place in the log; whole transactions."""
+        """The next messages with their WAL positions, in whole transactions."""
         if not self._copy:
             copy = f"odradek_{uuid4().hex}"
-            self._run("SELECT pg_copy_logical_replication_slot(:slot, :copy, true)", slot=self._settings.slot_name, copy=copy)
+            self._run("SELECT pg_copy_logical_replication_slot(%s, %s, true)", self._slot, copy)
             self._copy = copy
         rows = self._run(
-            "SELECT lsn - '0/0'::pg_lsn, data FROM pg_logical_slot_get_binary_changes(:copy, NULL, :count, "
-            "'proto_version', '1', 'publication_names', :publication)",
-            copy=self._copy, count=count_max, publication=_quoted(self._settings.publication_name),
+            "SELECT lsn - '0/0'::pg_lsn, data FROM pg_logical_slot_get_binary_changes(%s, NULL, %s, "
+            "'proto_version', '1', 'publication_names', %s)",
+            self._copy, count_max, quoted(self._settings.publication_name),
         )  # fmt: skip
         read = ((int(lsn), read_message(bytes(data))) for lsn, data in rows)
         return [(lsn, message) for lsn, message in read if message is not None]
 
-    def move_slot(self, lsn: int) -> None:
-        """Let the server forget the log up to here."""
+    def advance_slot(self, lsn: int) -> None:
+        """Let the server discard the WAL up to this position."""
         self._run(
-            "SELECT pg_replication_slot_advance(slot_name, CAST(:lsn AS pg_lsn)) FROM pg_replication_slots "
-            "WHERE slot_name = :slot AND confirmed_flush_lsn < CAST(:lsn AS pg_lsn)",
-            slot=self._settings.slot_name, lsn=lsn_text(lsn),
+            "SELECT pg_replication_slot_advance(slot_name, CAST(%s AS pg_lsn)) FROM pg_replication_slots "
+            "WHERE slot_name = %s AND confirmed_flush_lsn < CAST(%s AS pg_lsn)",
+            lsn_text(lsn), self._slot, lsn_text(lsn),
         )  # fmt: skip
 
     def read_until(self) -> int:
-        """How far the copy was read, also where nothing was of interest."""
-        found = self._run("SELECT confirmed_flush_lsn - '0/0'::pg_lsn FROM pg_replication_slots WHERE slot_name = :copy", copy=self._copy)
+        """How far the copy was read, including WAL without captured changes."""
+        found = self._run("SELECT confirmed_flush_lsn - '0/0'::pg_lsn FROM pg_replication_slots WHERE slot_name = %s", self._copy)
         return int(found[0][0]) if found else 0
 
-    def _run(self, text: str, **values: Any) -> list[Any]:
-        if self._connection is None:
-            connection = self._database.engine.connect().execution_options(isolation_level="AUTOCOMMIT")
-            for form in _FORMS:
-                connection.exec_driver_sql(form)
-            self._connection = connection
-        result = self._connection.execute(sqlalchemy.text(text.replace("::", "\\:\\:")), values)
+    def _drop_slot(self, name: str) -> None:
+        self._run("SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = %s", name)
+
+    def _run(self, text: str, *values: object) -> list[Any]:
+        result = self.connection.exec_driver_sql(text, values)
         return list(result) if result.returns_rows else []
 
 
-def _quoted(name: str) -> str:
-    return '"' + name.replace('"', '""') + '"'
-
-
-def _matches(patterns: Sequence[str], text: str) -> bool:
-    return any(re.fullmatch(one.strip(), text) for one in patterns)
+def _table_list(tables: Sequence[CapturedTable]) -> str:
+    return ", ".join(f"ONLY {quoted(one.table.schema)}.{quoted(one.table.name)}" for one in tables)

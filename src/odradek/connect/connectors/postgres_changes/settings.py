@@ -1,55 +1,199 @@
-"""The settings of Debezium's connector for PostgreSQL, by its names, for the common cases."""
+"""Every setting of Debezium's PostgreSQL connector: implemented, ignored or unsupported."""
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 
+from odradek.connect.connectors.debezium_types import UNAVAILABLE_VALUE
 from odradek.connect.connectors.exactness import ExactSourceSettings
-from odradek.connect.plugin.settings import Password, setting
+from odradek.connect.connectors.tls import MODES, Tls, TlsSettings
+from odradek.connect.plugin.compatibility import Unsupported, each
+from odradek.connect.plugin.settings import Password, setting, setting_family
+
+_ADJUSTMENTS: Final = ("none", "avro", "avro_unicode")
 
 
 @dataclass(frozen=True, kw_only=True)
-class ChangesSettings(ExactSourceSettings):
-    """Lists of schemas and tables are regular expressions for whole names, those of tables with their schema: `public.orders`."""
+class ChangesSettings(ExactSourceSettings, TlsSettings):
+    """The implemented settings."""
 
-    database_hostname: str = setting("The server.")
-    database_port: int = setting("Its port.", default=5432, minimum=1, maximum=65_535)
-    database_user: str = setting("A user that may replicate.")
+    database_hostname: str = setting("The host of the server.")
+    database_port: int = setting("The port of the server.", default=5432, minimum=1, maximum=65_535)
+    database_user: str = setting("A user with the REPLICATION attribute.")
     database_password: Password | None = setting("The user's password.", default=None)
-    database_dbname: str = setting("The database.")
-    database_sslmode: str = setting(
-        "Whether the connection is TLS.", default="prefer", one_of=("disable", "prefer", "require", "verify-ca", "verify-full")
-    )
-    topic_prefix: str = setting("What stands before schema and table in the names of topics.")
-    slot_name: str = setting("The replication slot, which keeps the log until it was read.", default="debezium")
-    slot_drop_on_stop: bool = setting("Drop the slot when the task ends; what happens then is lost.", default=False)
-    publication_name: str = setting("The publication.", default="dbz_publication")
+    database_dbname: str = setting("The database to capture.")
+    database_sslmode: str = setting("The same as tls.mode.", default="prefer", one_of=MODES)
+    database_sslrootcert: str | None = setting("The same as tls.ca.file.", default=None)
+    database_sslcert: str | None = setting("The same as tls.certificate.file.", default=None)
+    database_sslkey: str | None = setting("The same as tls.key.file. It must be in PEM format, not DER.", default=None)
+    database_sslpassword: Password | None = setting("The same as tls.key.password.", default=None)
+    topic_prefix: str = setting("The first part of each topic name: PREFIX.SCHEMA.TABLE. Characters that Kafka forbids become `_`.")
+    topic_delimiter: str = setting("The separator between the parts of a topic name.", default=".")
+    slot_name: str = setting("The replication slot, which retains the WAL until the changes are in Kafka.", default="debezium")
+    slot_drop_on_stop: bool = setting("Drop the slot when the task stops. Changes made while it is stopped are lost.", default=False)
+    publication_name: str = setting("The publication to stream.", default="dbz_publication")
     publication_autocreate_mode: str = setting(
-        "Whether a missing publication is made, for all tables or for those that are read.", default="all_tables",
-        one_of=("all_tables", "filtered", "disabled"),
+        "How to create a missing publication. With filtered, captured tables are also added to an existing one at each start.",
+        default="all_tables", one_of=("all_tables", "filtered", "disabled"),
     )  # fmt: skip
-    schema_include_list: tuple[str, ...] = setting("Schemas to read; all, if empty.", default=())
-    schema_exclude_list: tuple[str, ...] = setting("Schemas to leave out.", default=())
-    table_include_list: tuple[str, ...] = setting("Tables to read; all, if empty.", default=())
-    table_exclude_list: tuple[str, ...] = setting("Tables to leave out.", default=())
-    snapshot_mode: str = setting(
-        "Whether the rows that are there come first: when nothing was read yet, always, or never.", default="initial",
-        one_of=("initial", "always", "never", "no_data", "when_needed"),
-    )  # fmt: skip
-    decimal_handling_mode: str = setting("What decimals become.", default="precise", one_of=("precise", "string", "double"))
-    time_precision_mode: str = setting(
-        "Whether moments are Debezium's numbers, or Connect's own types.", default="adaptive", one_of=("adaptive", "connect")
+    publish_via_partition_root: bool = setting(
+        "Publish the rows of a partition to the topic of its partitioned table, even if the partition is captured too.", default=False
     )
-    tombstones_on_delete: bool = setting("Whether a record without a value follows each deletion.", default=True)
-    poll_interval_ms: int = setting("How often to ask for changes.", default=500, minimum=1)
-    max_batch_size: int = setting("Changes in one answer; a transaction is never divided.", default=2_048, minimum=1)
+    schema_include_list: tuple[str, ...] = setting("Regular expressions for the schemas to capture; all if empty.", default=())
+    schema_exclude_list: tuple[str, ...] = setting("Regular expressions for the schemas to skip.", default=())
+    table_include_list: tuple[str, ...] = setting("Regular expressions for SCHEMA.TABLE to capture; all if empty.", default=())
+    table_exclude_list: tuple[str, ...] = setting("Regular expressions for SCHEMA.TABLE to skip.", default=())
+    column_include_list: tuple[str, ...] = setting(
+        "Regular expressions for SCHEMA.TABLE.COLUMN to include in record values; all if empty.", default=()
+    )
+    column_exclude_list: tuple[str, ...] = setting(
+        "Regular expressions for SCHEMA.TABLE.COLUMN to omit from record values. Key columns stay in the record key.", default=()
+    )
+    column_masks: Mapping[str, str] = setting_family(
+        "`column.mask.with.N.chars` lists string columns whose values become N asterisks.", name="column.mask.with.*"
+    )
+    column_hashes: Mapping[str, str] = setting_family(
+        "`column.mask.hash.[v2.]ALGORITHM.with.salt.SALT` lists string columns whose values become hashes.", name="column.mask.hash.*"
+    )
+    column_truncations: Mapping[str, str] = setting_family(
+        "`column.truncate.to.N.chars` lists string and binary columns to truncate.", name="column.truncate.to.*"
+    )
+    message_key_columns: str = setting(
+        "Record keys other than the primary key: `schema.table:column,column;...`. Deletes need REPLICA IDENTITY FULL.", default=""
+    )
+    skipped_operations: tuple[str, ...] = setting(
+        "Operations to skip: c (insert), u (update), d (delete), t (truncate), or none.", default=("t",)
+    )
+    snapshot_mode: str = setting(
+        "When to read the existing rows: at the first start, at every start, never, or also after the slot was lost (when_needed).",
+        default="initial", one_of=("initial", "always", "never", "no_data", "when_needed"),
+    )  # fmt: skip
+    snapshot_include_collection_list: tuple[str, ...] = setting(
+        "Regular expressions for the captured tables that a snapshot reads; all if empty.", default=()
+    )
+    decimal_handling_mode: str = setting("How to represent numeric and money.", default="precise", one_of=("precise", "string", "double"))
+    time_precision_mode: str = setting(
+        "How to represent dates, times and timestamps. connect uses Kafka Connect's types, which have only milliseconds.",
+        default="adaptive", one_of=("adaptive", "adaptive_time_microseconds", "microseconds", "connect"),
+    )  # fmt: skip
+    interval_handling_mode: str = setting(
+        "Represent an interval as microseconds, with average months, or exactly in ISO 8601.", default="numeric",
+        one_of=("numeric", "string"),
+    )  # fmt: skip
+    binary_handling_mode: str = setting("How to represent bytea.", default="bytes", one_of=("bytes", "base64", "base64-url-safe", "hex"))
+    hstore_handling_mode: str = setting("How to represent hstore.", default="json", one_of=("json", "map"))
+    unavailable_value_placeholder: str = setting(
+        "The value of a TOASTed column that an update did not change, without REPLICA IDENTITY FULL.", default=UNAVAILABLE_VALUE
+    )
+    event_converting_failure_handling_mode: str = setting(
+        "What to do with a value that its schema cannot hold: fail the task, or publish null with or without a warning. "
+        "Debezium defaults to warn.",
+        default="fail", one_of=("fail", "warn", "skip"),
+    )  # fmt: skip
+    schema_name_adjustment_mode: str = setting("How to make schema names valid in Avro.", default="none", one_of=_ADJUSTMENTS)
+    field_name_adjustment_mode: str = setting("How to make field names valid in Avro.", default="none", one_of=_ADJUSTMENTS)
+    tombstones_on_delete: bool = setting("Whether a tombstone follows each delete event.", default=True)
+    poll_interval_ms: int = setting("How often to poll for changes.", default=500, minimum=1)
+    max_batch_size: int = setting("The number of changes per poll. A transaction is never split.", default=2_048, minimum=1)
+
+    @property
+    def tls(self) -> Tls:
+        """How to secure the connection."""
+        original = Tls(
+            mode=self.database_sslmode.lower(),
+            ca_file=self.database_sslrootcert or None,
+            certificate_file=self.database_sslcert or None,
+            key_file=self.database_sslkey or None,
+            key_password=self.database_sslpassword,
+        )
+        return self.tls_over(original)
 
 
-INERT: Final = {
-    "plugin.name": "it is always pgoutput, which every PostgreSQL has",
-    "heartbeat.interval.ms": "the slot moves on by itself, also while the tables rest",
-    "database.server.name": "its name since Debezium 2 is topic.prefix",
-    "max.queue.size": "a batch is read when the one before was taken",
-    "slot.max.retries": "the task goes on as soon as the server answers",
+IGNORED: Final[Mapping[str, str]] = {
+    "plugin.name": "the connector always uses pgoutput, which is part of PostgreSQL",
+    "database.server.name": "Debezium 2 renamed it to topic.prefix",
+    **each(
+        "heartbeat.interval.ms heartbeat.topics.prefix topic.heartbeat.prefix topic.heartbeat.name status.update.interval.ms",
+        "no heartbeat records are written; the slot advances automatically while the captured tables are idle",
+    ),
+    **each(
+        "max.queue.size max.queue.size.in.bytes queue.provider.type poll.dispatch.interval.ms snapshot.fetch.size query.fetch.size",
+        "the connector reads one batch of max.batch.size at a time",
+    ),
+    **each(
+        "slot.max.retries slot.retry.delay.ms retriable.restart.connector.wait.ms errors.max.retries internal.custom.retriable.exception "
+        "custom.retriable.exception",
+        "the task reconnects until the server responds",
+    ),
+    **each(
+        "database.query.timeout.ms connection.validation.timeout.ms executor.shutdown.timeout.ms snapshot.lock.timeout.ms "
+        "lsn.flush.timeout.ms lsn.flush.timeout.action internal.create.slot.command.timeout",
+        "the connector does not time out statements",
+    ),
+    **each(
+        "snapshot.delay.ms streaming.delay.ms snapshot.max.threads snapshot.max.threads.multiplier legacy.snapshot.max.threads "
+        "snapshot.tables.order.by.row.count snapshot.isolation.mode snapshot.locking.mode snapshot.locking.mode.custom.name "
+        "snapshot.scan.all.columns.force",
+        "a snapshot starts immediately and reads one table at a time, in name order, without locks",
+    ),
+    **each(
+        "incremental.snapshot.* signal.poll.interval.ms signal.emit.* read.only snapshot.mode.custom.name "
+        "snapshot.mode.configuration.based.* snapshot.query.mode.custom.name topic.transaction transaction.metadata.factory "
+        "notification.sink.topic.name signal.kafka.* signal.consumer.* signal.file",
+        "it configures a feature that is not supported",
+    ),
+    **each(
+        "include.schema.changes include.schema.comments schema.history.* database.history.* database.server.id database.include.list "
+        "database.exclude.list database.whitelist database.allowPublicKeyRetrieval",
+        "it does not apply to PostgreSQL",
+    ),
+    **each(
+        "custom.metric.tags statistics.metrics.enabled internal.advanced.metrics.enable openlineage.integration.* "
+        "offset.activity.monitor.interval.ms extended.headers.enabled xmin.fetch.interval.ms",
+        "Debezium's metrics, lineage events, context headers and xmin are not reported",
+    ),
+    **each(
+        "schema.refresh.mode topic.cache.size memory.management.* table.ignore.builtin guardrail.collections.limit.action",
+        "table definitions come from the WAL and the catalog, and system tables are never captured",
+    ),
+    **each(
+        "offset.mismatch.strategy slot.seek.to.known.offset.on.start internal.slot.seek.to.known.offset.on.start "
+        "internal.log.position.check.enable",
+        "streaming resumes at the slot and skips the changes up to the stored offset",
+    ),
+    "message.prefix.exclude.list": "logical decoding messages are never published",
+    "include.unknown.datatypes": "a type without a mapping is always published as PostgreSQL's text",
+    "money.fraction.digits": "the scale comes from the server's lc_monetary",
+    "database.tcpKeepAlive": "TCP keepalive is always on",
+    "custom.sanitize.pattern": "setting values are never logged",
+    "event.processing.failure.handling.mode": "a WAL message that cannot be decoded always fails the task",
+}
+_JAVA: Final = "it names a Java class"
+UNSUPPORTED: Final[Mapping[str, Unsupported]] = {
+    **{
+        f"{kind}.{old}": Unsupported(f"Debezium 2 renamed it to {kind}.{new}.list")
+        for kind in ("schema", "table", "column")
+        for old, new in (("whitelist", "include"), ("blacklist", "exclude"))
+    },
+    "column.mask.*": Unsupported("the masks are column.mask.with.N.chars and column.mask.hash.ALGORITHM.with.salt.SALT"),
+    **each("converters post.processors sourceinfo.struct.maker database.sslfactory database.connection.factory.class", Unsupported(_JAVA)),
+    "topic.naming.strategy": Unsupported(f"{_JAVA}; RegexRouter renames topics", ("io.debezium.schema.SchemaTopicNamingStrategy",)),
+    "snapshot.select.statement.overrides*": Unsupported("a snapshot reads all rows of a table"),
+    "snapshot.query.mode": Unsupported("a snapshot reads all rows of a table", ("select_all",)),
+    "signal.data.collection": Unsupported("signals and incremental snapshots are not implemented"),
+    "signal.enabled.channels": Unsupported("signals and incremental snapshots are not implemented", ("source",)),
+    "notification.enabled.channels": Unsupported("notifications are not implemented"),
+    "provide.transaction.metadata": Unsupported("transaction boundary events are not implemented", ("false",)),
+    "skip.messages.without.change": Unsupported("every update is published", ("false",)),
+    "message.prefix.include.list": Unsupported("logical decoding messages are never published"),
+    **each("column.propagate.source.type datatype.propagate.source.type", Unsupported("schemas do not carry the source column types")),
+    "replica.identity.autoset.values": Unsupported("the connector does not alter tables; run ALTER TABLE ... REPLICA IDENTITY"),
+    **each("database.initial.statements heartbeat.action.query", Unsupported("the connector runs no custom SQL")),
+    "slot.stream.params": Unsupported("no parameters are passed to pgoutput"),
+    "slot.failover": Unsupported("create the failover slot yourself before you start the connector", ("false",)),
+    "flush.lsn.source": Unsupported("the connector always advances the slot", ("true",)),
+    "lsn.flush.mode": Unsupported("the connector always advances the slot", ("connector", "connector_and_driver")),
+    "guardrail.collections.max": Unsupported("the number of captured tables is not limited", ("0",)),
 }

@@ -1,167 +1,251 @@
-"""Brings every change of PostgreSQL's tables into topics, with the configuration of `io.debezium.connector.postgresql.PostgresConnector`.
+"""Captures changes from PostgreSQL (CDC), with the configuration of `io.debezium.connector.postgresql.PostgresConnector`.
 
-The rows that are there come first, then the changes, from the moment on at which the slot was made. What changes while the rows are read
-comes with both, the change last, so that the topic ends with the truth. Rows are read in the order of their keys, and each record says how
-far that is, as it does in the log: so where records and offsets count together, each row and each change comes once. Only a table
-without a primary key is read from its start again when reading it was interrupted.
+The task takes a snapshot of the existing rows, and then streams the changes made since the slot was created. A row that changes during the
+snapshot appears in both, the change last, so the topic ends with the current state. A snapshot reads in primary key order and stores the
+last key in its offsets, so with exactly-once support each row and each change is delivered once. Only a table without a primary key is
+read again from its start after an interruption.
 """
 
 from __future__ import annotations
 
 import asyncio
+import logging
+import threading
 import time
-from collections.abc import Generator, Mapping, Sequence
-from typing import Any, ClassVar, Final, final
+from collections.abc import Callable, Generator, Mapping, Sequence
+from typing import Any, ClassVar, Final, NamedTuple, TypeVar, final
 
+from odradek.base.errors import SettingError
 from odradek.connect.connectors.jdbc.library import sqlalchemy
-from odradek.connect.connectors.postgres_changes.envelope import Origin, TableRecords
-from odradek.connect.connectors.postgres_changes.pgoutput import Begin, Change, Commit, Relation
+from odradek.connect.connectors.postgres_changes.envelope import Origin, TableLayout, TableRecords
+from odradek.connect.connectors.postgres_changes.pgoutput import Begin, Change, Commit, Relation, Truncate
 from odradek.connect.connectors.postgres_changes.replication import Replication
-from odradek.connect.connectors.postgres_changes.settings import INERT, ChangesSettings
+from odradek.connect.connectors.postgres_changes.selection import InvalidSelection, Selection
+from odradek.connect.connectors.postgres_changes.settings import IGNORED, UNSUPPORTED, ChangesSettings
+from odradek.connect.connectors.postgres_changes.tables import Tables
 from odradek.connect.data.record import ConnectRecord
+from odradek.connect.plugin.compatibility import Unsupported
 from odradek.connect.plugin.connector import SourceConnector, SourceOffset, SourcePartition
 from odradek.connect.plugin.errors import ConnectError
 
-# How often the slot follows while no table changes that is read.
-IDLE_MOVE_S: Final = 10.0
-# What a record of the snapshot says: whether there are more to come, its table, and its key as text.
+log = logging.getLogger("odradek.connect")
+
+T = TypeVar("T")
+
+# How often the slot advances while no captured table changes.
+IDLE_ADVANCE_S: Final = 10.0
+# The offset of a snapshot record: whether the snapshot is incomplete, the table, and the primary key as text.
 SNAPSHOT: Final = "snapshot"
 _TABLE: Final = "table"
-_KEY: Final = "key"
+_AFTER: Final = "after"
+# Earlier releases stored this instead of `after`. They sorted by the text of the key, in column order.
+_TEXT_ORDER_KEY: Final = "key"
+
+
+class _Position(NamedTuple):
+    """An event in the WAL: its transaction, the number of row changes up to it, and the number of truncations since the last of them."""
+
+    lsn_commit: int = 0
+    event: int = 0
+    truncation: int = 0
+
+    @classmethod
+    def of(cls, offset: SourceOffset) -> _Position:
+        return cls(*(int(offset.get(name, 0)) for name in cls._fields))
+
+    def as_offset(self) -> dict[str, int]:
+        return {"lsn_commit": self.lsn_commit, "event": self.event} | ({"truncation": self.truncation} if self.truncation else {})
 
 
 @final
 class PostgresChanges(SourceConnector[ChangesSettings]):
-    """One task, since a log has one order."""
+    """Runs one task, because the WAL has a single order."""
 
     aliases = ("io.debezium.connector.postgresql.PostgresConnector",)
-    inert: ClassVar[Mapping[str, str]] = INERT
+    ignored_settings: ClassVar[Mapping[str, str]] = IGNORED
+    unsupported_settings: ClassVar[Mapping[str, Unsupported]] = UNSUPPORTED
     goes_on_exactly = True
 
     @classmethod
     async def validate(cls, settings: ChangesSettings) -> Mapping[str, str]:
-        """What does not go with having each record once."""
-        if not settings.has_to_be_exact:
-            return {}
+        """Check patterns, masks, TLS files, and settings that conflict with exactly-once delivery."""
         problems = {}
-        if settings.snapshot_mode.lower() == "always":
+        try:
+            Selection(settings)
+            settings.tls.context()
+        except InvalidSelection as error:
+            problems[error.setting] = str(error)
+        except SettingError as error:
+            problems["database.sslmode"] = str(error)
+        if unknown := set(settings.skipped_operations) - {"c", "u", "d", "t", "none"}:
+            problems["skipped.operations"] = f"skipped.operations accepts c, u, d, t and none, but not {', '.join(sorted(unknown))}"
+        if settings.has_to_be_exact and settings.snapshot_mode.lower() == "always":
             problems["snapshot.mode"] = (
-                "with snapshot.mode=always all rows come again at each start, against exactly.once.support=required: use initial"
+                "snapshot.mode=always repeats all rows at each start, which exactly.once.support=required forbids: use initial"
             )
-        if settings.slot_drop_on_stop:
+        if settings.has_to_be_exact and settings.slot_drop_on_stop:
             problems["slot.drop.on.stop"] = (
-                "without its slot a task misses what happens while it rests, against exactly.once.support=required"
+                "slot.drop.on.stop=true loses the changes made while the task is stopped, which exactly.once.support=required forbids"
             )
         return problems
 
     async def open(self) -> None:
-        """Make publication and slot, unless they are there."""
+        """Create the publication and the slot if needed. Raises ConnectError if the slot was lost."""
+        # A cancelled poll leaves its thread running, and the next call must not share the connection with it.
+        self._lock = threading.Lock()
+        self._tables = Tables(self.settings)
         self._replication = Replication(self.settings)
         self._partition = {"server": self.settings.topic_prefix}
         stored = dict(await self.context.offset(self._partition) or {})
-        is_new = await self._in_thread(self._replication.prepare)
-        # Changes up to here are in their topics: the transaction by the place of its end, and a number in it.
-        self._passed = (int(stored.get("lsn_commit", 0)), int(stored.get("event", 0)))
-        self._emitted = self._stored = dict(stored)
-        self._tables: dict[int, TableRecords | None] = {}
-        self._moved_s = time.monotonic()
+        if await self._in_thread(lambda: self._prepare(stored)):
+            stored = {}
+        # Events up to this position are already in Kafka.
+        self._passed = _Position.of(stored)
+        self._emitted = self._stored = stored
+        self._has_emitted = False
+        self._builders: dict[int, TableRecords | None] = {}
+        self._advanced_s = time.monotonic()
         mode = self.settings.snapshot_mode.lower()
-        is_wanted = mode == "always" or (mode in ("initial", "when_needed") and (not stored or stored.get(SNAPSHOT) is True))
-        # A new slot knows nothing of what has changed since the rows were read.
-        self._reached: SourceOffset = {} if is_new or mode == "always" else stored
-        self._rows: Generator[list[ConnectRecord], None, None] | None = self._snapshot() if is_wanted else None
+        needs_snapshot = mode == "always" or (mode in ("initial", "when_needed") and (not stored or stored.get(SNAPSHOT) is True))
+        self._reached: SourceOffset = {} if mode == "always" else stored
+        self._rows = self._snapshot() if needs_snapshot else None
+
+    def _prepare(self, stored: SourceOffset) -> bool:
+        """Returns whether the stored offset must be discarded."""
+        settings, replication = self.settings, self._replication
+        replication.prepare_publication(self._tables.captured(replication.connection))
+        if replication.has_slot():
+            return False
+        mode = settings.snapshot_mode.lower()
+        restarts = mode in ("always", "when_needed") or (mode == "initial" and stored.get(SNAPSHOT) is True)
+        if stored and not restarts and not settings.slot_drop_on_stop:
+            raise ConnectError(
+                f"the replication slot {settings.slot_name} is missing or invalidated, so the changes since the stored offset are lost. "
+                "Set snapshot.mode=when_needed to take a new snapshot, or reset the connector's offsets."
+            )
+        if stored:
+            log.warning("the replication slot was lost and is recreated", extra={"slot": settings.slot_name, "new_snapshot": restarts})
+        replication.create_slot(is_pending=bool(stored) and restarts)
+        return restarts
 
     async def close(self) -> None:
-        """End the connection; the slot stays, and keeps the log."""
+        """Close the connections. The slot stays and retains the WAL."""
         if hasattr(self, "_replication"):
-            await asyncio.to_thread(self._replication.close)
+            await asyncio.to_thread(self._close)
+
+    def _close(self) -> None:
+        with self._lock:
+            if (rows := getattr(self, "_rows", None)) is not None:
+                rows.close()
+            self._replication.close()
 
     async def poll(self) -> Sequence[ConnectRecord]:
-        """Rows of the snapshot, and then changes."""
-        if self._rows is not None:
-            reading = self._rows
+        """The snapshot's rows, and then changes."""
+        if (reading := self._rows) is not None:
             try:
-                rows: list[ConnectRecord] | None = await self._in_thread(lambda: next(reading, None))
+                rows = await self._in_thread(lambda: next(reading, None))
             except Exception:
-                # A generator ends with its error, and what is left of the rows would never come.
+                # An error ends the generator, so the remaining rows need a new one.
                 self._rows = self._snapshot()
                 raise
             if rows is not None:
-                self._reached = rows[-1].source_offset or {}
+                self._reached, self._has_emitted = rows[-1].source_offset or {}, True
                 return rows
+            if not self._has_emitted:
+                await self._in_thread(self._replication.confirm_slot)  # an empty snapshot stores no offset
             self._rows = None
-        records: list[ConnectRecord] = await self._in_thread(self._changes)
+        records = await self._in_thread(self._changes)
         if not records:
-            await self._in_thread(self._follow_when_idle)
+            await self._in_thread(self._advance_when_idle)
             await asyncio.sleep(self.settings.poll_interval_ms / 1_000)
         return records
 
     async def on_stored(self, offsets: Sequence[tuple[SourcePartition, SourceOffset]]) -> None:
-        """Let the server forget what is safe."""
-        for _, offset in offsets:
-            self._stored = dict(offset)
-            if (lsn := int(offset.get("lsn_proc") or 0)) > 0:
-                await self._in_thread(lambda lsn=lsn: self._replication.move_slot(lsn))
+        """Advance the slot past the changes that are stored in Kafka."""
+        if offsets:
+            self._stored = dict(offsets[-1][1])
+            await self._in_thread(self._advance)
 
-    async def _in_thread(self, call: Any) -> Any:
-        try:
-            return await asyncio.to_thread(call)
-        except (sqlalchemy.exc.SQLAlchemyError, OSError) as error:
-            await asyncio.to_thread(self._replication.disconnect)
-            raise self._replication.as_connect_error(error) from error
+    def _advance(self) -> None:
+        if self._has_emitted:
+            self._replication.confirm_slot()
+        if (lsn := int(self._stored.get("lsn_proc") or 0)) > 0:
+            self._replication.advance_slot(lsn)
+
+    def _advance_when_idle(self) -> None:
+        """Advance the slot while only other tables fill the WAL, which the server would otherwise retain."""
+        if time.monotonic() - self._advanced_s >= IDLE_ADVANCE_S and self._emitted == self._stored:
+            self._advanced_s = time.monotonic()
+            self._replication.advance_slot(self._replication.read_until())
+
+    async def _in_thread(self, call: Callable[[], T]) -> T:
+        def locked() -> T:
+            with self._lock:
+                try:
+                    return call()
+                except (sqlalchemy.exc.SQLAlchemyError, OSError) as error:
+                    self._replication.disconnect()
+                    raise self._replication.as_connect_error(error) from error
+
+        return await asyncio.to_thread(locked)
 
     def _snapshot(self) -> Generator[list[ConnectRecord], None, None]:
-        """All rows behind `_reached`, a batch at a time. Only the last one says that this is done."""
+        """Batches of the rows past `_reached`. Each batch is held back until it is known whether it is the last."""
         held: list[ConnectRecord] = []
-        begun = tuple(self._reached.get(_TABLE, ()))
-        keys_of = {one: self._replication.keys(one.id) for one in self._replication.tables() if (one.schema, one.name) >= begun}
-        keyless = [f"{one.schema}.{one.name}" for one, keys in keys_of.items() if not keys]
-        if keyless and self.settings.has_to_be_exact:
-            raise ConnectError(
-                f"{', '.join(keyless)} has no primary key, so that its rows could come again if reading them is interrupted, "
-                "against exactly.once.support=required: add a key, leave it out with table.exclude.list, or set snapshot.mode=never"
-            )
-        for relation, keys in keys_of.items():
-            place = [relation.schema, relation.name]
-            table = TableRecords(self.settings, relation, keys)
-            names = [column.name for column in relation.columns if column.name in keys]
-            of_key = [index for index, column in enumerate(relation.columns) if column.name in keys]
-            after = self._reached.get(_KEY, ()) if tuple(place) == begun else ()
-            for rows in self._replication.rows(relation, names, after, self.settings.max_batch_size):
-                if held:
-                    yield held
-                now_ms = int(time.time() * 1_000)
-                held = [table.record("r", None, tuple(row), Origin(now_ms, "true"), now_ms) for row in rows]
-                for record, row in zip(held, rows, strict=True):
-                    record.source_partition = self._partition
-                    record.source_offset = {SNAPSHOT: True, _TABLE: place, _KEY: [row[one] for one in of_key]}
+        reached, connection = self._reached, self._replication.connection
+        started = list(reached.get(_TABLE, ()))
+        captured = [
+            one
+            for one in self._tables.captured(connection)
+            if one.position >= started and any(map(self._tables.selection.is_in_snapshot, one.lineages))
+        ]
+        if self.settings.has_to_be_exact:
+            _require_primary_keys([self._tables.snapshot_layout(connection, one) for one in captured])
+        for table in captured:
+            position = table.position
+            with self._replication.snapshot_connection() as connection:
+                layout = self._tables.snapshot_layout(connection, table)
+                builder = self._tables.records(connection, layout)
+                key_indexes = [list(layout.columns).index(name) for name in layout.primary_key if name in layout.columns]
+                after = _resume_key(reached, layout) if position == started else ()
+                for rows in self._tables.rows(connection, table, layout, after):
+                    if held:
+                        yield held
+                    now_ms = int(time.time() * 1_000)
+                    held = [builder.record("r", None, row, Origin(now_ms, "true"), now_ms) for row in rows]
+                    for record, row in zip(held, rows, strict=True):
+                        record.source_partition = self._partition
+                        record.source_offset = {SNAPSHOT: True, _TABLE: position, _AFTER: [row[index] for index in key_indexes]}
         if held:
-            held[-1].source_offset = {SNAPSHOT: False}
-            self._emitted = {SNAPSHOT: False}
+            held[-1].source_offset = self._emitted = {SNAPSHOT: False}
             yield held
 
     def _changes(self) -> list[ConnectRecord]:
         """The records of the next transactions."""
         records: list[ConnectRecord] = []
-        transaction, event, end_lsn = Begin(0, 0, 0), 0, int(self._emitted.get("lsn_proc") or 0)
+        transaction, position, end_lsn = Begin(0, 0, 0), _Position(), int(self._emitted.get("lsn_proc") or 0)
         for lsn, message in self._replication.changes(self.settings.max_batch_size):
             match message:
                 case Begin():
-                    transaction, event = message, 0
+                    transaction, position = message, _Position(message.commit_lsn)
                 case Relation():
-                    self._learn(message)
-                case Change():
-                    event += 1
-                    table = self._tables.get(message.relation_id)
-                    if table is None or (transaction.commit_lsn, event) <= self._passed:
+                    connection = self._replication.connection
+                    layout = self._tables.streaming_layout(connection, message)
+                    self._builders[message.id] = None if layout is None else self._tables.records(connection, layout)
+                case Change() | Truncate():
+                    previous = position
+                    if isinstance(message, Change):
+                        position = position._replace(event=position.event + 1, truncation=0)
+                    else:
+                        position = position._replace(truncation=position.truncation + 1)
+                    if position <= self._passed:
                         continue
-                    offset = {
-                        "lsn": lsn, "lsn_proc": end_lsn, "lsn_commit": transaction.commit_lsn, "event": event,
-                        "txId": transaction.transaction_id, "ts_usec": transaction.time_ms * 1_000,
-                    }  # fmt: skip
-                    made = self._records(table, message, Origin(transaction.time_ms, "false", transaction.transaction_id, lsn))
+                    offset = {"lsn": lsn, "lsn_proc": end_lsn, "txId": transaction.transaction_id, "ts_usec": transaction.time_ms * 1_000}
+                    made = self._records(message, Origin(transaction.time_ms, "false", transaction.transaction_id, lsn))
                     for record in made:
-                        record.source_partition, record.source_offset = self._partition, offset
+                        # Only an event's last record moves the offset past it. A crash must not skip the records that follow a delete.
+                        reached = position if record is made[-1] else previous
+                        record.source_partition, record.source_offset = self._partition, offset | reached.as_offset()
                     records += made
                 case Commit():
                     end_lsn = message.end_lsn
@@ -169,26 +253,45 @@ class PostgresChanges(SourceConnector[ChangesSettings]):
                         records[-1].source_offset = {**(records[-1].source_offset or {}), "lsn_proc": end_lsn}
         if records:
             self._emitted = dict(records[-1].source_offset or {})
-            # A new connection begins where the slot is, and would bring these again.
-            self._passed = (int(self._emitted["lsn_commit"]), int(self._emitted["event"]))
+            # A new connection starts at the slot's position and would return these events again.
+            self._passed = _Position.of(self._emitted)
         return records
 
-    def _learn(self, relation: Relation) -> None:
-        is_wanted = self._replication.is_wanted(relation.schema, relation.name)
-        self._tables[relation.id] = TableRecords(self.settings, relation, self._replication.keys(relation.id)) if is_wanted else None
-
-    def _records(self, table: TableRecords, change: Change, origin: Origin) -> list[ConnectRecord]:
+    def _records(self, event: Change | Truncate, origin: Origin) -> list[ConnectRecord]:
         now_ms = int(time.time() * 1_000)
-        if change.operation == "u" and table.key_has_changed(change.before, change.after):
-            gone, new = Change("d", change.relation_id, change.before, None), Change("c", change.relation_id, None, change.after)
-            return [*self._records(table, gone, origin), *self._records(table, new, origin)]
-        record = table.record(change.operation, change.before, change.after, origin, now_ms)
-        if change.operation != "d" or not self.settings.tombstones_on_delete or record.key is None:
-            return [record]
-        return [record, record.with_value(None)]
+        if isinstance(event, Truncate):
+            if "t" in self.settings.skipped_operations:
+                return []
+            # Truncating a partition does not empty the table whose topic receives its rows.
+            builders = [builder for one in event.relation_ids if (builder := self._builders.get(one)) and builder.table.id == one]
+            return [builder.record("t", None, None, origin, now_ms) for builder in builders]
+        table = self._builders.get(event.relation_id)
+        if table is None or event.operation in self.settings.skipped_operations:
+            return []
+        is_moved = table.key_has_changed(event.before, event.after)
+        if event.operation != "d" and not is_moved:
+            return [table.record(event.operation, event.before, event.after, origin, now_ms)]
+        records = [table.record("d", event.before, None, origin, now_ms)]
+        if self.settings.tombstones_on_delete and records[0].key is not None:
+            records.append(records[0].with_value(None))
+        if is_moved:
+            records.append(table.record("c", None, event.after, origin, now_ms))
+        return records
 
-    def _follow_when_idle(self) -> None:
-        """Have the slot move on, too, while other tables fill the log: the server keeps all of it until then."""
-        if time.monotonic() - self._moved_s >= IDLE_MOVE_S and self._emitted == self._stored:
-            self._moved_s = time.monotonic()
-            self._replication.move_slot(self._replication.read_until())
+
+def _require_primary_keys(layouts: Sequence[TableLayout]) -> None:
+    if keyless := [str(layout.target) for layout in layouts if not layout.primary_key]:
+        raise ConnectError(
+            f"{', '.join(keyless)} has no primary key, so an interrupted snapshot would repeat its rows, which "
+            "exactly.once.support=required forbids: add a key, skip the table with table.exclude.list, or set snapshot.mode=never"
+        )
+
+
+def _resume_key(offset: SourceOffset, layout: TableLayout) -> Sequence[str]:
+    """The key past which an interrupted snapshot resumes; empty to read the table from its start."""
+    key: Sequence[Any] = offset.get(_AFTER, ())
+    text_key_columns = [name for name, kind in layout.columns.items() if name in layout.primary_key and kind.name in ("text", "varchar")]
+    if _AFTER not in offset and text_key_columns == list(layout.primary_key):
+        # For any other key, the rows past an old offset are not a range of the index, and repeating rows is better than losing them.
+        key = offset.get(_TEXT_ORDER_KEY, ())
+    return key if len(key) == len(layout.primary_key) else ()

@@ -47,7 +47,7 @@ class RedisKeysSource(SourceConnector[RedisKeysSettings]):
     """One task; a key that is gone has the type `none`."""
 
     aliases = ("com.redis.kafka.connect.RedisKeysSourceConnector",)
-    inert: ClassVar[Mapping[str, str]] = {
+    ignored_settings: ClassVar[Mapping[str, str]] = {
         **INERT,
         "redis.keys.timeout": "the worker asks again by itself",
         "redis.keys.queue.capacity": "what has changed waits in the connection",

@@ -55,7 +55,7 @@ class RedisSink(SinkConnector[RedisSinkSettings]):
     """Topics into strings, hashes, streams, lists, sets, sorted sets, JSON documents and time series."""
 
     aliases = ("com.redis.kafka.connect.RedisSinkConnector", "com.redislabs.kafka.connect.RedisSinkConnector", CACHE_CLASS)
-    inert: ClassVar[Mapping[str, str]] = INERT
+    ignored_settings: ClassVar[Mapping[str, str]] = INERT
 
     @classmethod
     async def validate(cls, settings: RedisSinkSettings) -> Mapping[str, str]:

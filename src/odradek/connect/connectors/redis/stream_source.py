@@ -38,7 +38,7 @@ class RedisStreamSource(SourceConnector[RedisStreamSettings]):
     """One task; keys are the ids of entries, values have `id`, `stream` and `body`."""
 
     aliases = ("com.redis.kafka.connect.RedisStreamSourceConnector",)
-    inert: ClassVar[Mapping[str, str]] = {
+    ignored_settings: ClassVar[Mapping[str, str]] = {
         **INERT,
         "redis.stream.consumer.group": "how far the stream was read is kept with the offsets of Connect",
         "redis.stream.consumer.name": "see redis.stream.consumer.group",

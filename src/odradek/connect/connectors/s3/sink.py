@@ -51,7 +51,7 @@ class S3Sink(SinkConnector[S3Settings]):
     """Objects are written when enough records are there, or enough time has passed."""
 
     aliases = ("io.confluent.connect.s3.S3SinkConnector",)
-    inert: ClassVar[Mapping[str, str]] = INERT
+    ignored_settings: ClassVar[Mapping[str, str]] = INERT
 
     @classmethod
     async def validate(cls, settings: S3Settings) -> Mapping[str, str]:

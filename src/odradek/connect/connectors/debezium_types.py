@@ -1,0 +1,76 @@
+"""Debezium's semantic types, which the CDC source writes and the JDBC sink reads."""
+
+from __future__ import annotations
+
+import uuid
+from collections.abc import Mapping
+from decimal import Decimal
+from hashlib import md5
+from typing import Any, Final
+
+from odradek.connect.data.logical_types import as_logical, decimal_schema, unscaled_bytes
+from odradek.connect.data.schema import BYTES, FLOAT64, INT32, INT64, STRING, Schema, replace_schema, struct_of
+
+# Stands for a TOASTed value that an update did not change, and that is therefore not in the WAL.
+UNAVAILABLE_VALUE: Final = "__debezium_unavailable_value"
+
+
+def _named(schema: Schema, name: str) -> Schema:
+    return replace_schema(schema, name=f"io.debezium.{name}", version=1)
+
+
+DATE: Final = _named(INT32, "time.Date")
+TIME: Final = _named(INT32, "time.Time")
+MICRO_TIME: Final = _named(INT64, "time.MicroTime")
+TIMESTAMP: Final = _named(INT64, "time.Timestamp")
+MICRO_TIMESTAMP: Final = _named(INT64, "time.MicroTimestamp")
+ZONED_TIME: Final = _named(STRING, "time.ZonedTime")
+ZONED_TIMESTAMP: Final = _named(STRING, "time.ZonedTimestamp")
+MICRO_DURATION: Final = _named(INT64, "time.MicroDuration")
+INTERVAL: Final = _named(STRING, "time.Interval")
+JSON: Final = _named(STRING, "data.Json")
+XML: Final = _named(STRING, "data.Xml")
+UUID: Final = _named(STRING, "data.Uuid")
+LTREE: Final = _named(STRING, "data.Ltree")
+ENUM: Final = _named(STRING, "data.Enum")
+BITS: Final = _named(BYTES, "data.Bits")
+VARIABLE_SCALE_DECIMAL: Final = _named(struct_of({"scale": INT32, "value": BYTES}), "data.VariableScaleDecimal")
+POINT: Final = _named(
+    struct_of({"x": FLOAT64, "y": FLOAT64, "wkb": BYTES.as_optional(), "srid": INT32.as_optional()}), "data.geometry.Point"
+)
+
+# The unit of each integer type that counts time, in nanoseconds.
+_UNITS_NS: Final[Mapping[str | None, int]] = {
+    f"io.debezium.time.{name}": unit
+    for unit, names in (
+        (86_400 * 10**9, ("Date",)),
+        (10**6, ("Time", "Timestamp")),
+        (10**3, ("MicroTime", "MicroTimestamp", "MicroDuration")),
+        (1, ("NanoTime", "NanoTimestamp", "NanoDuration")),
+    )
+    for name in names
+}
+
+
+def unavailable_uuid(placeholder: str) -> str:
+    """The placeholder in an array of UUIDs."""
+    return str(uuid.UUID(bytes=md5(placeholder.encode(), usedforsecurity=False).digest(), version=3))
+
+
+def microseconds_of(value: Any, schema: Schema | None) -> int | None:
+    """A date, time, timestamp or duration of Debezium in microseconds; None for any other value."""
+    unit_ns = None if schema is None else _UNITS_NS.get(schema.name)
+    return None if unit_ns is None or not isinstance(value, int) else value * unit_ns // 1_000
+
+
+def variable_scale_struct(number: Decimal) -> dict[str, Any]:
+    """A `VariableScaleDecimal`. Raises DataError for NaN and infinity."""
+    exponent = number.as_tuple().exponent
+    scale = max(-exponent, 0) if isinstance(exponent, int) else 0
+    return {"scale": scale, "value": unscaled_bytes(number, scale)}
+
+
+def variable_scale_number(struct: Mapping[str, Any]) -> Decimal:
+    """The number in a `VariableScaleDecimal`."""
+    number: Decimal = as_logical(decimal_schema(struct["scale"]), struct["value"])
+    return number

@@ -1,0 +1,24 @@
+"""Validates the settings that the JDBC sink and source share."""
+
+from __future__ import annotations
+
+from odradek.base.errors import Misuse, SettingError
+from odradek.connect.connectors.jdbc.address import parse_address
+from odradek.connect.connectors.jdbc.connecting import tls_attempts
+from odradek.connect.connectors.jdbc.settings import DatabaseSettings
+from odradek.connect.connectors.jdbc.values import zone_named
+
+
+def connection_problems(settings: DatabaseSettings) -> dict[str, str]:
+    """Errors in the URL, the TLS files and the time zone, by setting name. It does not connect."""
+    problems = {}
+    try:
+        address = parse_address(settings.connection_url)
+        tls_attempts(address.driver, settings.tls_over(address.tls))
+    except (Misuse, SettingError) as error:
+        problems["connection.url"] = str(error)
+    try:
+        zone_named(settings.db_timezone)
+    except SettingError as error:
+        problems["db.timezone"] = str(error)
+    return problems

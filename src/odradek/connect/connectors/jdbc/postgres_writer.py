@@ -1,0 +1,175 @@
+"""Writes a batch of rows to PostgreSQL in one round trip.
+
+The rows travel as one JSON array. The server parses each value with the input function of its column, so every column type works and a
+value that does not fit is an error.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from datetime import date, datetime
+from decimal import Decimal
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, final
+
+from odradek.connect.connectors import debezium_types as debezium
+from odradek.connect.connectors.jdbc.column_schemas import UNCONSTRAINED_SCALE
+from odradek.connect.connectors.jdbc.values import ColumnValues, as_json, is_day_count, without_debezium_struct
+from odradek.connect.connectors.postgres import text_format
+from odradek.connect.connectors.postgres.column_types import ColumnType, TypeCatalog, table_columns
+from odradek.connect.connectors.postgres.text_format import DAY_US, quoted
+from odradek.connect.converters.json_text import json_text, parsed_json, with_quoted_floats
+from odradek.connect.data.errors import DataError
+from odradek.connect.data.logical_types import INFINITE_DATES, INFINITE_TIMESTAMPS
+from odradek.connect.data.schema import Schema
+
+if TYPE_CHECKING:
+    from sqlalchemy import Connection, Table
+
+_INFINITIES: Final = {number: text for table in (INFINITE_DATES, INFINITE_TIMESTAMPS) for text, number in table.items()}
+_JSON_TYPES: Final = ("json", "jsonb")
+
+
+class PostgresColumn(NamedTuple):
+    """`declaration` is the type in SQL."""
+
+    kind: ColumnType
+    declaration: str
+
+
+@final
+class PostgresWriter:
+    """Caches the column types of each table for as long as its `Table` is current."""
+
+    def __init__(self, values: ColumnValues) -> None:
+        self._values = values
+        self._types = TypeCatalog()
+        self._tables: dict[str, tuple[Table, dict[str, PostgresColumn]]] = {}
+
+    def columns(self, connection: Connection, table: Table) -> dict[str, PostgresColumn]:
+        """The columns by name."""
+        name = _name_of(table)
+        if name not in self._tables or self._tables[name][0] is not table:
+            columns = {
+                one.name: PostgresColumn(self._types.resolve(connection, one.type_id, one.modifier), one.declaration)
+                for one in table_columns(connection, name)
+            }
+            self._tables[name] = table, columns
+        return self._tables[name][1]
+
+    def execute(
+        self, connection: Connection, table: Table, mode: str, keys: Sequence[str], rest: Sequence[str], rows: Sequence[Mapping[str, Any]]
+    ) -> int:
+        """Insert, upsert, update or delete rows of `fitted` values; returns how many rows were affected."""
+        name, columns = _name_of(table), self.columns(connection, table)
+        declarations, new = [], {}
+        for column in (*keys, *rest):
+            kind, declaration = columns[column]
+            new[column] = f"new_rows.{quoted(column)}"
+            if (kind.element or kind).name in _JSON_TYPES:
+                # As text, a JSON null stays distinct from an SQL NULL.
+                new[column] = f"CAST({new[column]} AS {declaration})"
+                declaration = "text" if kind.element is None else "text[]"
+            declarations.append(f"{quoted(column)} {declaration}")
+        source = f"json_to_recordset(CAST(%s AS json)) AS new_rows ({', '.join(declarations)})"
+        where = " AND ".join(f"target.{quoted(key)} = {new[key]}" for key in keys)
+        if mode == "delete":
+            text = f"DELETE FROM {name} AS target USING {source} WHERE {where}"
+        elif mode == "update":
+            changes = ", ".join(f"{quoted(one)} = {new[one]}" for one in rest or keys)
+            text = f"UPDATE {name} AS target SET {changes} FROM {source} WHERE {where}"
+        else:
+            text = f"INSERT INTO {name} ({', '.join(map(quoted, new))}) SELECT {', '.join(new.values())} FROM {source}"
+        if mode == "upsert":
+            changes = ", ".join(f"{quoted(one)} = EXCLUDED.{quoted(one)}" for one in rest)
+            text += f" ON CONFLICT ({', '.join(map(quoted, keys))}) DO {f'UPDATE SET {changes}' if rest else 'NOTHING'}"
+        # The driver ignores a percent sign in a quoted name.
+        return connection.exec_driver_sql(text, (json_text(rows),)).rowcount
+
+    def fitted(self, value: Any, kind: ColumnType, schema: Schema | None) -> Any:
+        """A value as JSON that the column's input function takes. Raises DataError."""
+        try:
+            return self._fitted(value, kind, schema)
+        except (ValueError, TypeError, ArithmeticError) as error:
+            raise DataError(f"a column of type {kind.name} cannot hold {value!r:.80}: {error}") from error
+
+    def _fitted(self, value: Any, kind: ColumnType, schema: Schema | None) -> Any:
+        if value is None:
+            return None
+        value = without_debezium_struct(value, schema)
+        match kind.name, value:
+            case "array", list() if kind.element is not None:
+                # A nested list is a further dimension, unless the elements are JSON.
+                is_json = kind.element.name in _JSON_TYPES
+                return [
+                    self._fitted(one, kind if isinstance(one, list) and not is_json else kind.element, schema and schema.items)
+                    for one in value
+                ]
+            case "json" | "jsonb", _:
+                return as_json(value, has_schema=schema is not None)
+            case "date" | "timestamp" | "timestamptz", _:
+                return self._timestamp(value, kind.name, schema)
+            case "time" | "timetz" | "interval", int():
+                return _duration(value, kind.name, schema)
+            case "time" | "timetz", datetime():
+                return value.timetz().isoformat()
+            case "bit" | "varbit", bool():
+                return str(int(value))
+            case "bit", bytes():
+                return f"{int.from_bytes(value, 'little'):0{kind.modifier}b}"
+            case "bytea", str():
+                return f"\\x{value.encode().hex()}"
+            case "point", {"x": x, "y": y}:
+                return f"({x},{y})"
+            case "hstore", dict():
+                return text_format.hstore_text(value)
+            case "hstore", str() if value.startswith("{"):
+                return text_format.hstore_text(parsed_json(value.encode()))
+            case "numeric" | "money" | "int2" | "int4" | "int8" | "float4" | "float8", bytes():
+                raise ValueError("the converter has dropped the scale of this decimal; set decimal.handling.mode=string on the source")
+            case _, bytes():
+                return f"\\x{value.hex()}"
+            case _, Decimal():
+                return _decimal_text(value)
+            case _, float():
+                return with_quoted_floats(value)
+            case "text" | "varchar" | "bpchar", dict() | list():
+                return json_text(value)
+        return value
+
+    def _timestamp(self, value: Any, type_name: str, schema: Schema | None) -> str:
+        if type(value) is int and value in _INFINITIES and (abs(value) > 1 << 31 or type_name == "date"):
+            return _INFINITIES[value]
+        microseconds = debezium.microseconds_of(value, schema)
+        if microseconds is None and type_name == "date" and is_day_count(value, schema):
+            microseconds = value * DAY_US
+        if isinstance(value, str) and value in INFINITE_TIMESTAMPS:
+            return value
+        if isinstance(value, str) and value.startswith(("+", "-", "0000")):
+            microseconds = text_format.parse_timestamp(value)  # a year that Python does not have
+        if microseconds is not None:
+            return text_format.timestamp_text(microseconds)
+        found: date = self._values.converted(value, date if type_name == "date" else datetime, schema, has_zone=type_name == "timestamptz")
+        return found.isoformat()
+
+
+def _duration(value: int, type_name: str, schema: Schema | None) -> str:
+    microseconds = debezium.microseconds_of(value, schema)
+    if microseconds is None:
+        if type_name == "interval" and schema is None:
+            return str(value)  # seconds, as in SQL
+        raise ValueError("an integer needs one of Debezium's schemas, which specifies its unit")
+    if type_name != "interval":
+        return text_format.time_text(microseconds)
+    days, rest = divmod(abs(microseconds), DAY_US)
+    sign = "-" if microseconds < 0 else "+"
+    return f"{sign}{days} days {sign}{text_format.time_text(rest)}"
+
+
+def _decimal_text(number: Decimal) -> str:
+    text = f"{number:f}"
+    # The padding of an unconstrained numeric is not part of the value.
+    return text.rstrip("0").rstrip(".") if len(text.partition(".")[2]) == UNCONSTRAINED_SCALE else text
+
+
+def _name_of(table: Table) -> str:
+    return ".".join(quoted(part) for part in (table.schema, table.name) if part)

@@ -1,0 +1,1 @@
+"""What the CDC source and the JDBC connectors know about PostgreSQL: its types and their text formats."""

@@ -1,0 +1,94 @@
+"""Looks up column types in PostgreSQL's catalog and resolves domains and arrays. Every call blocks."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final, NamedTuple, final
+
+if TYPE_CHECKING:
+    from sqlalchemy import Connection
+
+# Types below this OID are built in and never change.
+_FIRST_USER_OID: Final = 16_384
+# A type modifier includes the size of the value's header.
+_HEADER_SIZE: Final = 4
+_TYPE: Final = """
+    SELECT typname, typtype, typbasetype::bigint, typtypmod, typndims, typelem::bigint,
+        typinput = 'array_in'::regproc AND typdelim = ',',
+        ARRAY(SELECT enumlabel::text FROM pg_enum WHERE enumtypid = t.oid ORDER BY enumsortorder)
+    FROM pg_type t WHERE oid = %s"""
+_COLUMNS: Final = """
+    SELECT attname, atttypid::bigint, atttypmod, attndims, NOT attnotnull, attgenerated <> '', format_type(atttypid, atttypmod)
+    FROM pg_attribute WHERE attrelid = CAST(%s AS regclass) AND attnum > 0 AND NOT attisdropped ORDER BY attnum"""
+
+
+@final
+@dataclass(frozen=True, slots=True)
+class ColumnType:
+    """A base type by its name in `pg_type`, or `enum`, or `array` with its `element`, or `other` for what is only handled as text."""
+
+    name: str
+    modifier: int = -1
+    element: ColumnType | None = None
+    labels: tuple[str, ...] = ()
+
+    @property
+    def digits(self) -> tuple[int, int] | None:
+        """The precision and scale of a `numeric`, or None if it is unconstrained. A negative scale becomes 0."""
+        if self.modifier < _HEADER_SIZE:
+            return None
+        packed = self.modifier - _HEADER_SIZE
+        precision, scale = packed >> 16, ((packed & 0x7FF) ^ 0x400) - 0x400
+        return precision - min(scale, 0), max(scale, 0)
+
+    @property
+    def length_max(self) -> int | None:
+        """The declared length of a `char` or `varchar`."""
+        return self.modifier - _HEADER_SIZE if self.name in ("bpchar", "varchar") and self.modifier > _HEADER_SIZE else None
+
+
+class TableColumn(NamedTuple):
+    """A row of `pg_attribute`. `declaration` is the type in SQL."""
+
+    name: str
+    type_id: int
+    modifier: int
+    dimensions: int
+    is_nullable: bool
+    is_generated: bool
+    declaration: str
+
+
+def table_columns(connection: Connection, table: int | str) -> list[TableColumn]:
+    """The current columns of a table, given by its OID or its quoted name."""
+    return [TableColumn(*row) for row in connection.exec_driver_sql(_COLUMNS, (str(table),))]
+
+
+@final
+class TypeCatalog:
+    """Caches the built-in types."""
+
+    def __init__(self) -> None:
+        self._built_in: dict[tuple[int, int], ColumnType] = {}
+
+    def resolve(self, connection: Connection, type_id: int, modifier: int, dimensions: int = 0) -> ColumnType:
+        """A type that has been dropped, and an array that is declared with several dimensions, are `other`."""
+        if dimensions > 1:
+            return ColumnType("other")
+        found = self._built_in.get((type_id, modifier)) or self._look_up(connection, type_id, modifier)
+        if type_id < _FIRST_USER_OID:
+            self._built_in[type_id, modifier] = found
+        return found
+
+    def _look_up(self, connection: Connection, type_id: int, modifier: int) -> ColumnType:
+        row = connection.exec_driver_sql(_TYPE, (type_id,)).first()
+        if row is None:
+            return ColumnType("other")
+        name, kind, base_id, base_modifier, base_dimensions, element_id, is_array, labels = row
+        if kind == "d":
+            return self.resolve(connection, base_id, base_modifier, base_dimensions)
+        if kind == "e":
+            return ColumnType("enum", labels=tuple(labels))
+        if is_array:
+            return ColumnType("array", element=self.resolve(connection, element_id, modifier))
+        return ColumnType(name if kind == "b" else "other", modifier)

@@ -1,0 +1,132 @@
+"""Reads table definitions and snapshot rows from PostgreSQL. Every call blocks."""
+
+from __future__ import annotations
+
+from collections.abc import Generator, Sequence
+from typing import TYPE_CHECKING, Final, NamedTuple, final
+
+from odradek.connect.connectors.postgres.column_types import TypeCatalog, table_columns
+from odradek.connect.connectors.postgres.text_format import quoted
+from odradek.connect.connectors.postgres_changes.column_values import ColumnReaders
+from odradek.connect.connectors.postgres_changes.envelope import TableLayout, TableRecords
+from odradek.connect.connectors.postgres_changes.pgoutput import Relation
+from odradek.connect.connectors.postgres_changes.selection import Selection, Table
+from odradek.connect.connectors.postgres_changes.settings import ChangesSettings
+
+if TYPE_CHECKING:
+    from sqlalchemy import Connection
+
+# Each table that stores rows, followed by its partitioned ancestors.
+_LINEAGES: Final = """
+    SELECT t.oid::bigint, c.oid::bigint, n.nspname, c.relname FROM pg_class t
+    LEFT JOIN LATERAL pg_partition_ancestors(t.oid) WITH ORDINALITY a (relid, depth) ON TRUE
+    JOIN pg_class c ON c.oid = coalesce(a.relid::oid, t.oid) JOIN pg_namespace n ON n.oid = c.relnamespace
+    WHERE t.relkind = 'r' AND t.relpersistence <> 't' AND n.nspname NOT IN ('pg_catalog', 'information_schema') ORDER BY 1, a.depth"""
+_ANCESTORS: Final = """
+    SELECT c.oid::bigint, n.nspname, c.relname FROM pg_partition_ancestors(CAST(%s AS regclass)) WITH ORDINALITY a (relid, depth)
+    JOIN pg_class c ON c.oid = a.relid JOIN pg_namespace n ON n.oid = c.relnamespace WHERE a.depth > 1 ORDER BY a.depth"""
+_PRIMARY_KEY: Final = """
+    SELECT a.attname FROM pg_index i, unnest(i.indkey::int2[]) WITH ORDINALITY k (attnum, position), pg_attribute a
+    WHERE i.indrelid = %s AND i.indisprimary AND k.position <= i.indnkeyatts AND a.attrelid = i.indrelid AND a.attnum = k.attnum
+    ORDER BY k.position"""
+
+
+class CapturedTable(NamedTuple):
+    """A table with a topic. `lineages` are those of the tables that store its rows: itself, or its captured partitions."""
+
+    table: Table
+    lineages: list[list[Table]]
+
+    @property
+    def position(self) -> list[str]:
+        """Orders the tables of a snapshot. A partition sorts after its root, which is all that older offsets name."""
+        root = self.lineages[0][-1]
+        return [root.schema, root.name, *(() if root == self.table else (self.table.schema, self.table.name))]
+
+
+@final
+class Tables:
+    """The captured tables of one connector."""
+
+    def __init__(self, settings: ChangesSettings) -> None:
+        """Raises SettingError if a pattern or a mask is invalid."""
+        self._settings = settings
+        self.selection = Selection(settings)
+        self._types = TypeCatalog()
+
+    def captured(self, connection: Connection) -> list[CapturedTable]:
+        """The tables that exist now, in snapshot order."""
+        lineages: dict[int, list[Table]] = {}
+        for leaf_id, *table in connection.exec_driver_sql(_LINEAGES):
+            lineages.setdefault(leaf_id, []).append(Table(*table))
+        found: dict[Table, CapturedTable] = {}
+        for lineage in lineages.values():
+            if (target := self.selection.target(lineage)) is not None:
+                found.setdefault(target, CapturedTable(target, [])).lineages.append(lineage)
+        return sorted(found.values(), key=lambda one: one.position)
+
+    def snapshot_layout(self, connection: Connection, captured: CapturedTable) -> TableLayout:
+        """The current columns, without generated ones, which pgoutput does not send."""
+        table = captured.table
+        columns = {
+            one.name: self._types.resolve(connection, one.type_id, one.modifier, one.dimensions)
+            for one in table_columns(connection, table.id)
+            if not one.is_generated
+        }
+        # A column rule for any of the partitions applies to the whole table.
+        lineage = list(dict.fromkeys(one for lineage in captured.lineages for one in lineage))
+        return TableLayout(table, lineage, columns, list(columns), _primary_key(connection, table.id))
+
+    def streaming_layout(self, connection: Connection, relation: Relation) -> TableLayout | None:
+        """The columns at the time of a change; None if the table is not captured."""
+        ancestors = connection.exec_driver_sql(_ANCESTORS, (str(relation.id),))
+        lineage = [Table(relation.id, relation.schema, relation.name), *(Table(*row) for row in ancestors)]
+        target = self.selection.target(lineage)
+        if target is None:
+            return None
+        dimensions = {one.name: one.dimensions for one in table_columns(connection, target.id)}
+        columns = {
+            one.name: self._types.resolve(connection, one.type_id, one.modifier, dimensions.get(one.name, 0)) for one in relation.columns
+        }
+        is_partition = target.id != relation.id
+        # The WAL has the key as it was at the time of the change; the table may have been altered or dropped since.
+        key = _primary_key(connection, target.id) if is_partition or relation.primary_key is None else relation.primary_key
+        return TableLayout(target, lineage, columns, list(dimensions if is_partition else columns), key)
+
+    def records(self, connection: Connection, layout: TableLayout) -> TableRecords:
+        """The builder of a table's records. Raises ConnectError if a mask cannot be applied."""
+        money_scale = connection.exec_driver_sql("SELECT scale(1::money::numeric)").scalar_one()
+        return TableRecords(self._settings, self.selection, ColumnReaders(self._settings, money_scale), layout)
+
+    def rows(
+        self, connection: Connection, captured: CapturedTable, layout: TableLayout, after: Sequence[str]
+    ) -> Generator[list[tuple[str | None, ...]], None, None]:
+        """Batches of rows as text, in primary key order, starting past the key `after`."""
+        needed = {*layout.primary_key, *self.selection.key_columns(layout.lineage, layout.columns)}
+        # `concat` calls the type's output function, as pgoutput does; a cast to text differs for char, inet and boolean.
+        # Excluded columns are not selected, so the user needs no privilege on them.
+        columns = [
+            f"CASE WHEN num_nulls(t.{quoted(name)}) = 0 THEN concat(t.{quoted(name)}) END"
+            if name in needed or self.selection.has_column(layout.lineage, name)
+            else "NULL"
+            for name in layout.columns
+        ]
+        leaf_ids = [lineage[0].id for lineage in captured.lineages]
+        # The filter omits partitions that are not captured, and tables that inherit from this one.
+        text = (
+            f"SELECT {', '.join(columns) or 'NULL'} FROM {quoted(captured.table.schema)}.{quoted(captured.table.name)} t "
+            f"WHERE t.tableoid IN ({', '.join(map(str, leaf_ids))})"
+        )
+        # The qualified names refer to the columns and not to their text, so the order matches the comparison below.
+        order = ", ".join(f"t.{quoted(name)}" for name in layout.primary_key)
+        if after:
+            text += f" AND ({order}) > ({', '.join(['%s'] * len(after))})"
+        if order:
+            text += f" ORDER BY {order}"
+        result = connection.execution_options(stream_results=True).exec_driver_sql(text, tuple(after))
+        for rows in result.partitions(self._settings.max_batch_size):
+            yield [tuple(row) for row in rows]
+
+
+def _primary_key(connection: Connection, table_id: int) -> list[str]:
+    return list(connection.exec_driver_sql(_PRIMARY_KEY, (table_id,)).scalars())

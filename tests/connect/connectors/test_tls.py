@@ -1,0 +1,99 @@
+"""The TLS modes mean what libpq's `sslmode` does, against a PostgreSQL server with a certificate from a private CA."""
+
+from __future__ import annotations
+
+import os
+import time
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from odradek.base.errors import Misuse
+from odradek.connect.connectors.jdbc.address import parse_address
+from odradek.connect.connectors.jdbc.database import Database
+from odradek.connect.connectors.postgres_changes.source import PostgresChanges
+from odradek.connect.plugin.errors import ConnectError
+from odradek.connect.plugin.harness import try_source
+from tests.support.certificates import Authority
+from tests.support.database_server import DatabaseServer, missing_reason
+
+pytestmark = [pytest.mark.processes, pytest.mark.timeout(240)]
+
+
+def is_encrypted(url):
+    with closing(Database(url, None, None)) as database, database.engine.connect() as connection:
+        return connection.exec_driver_sql("SELECT ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()").scalar()
+
+
+@pytest.fixture(scope="module")
+def server(tmp_path_factory):
+    """Its certificate is for another host than 127.0.0.1. `ca` has signed it, and `other_ca` has not."""
+    if reason := missing_reason("postgresql"):
+        pytest.skip(reason)
+    folder, authority = tmp_path_factory.mktemp("tls"), Authority()
+    with DatabaseServer("postgresql") as server, closing(Database(server.jdbc_url, None, None)) as database:
+        server.files = {"ca": authority.write(folder / "ca.pem"), "other_ca": Authority().write(folder / "other.pem")}
+        with pytest.raises(ConnectError, match="does not support TLS"):
+            is_encrypted(f"{server.jdbc_url}&sslmode=require")
+        with database.engine.connect().execution_options(isolation_level="AUTOCOMMIT") as connection:
+            data = Path(connection.exec_driver_sql("SHOW data_directory").scalar())
+            pem = authority.issue(host="127.0.0.2").pem()
+            for name in ("server.crt", "server.key"):
+                (data / name).write_text(pem)
+                (data / name).chmod(0o600)
+                os.chown(data / name, data.stat().st_uid, data.stat().st_gid)
+            connection.exec_driver_sql("ALTER SYSTEM SET ssl = on")
+            connection.exec_driver_sql("SELECT pg_reload_conf()")
+            connection.exec_driver_sql("CREATE TABLE orders AS SELECT 1 AS id")
+        while not is_encrypted(server.jdbc_url):
+            time.sleep(0.05)
+        yield server
+
+
+@pytest.mark.parametrize(
+    ("options", "outcome"),
+    [
+        ("sslmode=disable", False),
+        ("sslmode=allow", False),
+        ("sslmode=prefer&sslrootcert={other_ca}", True),
+        ("sslmode=require&ApplicationName=connect&connectTimeout=10", True),
+        ("sslmode=require&sslrootcert={other_ca}", "certificate"),
+        ("sslmode=verify-ca&sslrootcert={ca}", True),
+        ("sslmode=verify-ca", "certificate"),
+        ("sslmode=verify-full&sslrootcert={ca}", "mismatch"),
+        ("ssl=true&sslrootcert={ca}", "mismatch"),
+    ],
+)
+def test_url_selects_the_mode(server, options, outcome):
+    url = f"{server.jdbc_url}&{options.format(**server.files)}"
+    if isinstance(outcome, bool):
+        assert is_encrypted(url) is outcome
+    else:
+        with pytest.raises(ConnectError, match=outcome):
+            is_encrypted(url)
+
+
+def test_cdc_takes_the_settings_of_debezium_and_the_shared_ones(server):
+    config = {
+        "database.hostname": "127.0.0.1", "database.port": str(server.port), "database.user": server.user, "database.dbname": "postgres",
+        "topic.prefix": "shop",
+    }  # fmt: skip
+    debezium = {"database.sslmode": "verify-ca", "database.sslrootcert": server.files["ca"]}
+    assert len(try_source(PostgresChanges, config | debezium, count=1).records) == 1
+    with pytest.raises(ConnectError, match=r"verify-full.*mismatch"):
+        try_source(PostgresChanges, config | {"tls.ca.file": server.files["ca"]}, count=1)
+
+
+@pytest.mark.parametrize(
+    ("options", "mode"),
+    [("sslMode=VERIFY_IDENTITY", "verify-full"), ("sslMode=REQUIRED", "require"), ("useSSL=true&verifyServerCertificate=false", "require")],
+)
+def test_mysql_modes_map_to_those_of_libpq(options, mode):
+    assert parse_address(f"jdbc:mysql://127.0.0.1/shop?{options}").tls.mode == mode
+
+
+@pytest.mark.parametrize("options", ["sslmode=verify", "trustCertificateKeyStoreUrl=file:x"])
+def test_url_is_rejected_when_a_tls_option_cannot_be_applied(options):
+    with pytest.raises(Misuse):
+        parse_address(f"jdbc:mysql://127.0.0.1/shop?{options}")
