@@ -48,9 +48,14 @@ class Operator:
 
 
 @pytest.fixture(scope="module")
-def operator():
+def cluster():
     with KafkaCluster(3) as cluster:
-        yield Operator(cluster.bootstrap)
+        yield cluster
+
+
+@pytest.fixture
+def operator(cluster):
+    return Operator(cluster.bootstrap)
 
 
 @pytest.fixture(autouse=True)
@@ -114,6 +119,20 @@ def test_layout_has_the_target_of_an_ongoing_move_and_never_the_union_of_one_tha
     assert operator(lambda admin: replicas(admin, ongoing, {}, {}, {})) == (1, 2)
 
 
+def test_drain_cancels_an_ongoing_move_to_the_broker(operator, cluster):
+    operator.create("arriving", [1, 2])
+    cluster.nodes[3].stop()
+    try:
+        operator(lambda admin: admin.reassign_replicas({TopicPartition("arriving", 0): [1, 3]})).all()
+        while operator.replicas("arriving") != [{1, 2, 3}]:
+            time.sleep(0.1)
+
+        assert operator.drain() == ExitCode.DONE
+        assert operator.replicas("arriving") == [{1, 2}]
+    finally:
+        cluster.nodes[3].start()
+
+
 def test_drain_fails_rather_than_use_a_cordoned_broker(operator, capsys):
     operator.create("kept", [1, 3])
     operator(lambda admin: admin.alter_broker_settings([2], {"cordoned.log.dirs": "*"})).all()
@@ -123,3 +142,8 @@ def test_drain_fails_rather_than_use_a_cordoned_broker(operator, capsys):
     assert operator.drain() == ExitCode.REFUSED
     assert "cordoned brokers take no new replicas: 2" in capsys.readouterr().err
     assert operator.replicas("kept") == [{1, 3}]
+
+    operator(lambda admin: admin.alter_broker_settings([2], {"cordoned.log.dirs": None})).all()
+    while operator(replica_layout).brokers.cordoned:
+        time.sleep(0.1)
+    assert operator.drain() == ExitCode.DONE

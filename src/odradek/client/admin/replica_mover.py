@@ -12,12 +12,13 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 
 from odradek.balancer.moves import Move
+from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.core.move_progress import MoveProgress, MovesUnderWay
 from odradek.client.admin.core.replica_calls import Replica
 from odradek.client.admin.core.replication_throttle import RATE_NAMES, limited_replicas
 from odradek.client.connection.core.cluster import NO_LEADER, Cluster
-from odradek.client.errors import ClientError
+from odradek.client.errors import ClientError, Refused
 
 if TYPE_CHECKING:
     from odradek.client.admin.admin_client import AdminClient
@@ -74,7 +75,9 @@ async def move_replicas(
     while True:
         begun = under_way.begin()
         if begun:
-            under_way.refuse((await admin.reassign_replicas({partition: move.after for partition, move in begun.items()})).refused)
+            under_way.refuse(await _cancel_superseded(admin, begun))
+            targets = {partition: move.after for partition, move in begun.items() if partition in under_way.moving}
+            under_way.refuse((await admin.reassign_replicas(targets)).refused)
         topics = {partition.topic for partition in under_way.moving}
         under_way.take_view(await admin.describe_topics(topics), await admin.reassignments())
         copied = await replica_sizes(
@@ -87,3 +90,21 @@ async def move_replicas(
             return under_way.refused
         await asyncio.sleep(pause_s)
         pause_s = min(pause_s * 2, PAUSE_S_MAX)
+
+
+async def _cancel_superseded(admin: AdminClient, moves: Mapping[TopicPartition, Move]) -> dict[TopicPartition, ClientError]:
+    """Cancel the ongoing reassignments that add a replica which `moves` do not want. Returns those that could not be cancelled.
+
+    If a new reassignment adds no replica itself, Kafka's controller keeps the adding replicas of the old one and waits for them forever.
+    """
+    superseded = [
+        partition
+        for partition, ongoing in (await admin.reassignments()).items()
+        if partition in moves and not set(ongoing.adding_ids) <= set(moves[partition].after)
+    ]
+    refused = (await admin.reassign_replicas(dict.fromkeys(superseded))).refused
+    return {
+        partition: error
+        for partition, error in refused.items()
+        if not (isinstance(error, Refused) and error.code == ErrorCode.NO_REASSIGNMENT_IN_PROGRESS)
+    }
