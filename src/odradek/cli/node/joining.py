@@ -7,7 +7,8 @@ is an observer of the quorum until `quorum_growth` promotes it.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final, TypeVar
@@ -18,6 +19,7 @@ from odradek.cli.common.chosen_cluster import connector_with
 from odradek.cli.common.cluster_command import CLIENT_ID
 from odradek.cli.node.local_cluster import replication_properties
 from odradek.cli.node.node_id_claim import claim_node_id, release_node_id, taken_node_ids
+from odradek.cli.node.replication_growth import prepare_for_third_node
 from odradek.cli.problems import CommandFailed
 from odradek.client.admin.admin_client import AdminClient, connected
 from odradek.client.admin.core.cluster_calls import ClusterListing, QuorumDescription
@@ -101,6 +103,12 @@ def join(addresses: Sequence[Address], directory: Path, login: Mapping[str, str]
 def abandon(addresses: Sequence[Address], login: Mapping[str, str], node_id: int) -> None:
     """Release the id that `join` reserved for a node that cannot start."""
     _on_cluster(addresses, login, lambda admin: release_node_id(admin, node_id))
+
+
+def prepare(addresses: Sequence[Address], login: Mapping[str, str], automatic_names: Collection[str]) -> None:
+    """Prepare the cluster for a new node that is about to start. A failure is harmless, because the node tries again once it serves."""
+    with suppress(CommandFailed):
+        _on_cluster(addresses, login, lambda admin: prepare_for_third_node(admin, automatic_names))
 
 
 def _on_cluster(addresses: Sequence[Address], login: Mapping[str, str], work: Callable[[AdminClient], Awaitable[T]]) -> T:

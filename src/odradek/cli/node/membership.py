@@ -7,8 +7,9 @@ the same member.
 from __future__ import annotations
 
 import argparse
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
@@ -37,6 +38,8 @@ class Membership:
     cluster_id: str | None = None
     # Releases the node id that was reserved for this node, if one was.
     release: Callable[[], None] | None = None
+    # Prepares the cluster for a new node, given the replication settings that follow the cluster's size.
+    prepare: Callable[[Collection[str]], None] | None = None
 
     @contextmanager
     def released_on_failure(self) -> Iterator[None]:
@@ -73,7 +76,7 @@ def membership_of(options: argparse.Namespace, file: Mapping[str, str], assignme
         )
     # Loads a client, which a node that starts alone does not need.
     from odradek.broker.authentication.own_clients import own_client_settings
-    from odradek.cli.node.joining import abandon, join, member_properties
+    from odradek.cli.node.joining import abandon, join, member_properties, prepare
 
     if is_secured(planned, directory, is_asked=options.secure):
         check_folder_of_member(directory)
@@ -82,8 +85,10 @@ def membership_of(options: argparse.Namespace, file: Mapping[str, str], assignme
     # A node that replaces a lost one is given that node's id.
     chosen = {name: value for name, value in {**file, **assignments}.items() if name == NODE_ID.name}
     found = join(options.join, directory, login, needs_id=not chosen)
-    release = partial(abandon, options.join, login, found.node_id) if found.is_claimed else None
-    return Membership(directory, member_properties(found) | chosen, found.cluster_id, release)
+    membership = Membership(directory, member_properties(found) | chosen, found.cluster_id)
+    if not found.is_claimed:
+        return membership
+    return replace(membership, release=partial(abandon, options.join, login, found.node_id), prepare=partial(prepare, options.join, login))
 
 
 def cluster_addresses(text: str) -> Sequence[Address]:

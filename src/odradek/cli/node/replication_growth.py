@@ -44,6 +44,22 @@ async def raise_replication(admin: AdminClient, automatic_names: Collection[str]
         log.warning("could not raise the replication of the grown cluster; see odradek cluster status", extra={"reason": str(error)})
 
 
+async def prepare_for_third_node(admin: AdminClient, automatic_names: Collection[str]) -> None:
+    """Raise the minimum ISR just before a third node starts, so that it applies as soon as clients see three brokers.
+
+    If internal topics exist, they are expanded first, and `raise_replication` does this afterwards.
+
+    Raises:
+        ClientError: a request failed.
+    """
+    serving = [broker for broker in (await admin.describe_cluster()).brokers.values() if not broker.is_fenced]
+    if MIN_ISR_NAME not in automatic_names or len(serving) != FULL_REPLICATION_FACTOR - 1:
+        return
+    is_small = len((await admin.describe_quorum()).voters) < FULL_REPLICATION_FACTOR
+    if is_small and INTERNAL_TOPIC_SETTINGS.keys().isdisjoint((await admin.describe_topics(None)).topics):
+        await _raise_min_isr(admin, [Resource(ResourceType.BROKER, CLUSTER_DEFAULT)])
+
+
 async def _await_brokers(admin: AdminClient) -> None:
     """Wait until three brokers serve, however long their log recovery takes."""
     while sum(not broker.is_fenced for broker in (await admin.describe_cluster()).brokers.values()) < FULL_REPLICATION_FACTOR:

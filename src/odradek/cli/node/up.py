@@ -40,6 +40,7 @@ from odradek.cli.node.run import (
 from odradek.cli.node.secured_node import how_clients_connect, is_secured, secured
 from odradek.cli.node.security_folder import SecurityFolder
 from odradek.cli.problems import CommandFailed, ExitCode
+from odradek.config.broker.own_settings import AUTOMATIC_REPLICATION_SETTINGS
 from odradek.config.broker.precedence import log_directories
 from odradek.config.broker.settings_file import load_broker_settings
 from odradek.config.properties_file import PropertiesFile
@@ -93,6 +94,8 @@ def run(options: argparse.Namespace) -> int:
         format_if_empty(settings, joined=membership.cluster_id)
     if membership.cluster_id is not None:
         membership.remember()
+    if membership.prepare is not None:
+        membership.prepare(settings[AUTOMATIC_REPLICATION_SETTINGS])
     if wants_registry(options) or wants_connect(options):
         from odradek.cli.node.up_companions import run_with_companions
 
