@@ -1,10 +1,9 @@
-"""Modules that are loaded when they are first used, though others import them at their start.
+"""Defers loading a module until its first use, even though other modules import it at the top.
 
-asyncio imports all of OpenSSL for connections that most nodes never make, and shutil codecs for archives that nobody packs: megabytes of
-memory, and a part of every start. `put_off` has such a module wait, as `lazy import` will in Python 3.15 (PEP 810): whoever imports it gets
-the module itself, still empty, and the first look for something in it fills it.
+asyncio imports OpenSSL, and shutil imports compression codecs. Most nodes use neither, and they cost megabytes and start time. After
+`put_off`, an importer gets an empty module that loads itself on the first attribute access, like a lazy import in PEP 810.
 
-`importlib.util.LazyLoader` does so too, but in Python 3.11.7 a second thread that looks meanwhile finds half a module.
+`importlib.util.LazyLoader` does the same, but in Python 3.11.7 a second thread can see a half-loaded module.
 """
 
 from __future__ import annotations
@@ -17,12 +16,12 @@ from threading import RLock
 from types import ModuleType
 from typing import Final
 
-# What a process gets with asyncio, shutil and a table of names for digests, and needs for TLS, passwords and archives alone.
+# Imported indirectly, but needed only for TLS, passwords and archives.
 PASSWORD_MODULES: Final = ("hashlib", "hmac", "secrets")
 SELDOM_USED: Final = (*PASSWORD_MODULES, "ssl", "bz2", "lzma")
-# It names exceptions of `ssl` when it is loaded. asyncio uses it for connections with TLS, through its name as a module.
+# This module reads exception classes from `ssl` when it loads. asyncio accesses it only for TLS connections.
 ASYNCIO_TLS: Final = "asyncio.sslproto"
-# What a controller decides only when somebody asks for it. The requests and responses of each come with it.
+# Controller operations that run only on request. Each also imports its request and response classes.
 SELDOM_DECIDED: Final = tuple(
     f"odradek.controller.{name}"
     for name in (
@@ -38,24 +37,24 @@ SELDOM_DECIDED: Final = tuple(
         "topic_deletion",
     )
 )
-# What a node will need sooner or later, and its start does not. One with many clients loads it ahead (`broker.late_imports`).
+# Modules that a node needs eventually but not for its start. A node with many clients preloads them (`broker.late_imports`).
 NOT_FOR_START: Final = ("tokenize", "shutil", "datetime", *SELDOM_DECIDED, "odradek.raft.describe")
 
 _loading: Final = RLock()
 
 
 class LaterModule(ModuleType):
-    """A module that is not loaded yet. When it is, it becomes an ordinary one."""
+    """A module that is not loaded yet. Loading turns it into an ordinary module."""
 
     def __getattr__(self, name: str) -> object:
-        """Called for what is not there yet. While another thread loads the module, this one waits."""
+        """Load the module. If another thread is loading it, wait for that."""
         _load(self)
-        # Raises AttributeError where the whole module has nothing of this name.
+        # Raises AttributeError if the loaded module lacks the name too.
         return ModuleType.__getattribute__(self, name)
 
 
 class LoadingModule(ModuleType):
-    """A module that is being loaded. What it does not have yet, its own thread must not wait for."""
+    """A module that is being loaded. The lock is reentrant, so the loading thread does not wait for itself."""
 
     def __getattr__(self, name: str) -> object:
         with _loading:
@@ -74,22 +73,22 @@ def _load(module: ModuleType) -> None:
         try:
             spec.loader.exec_module(module)
         except BaseException:
-            # Whoever looks next tries again, and is told the same.
+            # The next access retries and gets the same error.
             module.__class__ = LaterModule
             raise
         module.__class__ = ModuleType
 
 
 def load_now(*names: str) -> None:
-    """Load modules that will be needed, and may have been put off."""
+    """Load modules that may have been deferred."""
     for name in names:
         _load(import_module(name))
 
 
 def put_off(*names: str) -> None:
-    """Have these modules loaded at their first use, if they are not loaded already and this Python has them.
+    """Defer these modules until their first use. Modules that are already loaded or do not exist are skipped.
 
-    A package is imported right away when one of its modules is put off.
+    Deferring a submodule imports its package immediately.
     """
     for name in names:
         if name in sys.modules:
@@ -97,7 +96,7 @@ def put_off(*names: str) -> None:
         package, _, child = name.rpartition(".")
         path = None
         if package:
-            # Not by `find_spec(name)`, which imports the package, and with it the module.
+            # `find_spec(name)` would import the package, and the package would import the module.
             found = find_spec(package)
             path = found.submodule_search_locations if found is not None else None
         spec = PathFinder.find_spec(name, path)
