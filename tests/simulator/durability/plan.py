@@ -1,7 +1,8 @@
 """What one seed of the durability scenario consists of: the cluster's shape, its topics, and the events that can occur.
 
 Each seed enables only a random subset of the events (swarm testing). Faults that need a long sequence of a few kinds of events are then
-far more likely than if every seed drew from all kinds.
+far more likely than if every seed drew from all kinds. A theme favours events and topics that interact; the order of the events, their
+targets and their timing are always random.
 """
 
 from __future__ import annotations
@@ -37,11 +38,11 @@ class Event(Enum):
     ADD_PARTITIONS = "partitions added"
 
 
-# The relative frequency of the events that every seed has.
-BASIC_WEIGHTS: Mapping[Event, float] = {Event.WRITE: 4, Event.START: 6, Event.STOP: 3, Event.RECOVER: 0.3}
-OPTIONAL_RATIO = 0.35
+# The relative frequency of each event is one of these. Every seed has the basic events.
+BASIC_WEIGHTS: Mapping[Event, tuple[float, ...]] = {Event.WRITE: (2, 4), Event.START: (6,), Event.STOP: (3, 6), Event.RECOVER: (0.3,)}
 OPTIONAL_WEIGHTS = (1, 2, 4)
 
+STEADY_PAUSE_MS = 600
 RETENTION_MS = "1500"
 # The topic configs that a run starts with, and that `Event.ALTER_TOPIC` switches between.
 POLICIES: tuple[Mapping[str, str], ...] = (
@@ -71,6 +72,36 @@ SHAPES: Mapping[Shape, int] = {Shape(3, True): 4, Shape(4, True): 3, Shape(3, Fa
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Theme:
+    """The probabilities with which a plan is drawn."""
+
+    name: str
+    favoured: frozenset[Event] = frozenset()
+    favoured_ratio: float = 0.4
+    other_events_ratio: float = 0.05
+    remote_store_ratio: float = 0.0
+    unclean_ratio: float = 0.1
+    steady_writer_ratio: float = 0.3
+
+
+THEMES = (
+    Theme(name="everything", other_events_ratio=0.35, remote_store_ratio=0.3, unclean_ratio=0.35),
+    Theme(
+        name="lost disks",
+        favoured=frozenset({Event.KILL, Event.POWER_LOSS, Event.BLACKOUT, Event.WIPE_DISK, Event.FAIL_DISK, Event.REASSIGN}),
+        other_events_ratio=0.1,
+    ),
+    Theme(name="unclean elections", favoured=frozenset({Event.DELETE_RECORDS}), favoured_ratio=0.9, unclean_ratio=1, steady_writer_ratio=0),
+    Theme(
+        name="tiered storage",
+        favoured=frozenset({Event.POWER_LOSS, Event.CHANGE_SETTINGS, Event.ALTER_TOPIC, Event.REAPPLY_CONFIG, Event.ADD_PARTITIONS}),
+        other_events_ratio=0.1,
+        remote_store_ratio=1,
+    ),
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class TopicPlan:
     """A topic that `allows_unclean` elections may lose the records that were written before one."""
 
@@ -84,6 +115,7 @@ class TopicPlan:
 class DurabilityPlan:
     """Everything that is drawn before a run starts."""
 
+    theme: Theme
     shape: Shape
     has_two_log_directories: bool
     has_remote_store: bool
@@ -96,26 +128,32 @@ class DurabilityPlan:
 
 def draw_plan(rng: random.Random) -> DurabilityPlan:
     """A random plan."""
+    theme = rng.choice(THEMES)
     (shape,) = rng.choices(list(SHAPES), list(SHAPES.values()))
-    has_remote_store = rng.random() < 0.3
+    has_remote_store = rng.random() < theme.remote_store_ratio
     policies = (*POLICIES, *TIERED_POLICIES) if has_remote_store else POLICIES
     # Most topics keep their records forever, because only then every lost record is noticed.
     first_policies = (*TIERED_POLICIES, *TIERED_POLICIES, *POLICIES[2:]) if has_remote_store else (*POLICIES, *POLICIES[:1] * 3)
-    optional = {event: rng.choice(OPTIONAL_WEIGHTS) for event in Event if event not in BASIC_WEIGHTS and rng.random() < OPTIONAL_RATIO}
+    weights = {event: rng.choice(choices) for event, choices in BASIC_WEIGHTS.items()}
+    for event in Event:
+        if event not in weights and rng.random() < (theme.favoured_ratio if event in theme.favoured else theme.other_events_ratio):
+            weights[event] = rng.choice(OPTIONAL_WEIGHTS)
+    names = ("topic-1", "topic-2")[: rng.randint(1, 2)]
     return DurabilityPlan(
+        theme=theme,
         shape=shape,
-        has_two_log_directories=Event.FAIL_DISK in optional or Event.MOVE_LOG_DIRECTORY in optional,
+        has_two_log_directories=Event.FAIL_DISK in weights or Event.MOVE_LOG_DIRECTORY in weights,
         has_remote_store=has_remote_store,
         policies=policies,
-        topics=tuple(_draw_topic(f"topic-{number}", rng.choice(first_policies), shape, rng) for number in range(1, rng.randint(1, 2) + 1)),
-        weights={**BASIC_WEIGHTS, **optional},
-        steady_pause_ms=rng.choice((None, None, 600)),
+        topics=tuple(_draw_topic(name, rng.choice(first_policies), shape, theme, rng) for name in names),
+        weights=weights,
+        steady_pause_ms=STEADY_PAUSE_MS if rng.random() < theme.steady_writer_ratio else None,
     )
 
 
-def _draw_topic(name: str, policy: Mapping[str, str], shape: Shape, rng: random.Random) -> TopicPlan:
+def _draw_topic(name: str, policy: Mapping[str, str], shape: Shape, theme: Theme, rng: random.Random) -> TopicPlan:
     is_replicated = shape.brokers_count > 1
-    allows_unclean = is_replicated and rng.random() < 0.35
+    allows_unclean = is_replicated and rng.random() < theme.unclean_ratio
     configs = {**COMMON_CONFIGS, **policy, "min.insync.replicas": "2" if is_replicated and not allows_unclean else "1"}
     # Otherwise only an ElectLeaders request causes an unclean election.
     if allows_unclean and rng.random() < 0.8:

@@ -32,7 +32,7 @@ def simulate_durability(seed: int, seconds: int, *, lines_max: int | None = LINE
 
 async def _run(cluster: Cluster, seconds: int) -> None:
     plan = cluster.plan
-    cluster.scene.note("plan", str(plan.shape), {"events": ", ".join(event.value for event in plan.weights)})
+    cluster.scene.note("plan", f"{plan.theme.name}, {plan.shape}", {"events": ", ".join(event.value for event in plan.weights)})
     async with asyncio.timeout(seconds + RUN_S_MAX), asyncio.TaskGroup() as actors:
         await asyncio.gather(*(machine.start(FIRST_START_S_MAX) for machine in cluster.machines))
         cluster.check()
