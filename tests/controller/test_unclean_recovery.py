@@ -118,20 +118,46 @@ def test_missing_directory_makes_a_replica_ineligible_after_a_clean_shutdown_too
     assert partition(cluster).leader == 1
 
 
-def test_wait_for_a_missing_replica_is_bounded_if_the_last_leader_kept_its_disk():
-    cluster = crashed_cluster()
+@pytest.mark.parametrize("levels", [None, WITHOUT_ELR])
+def test_wait_for_a_missing_replica_is_bounded_if_the_last_leader_kept_its_disk(levels):
+    cluster = crashed_cluster(levels=levels)
     come_back(cluster, 3, was_clean=False)
     come_back(cluster, 2, was_clean=False)
 
     assert recover_after_timeout(cluster, {2: LONG, 3: SHORT}) == 2
 
 
-def test_last_leader_is_elected_after_the_timeout_if_the_controller_cannot_query_it():
-    cluster = crashed_cluster()
+@pytest.mark.parametrize("levels", [None, WITHOUT_ELR])
+def test_last_leader_is_elected_after_the_timeout_if_the_controller_cannot_query_it(levels):
+    cluster = crashed_cluster(levels=levels)
     for broker_id in (1, 2, 3):
         come_back(cluster, broker_id, was_clean=False)
 
     assert recover_after_timeout(cluster, {1: SHORT}) == 3
+
+
+@pytest.mark.parametrize("levels", [None, WITHOUT_ELR])
+def test_last_leader_stays_suspect_after_a_further_clean_restart(levels):
+    cluster = crashed_cluster(levels=levels)
+    come_back(cluster, 3, was_clean=False)
+    leave(cluster, 3)
+    for broker_id in (3, 2, 1):
+        come_back(cluster, broker_id)
+
+    assert recover(cluster, {1: SHORT, 2: LONG, 3: SHORT}) == 2
+
+
+def test_last_leader_that_returns_after_the_timeout_is_compared_before_it_can_win():
+    cluster = crashed_cluster()
+    come_back(cluster, 3, was_clean=False)
+    crash(cluster, 3)
+    come_back(cluster, 2)
+    assert recover_after_timeout(cluster, {2: LONG}) == NO_LEADER
+
+    come_back(cluster, 3, was_clean=False)
+
+    assert recover(cluster, {2: LONG}) == NO_LEADER
+    assert recover(cluster, {2: LONG, 3: SHORT}) == 2
 
 
 def test_report_of_a_broker_that_has_restarted_since_is_discarded():

@@ -171,13 +171,17 @@ class PartitionChange:
         return self._rules.is_acceptable_leader(broker, directory)
 
     def _is_clean_leader(self, broker: int) -> bool:
+        if self._compares_logs and not self._rules.is_elr_enabled and self._registration.has_suspect_isr:
+            return False
         is_complete = broker in self.target_isr or (not self.target_isr and broker in self._target_elr)
         return is_complete and self._is_acceptable(broker)
 
     def _last_known_leader(self) -> int | None:
         if not self._rules.is_elr_enabled or self._target_elr or self.target_isr:
             return None
-        broker = self._registration.last_known_leader
+        if len(self._registration.last_known_elr) != 1:
+            return None
+        broker = self._registration.last_known_elr[0]
         return broker if self._is_acceptable(broker) else None
 
     def _state_eligible_leaders(self) -> None:
@@ -191,8 +195,11 @@ class PartitionChange:
         if self._record.isr is not None or self.target_isr == self._registration.isr:
             return
         # Without ELR, the last member stays in the ISR while it is down. It leaves only if it returns without its log directory.
+        # If it returns from an unclean shutdown, the recovery state marks it as suspect.
         if self.target_isr or self._rules.is_elr_enabled or self.lost_replica in self._registration.isr:
             self._record.isr = list(self.target_isr)
+        elif self._compares_logs and self._rules.unclean_shutdown_broker in self._registration.isr:
+            self.target_recovery_state = RECOVERING
 
     def _bump_epoch_on_removal(self) -> None:
         # A replica that is none any more has to hear that from its leader's epoch, whoever leads.

@@ -1,7 +1,8 @@
 """Unclean recovery: elects the replica with the longest log when no replica is known to be complete (KIP-966).
 
-A partition needs recovery when it has no leader and both its ISR and its ELR (eligible leader replicas) are empty, or when it has no leader
-and its topic allows unclean elections. The driver queries the replicas for their log ends and passes the results to `note_log_ends`.
+A leaderless partition needs recovery when its ISR and its ELR (eligible leader replicas) are both empty, when its last ISR member is suspect
+(`has_suspect_isr`), or when its topic allows unclean elections. The driver queries the replicas for their log ends and passes the results
+to `note_log_ends`.
 
 The controller elects as soon as every replica has reported. After `timeout_ms` it stops waiting for the others, but only if the last known
 leader is back with its log directory. `PartitionChange` erases the last known leader when that directory is lost, so such a partition waits
@@ -64,6 +65,15 @@ class _Round:
     leader_epoch: int
     started_ms: int | None = None
     reports: dict[int, tuple[int, LogEnd]] = field(default_factory=dict)
+    # When each candidate without a report was first seen, by broker id and broker epoch.
+    silent_since_ms: dict[tuple[int, int], int] = field(default_factory=dict)
+
+    def waited_ms(self, silent: Sequence[tuple[int, int]], now_ms: int) -> int:
+        """Return how long the recovery has waited. A broker that has only just returned gets the full timeout to report."""
+        if self.started_ms is None:
+            self.started_ms = now_ms
+        self.silent_since_ms = {broker: self.silent_since_ms.get(broker, now_ms) for broker in silent}
+        return now_ms - max([self.started_ms, *self.silent_since_ms.values()])
 
 
 class UncleanRecovery:
@@ -121,10 +131,9 @@ class UncleanRecovery:
             if not candidates or not (is_unclean_allowed or registration.has_no_complete_replica):
                 current.started_ms = None
                 continue
-            if current.started_ms is None:
-                current.started_ms = now_ms
-            has_timed_out = now_ms - current.started_ms >= self._timeout_ms
             ends = self._log_ends(image, topic.id, index, registration)
+            silent = [(broker, image.cluster.brokers[broker].epoch) for broker in candidates if broker not in ends]
+            has_timed_out = current.waited_ms(silent, now_ms) >= self._timeout_ms
             leader = _choose(registration, candidates, ends, is_unclean_allowed=is_unclean_allowed, has_timed_out=has_timed_out)
             record = None if leader is None else leadership.recovered(topic, index, leader)
             if record is not None:

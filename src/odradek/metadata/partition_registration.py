@@ -113,14 +113,23 @@ class PartitionRegistration:
         return self.leader != NO_LEADER
 
     @property
+    def has_suspect_isr(self) -> bool:
+        """Whether the partition is leaderless and its last ISR member has restarted after an unclean shutdown.
+
+        Without the ELR feature that member stays in the ISR, and the controller records the doubt as the recovery state.
+        """
+        return self.leader == NO_LEADER and len(self.isr) == 1 and self.leader_recovery_state == RECOVERING
+
+    @property
     def has_no_complete_replica(self) -> bool:
-        """Whether the ISR and the ELR are both empty, so that no replica is known to have all committed records."""
-        return not self.isr and not self.eligible_leader_replicas
+        """Whether no replica is known to have all committed records."""
+        return (not self.isr or self.has_suspect_isr) and not self.eligible_leader_replicas
 
     @property
     def last_known_leader(self) -> int:
         """The last leader of a leaderless partition, or -1 if none is recorded. Kafka stores it as the only last known ELR member."""
-        return self.last_known_elr[0] if len(self.last_known_elr) == 1 else NO_LEADER
+        known = self.last_known_elr or (self.isr if self.has_suspect_isr else ())
+        return known[0] if len(known) == 1 else NO_LEADER
 
     @property
     def has_preferred_leader(self) -> bool:

@@ -27,8 +27,9 @@ def why_lines(topic: TopicDescription, missing: Sequence[MissingReplica], min_in
     for index, partition in topic.partitions.items():
         name = f"{topic.name}-{index}"
         if partition.leader_id == NO_LEADER:
-            last = " or ".join(map(str, partition.in_sync_ids)) or "one that was in sync"
-            lines.append(f"{name} has no leader: nobody can read or write it until broker {last} is back")
+            last = " or ".join(map(str, partition.in_sync_ids))
+            awaited = f"broker {last} is back" if last else "a replica with all committed records, or every replica, is back"
+            lines.append(f"{name} has no leader: nobody can read or write it until {awaited}")
         # No partition needs more in sync than it has replicas.
         elif len(partition.in_sync_ids) < min(min_in_sync, len(partition.replica_ids)):
             lines.append(f"{name} refuses acks=all: {len(partition.in_sync_ids)} in sync, and min.insync.replicas is {min_in_sync}")
