@@ -65,7 +65,7 @@ class ControlTasks:
 
         writer = TopicWriter(self._brokers, self._publisher, node.clock)
         self._audit = AuditTrail(node.settings, node.clock, node.pool, writer.write)
-        access.on_event = self._audit.note
+        self._audit.watch(access)
         self._tasks.append(tasks.keep(self._audit.run, name="audit"))
 
     def cancel(self) -> None:

@@ -65,6 +65,7 @@ class Upkeep:
             throttle=throttle,
             large_writes=large_writes,
             tiered_start=_tiered_start(node, brokers),
+            connect_timeout_ms=node.settings[setting.SOCKET_CONNECTION_SETUP_TIMEOUT_MS],
         )
         self.fetchers = FollowerFetchers(fetcher_parts, tasks)
         self.proposals = InSyncProposals(node.partitions, foundation.link, node.node_id, lambda: lifecycle.epoch, node.clock)
