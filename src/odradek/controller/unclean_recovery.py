@@ -1,8 +1,8 @@
 """Unclean recovery: elects the replica with the longest log when no replica is known to be complete (KIP-966).
 
-A leaderless partition needs recovery when its ISR and its ELR (eligible leader replicas) are both empty, when its last ISR member is suspect
-(`has_suspect_isr`), or when its topic allows unclean elections. The driver queries the replicas for their log ends and passes the results
-to `note_log_ends`.
+A leaderless partition needs recovery when its ISR and its ELR (eligible leader replicas) are both empty, when its last ISR member is
+suspect (`has_suspect_isr`), or when its topic allows unclean elections. The driver queries the replicas for their log ends and passes the
+results to `note_log_ends`.
 
 The controller elects as soon as every replica has reported. After `timeout_ms` it stops waiting for the others, but only if the last known
 leader is back with its log directory. `PartitionChange` erases the last known leader when that directory is lost, so such a partition waits
