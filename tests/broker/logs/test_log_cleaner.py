@@ -4,10 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import random
+from collections.abc import Callable
+from concurrent.futures import Executor
 
 import pytest
 
 from odradek.base.error_codes import ErrorCode
+from odradek.broker.logs import cleaner_runner
+from odradek.broker.logs.cleaner_pace import CleanerPace
+from odradek.broker.logs.cleaner_thread import in_thread
 from odradek.config.resource_type import ResourceType
 from odradek.protocol.messages.fetch import FetchPartition, FetchRequest, FetchResponse, FetchTopic
 from odradek.protocol.messages.find_coordinator import FindCoordinatorRequest, FindCoordinatorResponse
@@ -216,3 +221,31 @@ def test_committed_offsets_of_an_earlier_release_shrink_and_are_all_there_after_
         log_cleaner_backoff_ms="20000",
         log_initial_task_delay_ms="3600000",
     )
+
+
+def test_retention_that_is_due_during_a_cleaning_runs_after_it(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The cleaner must not lose its segments, which looks like a failed disk, and retention must not be skipped."""
+    cleanings_count = 0
+
+    async def slowly(threads: Executor, pace: CleanerPace, work: Callable[[], object]) -> object:
+        nonlocal cleanings_count
+        if getattr(work, "__name__", "") == "read_keys":
+            cleanings_count += 1
+            await asyncio.sleep(40)
+        return await in_thread(threads, pace, work)
+
+    async def scenario(node: SickNode) -> None:
+        await node.create("windows", cleanup_policy="compact,delete", internal_segment_bytes=SMALL, retention_bytes="0")
+        await overwrite(node, "windows", 3)
+
+        # Retention is due once, 30 seconds after the start.
+        await asyncio.sleep(35)
+        assert (cleanings_count, node.said("dropped old segments")) == (1, 0)
+        await asyncio.sleep(15)
+
+        assert node.said("compacted log")
+        assert node.said("dropped old segments")
+        assert not node.said("ERROR")
+
+    monkeypatch.setattr(cleaner_runner, "in_thread", slowly)
+    run_scenario(scenario, log_cleaner_backoff_ms="1000")

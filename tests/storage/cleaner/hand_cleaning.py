@@ -14,6 +14,7 @@ from odradek.storage.cleaner.cleanable import dirty_log
 from odradek.storage.cleaner.cleaning import CleanerMemory, Cleaning, discard
 from odradek.storage.cleaner.plan import CleaningPlan, plan_cleaning
 from odradek.storage.log.log import Log
+from odradek.storage.log.owner import Lease, Work
 from odradek.storage.log.replacement import begin_replacement
 from tests.storage.building import START_MS, Shelf, small_segments
 
@@ -68,6 +69,13 @@ def steps_of(
     log: Log, now_ms: int, memory: CleanerMemory = MEMORY, begin: Beginning = here
 ) -> Iterator[Cleaning | CleaningElsewhere | None]:
     """The steps of a cleaning; between two of them anything may happen to the log. The last one gives the cleaning that has succeeded."""
+    with log.owner.request(Work.CLEANING) as lease:
+        yield from _leased_steps(log, lease, now_ms, memory, begin)
+
+
+def _leased_steps(
+    log: Log, lease: Lease, now_ms: int, memory: CleanerMemory, begin: Beginning
+) -> Iterator[Cleaning | CleaningElsewhere | None]:
     dirty = dirty_log(log, now_ms)
     log.flush(dirty.end_offset)
     plan = plan_cleaning(dirty, now_ms)
@@ -75,10 +83,12 @@ def steps_of(
     cleaning.read_keys()
     yield None
     for group in cleaning.groups():
+        if lease.is_revoked:
+            return
         made = cleaning.clean(group)
         yield None
         sizes = {base_offset: plan.size_by_segment[base_offset] for base_offset in group}
-        replacement = None if plan.is_outdated(log) else begin_replacement(log, made, sizes)
+        replacement = begin_replacement(log, lease, made, sizes)
         if replacement is None:
             discard(made)
             return
@@ -96,6 +106,8 @@ def steps_of(
         yield None
         replacement.end()
         yield None
+    if lease.is_revoked:
+        return
     log.first_dirty_offset = cleaning.end_offset
     yield cleaning
 

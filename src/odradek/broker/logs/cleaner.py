@@ -1,11 +1,11 @@
-"""Compacts the logs of a node whose `cleanup.policy` says so, as long as it runs (`LogCleaner.java`, `LogCleanerManager.java`).
+"""Schedules the compaction of a node's logs (`LogCleaner.java`, `LogCleanerManager.java`). `storage.cleaner` decides what to keep.
 
-`storage.cleaner` knows what to clean and how; this is when. `log.cleaner.threads` logs are cleaned at a time, the dirtiest first. A
-cleaning reads and writes in a process of its own, for which a thread waits, or in that thread where nobody else can see the files. The
-loop only says what there is, and puts each new segment into its place.
+Up to `log.cleaner.threads` logs are cleaned at a time, the dirtiest first, each under an exclusive lease (`storage.log.owner`). The reading
+and writing happens in a separate process, or in a thread if the files exist only in memory. The event loop only plans the cleaning and
+swaps in each new segment.
 
-A log that cannot be cleaned, because a segment is damaged, is set aside and logged; the others go on. A disk that fails takes its
-directory offline, and one without room has the log tried again later.
+A log with a damaged segment is marked uncleanable and reported, and the other logs continue. A failed disk takes its log directory
+offline. On a full disk, the log is retried later.
 """
 
 from __future__ import annotations
@@ -14,9 +14,8 @@ import asyncio
 import logging
 import random
 import time
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import Executor, ThreadPoolExecutor
-from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Final, final
 
 from odradek.base.clock import Clock
@@ -26,6 +25,7 @@ from odradek.broker.background import Tasks
 from odradek.broker.configs.dynamic import DynamicConfiguration
 from odradek.broker.logs.cleaner_pace import CleanerEnded, CleanerPace, CleaningStopped, IoThrottle
 from odradek.broker.logs.cleaner_thread import in_thread
+from odradek.broker.logs.leases import POLL_INTERVAL_S, wait_for_grant
 from odradek.config.broker.log_settings import (
     LOG_CLEANER_BACKOFF_MS,
     LOG_CLEANER_ENABLE,
@@ -41,9 +41,10 @@ from odradek.storage.directories.checkpoints import Checkpoint
 from odradek.storage.directories.log_directories import LogDirectories
 from odradek.storage.errors import NoRoom, is_shortage
 from odradek.storage.log.log import Log
+from odradek.storage.log.owner import Lease, Revocation, Work
 
 if TYPE_CHECKING:
-    from odradek.broker.logs.cleaner_runner import Workshop
+    from odradek.broker.logs.cleaner_runner import CleanerRunner
 
 log = logging.getLogger("odradek.broker.log_cleaner")
 
@@ -51,13 +52,11 @@ log = logging.getLogger("odradek.broker.log_cleaner")
 THREADS_MAX: Final = 64
 # Logs that are looked at in one turn of the loop.
 LOGS_PER_TURN: Final = 32
-# Who waits for the end of a cleaning looks this often.
-STOP_LOOK_S: Final = 0.01
 
 
 @final
 class LogCleaner:
-    """The cleanings of one node. `statistics` are of the last one, `dirtiest_ratio` is of the last look."""
+    """The cleaner of one node. `statistics` describe the last cleaning, and `dirtiest_ratio` the last scan of the logs."""
 
     def __init__(
         self,
@@ -68,7 +67,7 @@ class LogCleaner:
         tasks: Tasks,
         given: Executor | None = None,
     ) -> None:
-        """With `given`, a pool that somebody gave to the node, everything is done there, and nobody sleeps."""
+        """If `given` is set, all work runs in that pool and the throttle never sleeps."""
         self._logs = logs
         self._configuration = configuration
         self._clock = clock
@@ -78,12 +77,12 @@ class LogCleaner:
         self._owns_threads = given is None
         self._sleep: Callable[[float], None] = time.sleep if given is None else _do_not_sleep
         self._throttle = IoThrottle(lambda: configuration[LOG_CLEANER_IO_MAX_BYTES_PER_SECOND], lambda: clock.monotonic_ms() / 1000)
-        self._workshop: Workshop | None = None
+        self._runner: CleanerRunner | None = None
         self._wake = asyncio.Event()
-        self._paces: dict[TopicPartition, CleanerPace] = {}
-        self._paused: set[TopicPartition] = set()
+        # Keyed by partition, not by log: the cleaner of a deleted log may still write to the directory name that a new log now has.
+        self._leases: dict[TopicPartition, Lease] = {}
         self._uncleanable: dict[TopicPartition, Log] = {}
-        # When logs are tried again for which there was no room, or that were cut meanwhile.
+        # When to retry logs whose cleaning ran out of disk space or was abandoned.
         self._postponed_ms: dict[TopicPartition, int] = {}
         self.statistics = CleaningStatistics()
         self.dirtiest_ratio = 0.0
@@ -98,7 +97,7 @@ class LogCleaner:
             if self._has_thread_to_spare():
                 dirty = await self._look()
                 if dirty is not None:
-                    self._begin(dirty)
+                    self._begin(dirty.log)
                     continue
             await self._end_idle_processes()
             try:
@@ -108,47 +107,35 @@ class LogCleaner:
                 continue
 
     async def close(self) -> None:
-        """End what is under way; nothing is lost of it but time. `run` has been cancelled."""
-        while self._paces:
-            for pace in self._paces.values():
-                pace.is_stopped = True
-            await asyncio.sleep(STOP_LOOK_S)
+        """Abort the running cleanings, which loses only time. `run` has already been cancelled."""
+        while self._leases:
+            for lease in self._leases.values():
+                lease.revoke(Revocation.PREEMPTED)
+            await asyncio.sleep(POLL_INTERVAL_S)
         await self._end_idle_processes()
         if self._owns_threads:
             self._threads.shutdown(wait=False)
 
     def on_metadata_update(self, delta: MetadataDelta, image: MetadataImage) -> None:
-        """A topic's settings may ask for a cleaning now."""
+        """Scan the logs again when topic settings change, because a cleaning may be due now."""
         if any(resource.type == ResourceType.TOPIC for resource in delta.configs.changed):
             self._wake.set()
 
     def uncleanable(self) -> Iterator[Log]:
-        """The logs that were set aside."""
+        """The logs that are marked uncleanable."""
         for partition, held in list(self._uncleanable.items()):
             if self._logs.get(partition) is held:
                 yield held
             else:
                 del self._uncleanable[partition]
 
-    @asynccontextmanager
-    async def paused(self, partition: TopicPartition) -> AsyncIterator[None]:
-        """Nobody replaces segments of the log meanwhile. A cleaning under way is given up."""
-        self._paused.add(partition)
-        try:
-            while partition in self._paces:
-                self._paces[partition].is_stopped = True
-                await asyncio.sleep(STOP_LOOK_S)
-            yield
-        finally:
-            self._paused.discard(partition)
-
     async def _end_idle_processes(self) -> None:
-        if self._workshop is not None and self._workshop.processes.has_idle():
-            await asyncio.get_running_loop().run_in_executor(self._threads, self._workshop.processes.end_idle)
+        if self._runner is not None and self._runner.processes.has_idle():
+            await asyncio.get_running_loop().run_in_executor(self._threads, self._runner.processes.end_idle)
 
     def _has_thread_to_spare(self) -> bool:
         threads = self._configuration[LOG_CLEANER_THREADS] if self._configuration[LOG_CLEANER_ENABLE] else 0
-        return len(self._paces) < min(threads, THREADS_MAX)
+        return len(self._leases) < min(threads, THREADS_MAX)
 
     async def _look(self) -> DirtyLog | None:
         """The log to clean next."""
@@ -160,9 +147,9 @@ class LogCleaner:
             if number % LOGS_PER_TURN == LOGS_PER_TURN - 1:
                 await asyncio.sleep(0)
             partition = held.topic_partition
-            if not held.configuration.is_compacted or held.is_offline or partition in uncleanable:
+            if not _can_be_cleaned(held) or partition in uncleanable:
                 continue
-            if partition in self._paces or partition in self._paused or self._postponed_ms.get(partition, 0) > self.last_look_ms:
+            if partition in self._leases or self._postponed_ms.get(partition, 0) > self.last_look_ms:
                 continue
             try:
                 roll_if_overdue(held, now_ms)
@@ -171,20 +158,26 @@ class LogCleaner:
                 self._failed(held, error)
         self.dirtiest_ratio = max((dirty.dirty_ratio for dirty in found), default=0.0)
         self.delay_ms_max = max((dirty.delay_ms for dirty in found), default=0)
-        return dirtiest(dirty for dirty in found if not dirty.log.is_offline)
+        return dirtiest(dirty for dirty in found if _can_be_cleaned(dirty.log))
 
-    def _begin(self, dirty: DirtyLog) -> None:
+    def _begin(self, held: Log) -> None:
+        lease = self._leases[held.topic_partition] = held.owner.request(Work.CLEANING)
         pace = CleanerPace(self._throttle, self._sleep)
-        self._paces[dirty.log.topic_partition] = pace
-        self._tasks.create_task(self._clean(dirty, pace), name="compaction of a log")
+        lease.listeners.append(lambda _: pace.stop())
+        self._tasks.create_task(self._clean(held, lease, pace), name="compaction of a log")
 
-    async def _clean(self, dirty: DirtyLog, pace: CleanerPace) -> None:
-        held = dirty.log
-        begun_ms = self._clock.monotonic_ms()
+    async def _clean(self, held: Log, lease: Lease, pace: CleanerPace) -> None:
         try:
+            if not await wait_for_grant(lease):
+                raise CleaningStopped
+            begun_ms = self._clock.monotonic_ms()
+            # Retention or a truncation may have changed the log since it was selected.
+            dirty = dirty_log(held, self._clock.now_ms())
             await self._make_durable(held, dirty.end_offset, pace)
-            workshop = await self._open_workshop(pace)
-            cleaned = await workshop.clean(dirty, self._clock.now_ms(), self._rng.getrandbits(128), pace)
+            runner = await self._load_runner(pace)
+            if lease.is_revoked:
+                raise CleaningStopped
+            cleaned = await runner.clean(dirty, lease, self._clock.now_ms(), self._rng.getrandbits(128), pace)
             if cleaned is None:
                 self._postpone(held)
             else:
@@ -196,14 +189,14 @@ class LogCleaner:
         except Exception as error:  # what is wrong with one log must not keep the others from being cleaned
             self._failed(held, error)
         finally:
-            del self._paces[held.topic_partition]
+            self._leases.pop(held.topic_partition).release()
             self._wake.set()
 
     async def _make_durable(self, held: Log, end_offset: int, pace: CleanerPace) -> None:
-        """A start after a crash takes gaps behind the recovery point for records that were lost, and a cleaner makes gaps.
+        """Flush the range to be cleaned. Cleaning leaves offset gaps, and recovery treats a gap past the recovery point as lost records.
 
         Raises:
-            StorageFailure: the disk refused, or the log was cut or deleted meanwhile.
+            StorageFailure: the disk failed, or the log was deleted in the meantime.
         """
         work = held.begin_flush(end_offset)
         if work is not None:
@@ -217,12 +210,12 @@ class LogCleaner:
                 raise CleaningStopped
         await self._write_checkpoint(Checkpoint.RECOVERY_POINTS)
 
-    async def _open_workshop(self, pace: CleanerPace) -> Workshop:
-        """The machinery, which most nodes never need, is loaded for the first cleaning."""
-        if self._workshop is None:
-            workshop = await in_thread(self._threads, pace, _workshop_type)
-            self._workshop = self._workshop or workshop(self._threads, self._configuration)
-        return self._workshop
+    async def _load_runner(self, pace: CleanerPace) -> CleanerRunner:
+        """Import the cleaning code on first use, because most nodes never need it."""
+        if self._runner is None:
+            runner = await in_thread(self._threads, pace, _runner_type)
+            self._runner = self._runner or runner(self._threads, self._configuration)
+        return self._runner
 
     async def _write_checkpoint(self, checkpoint: Checkpoint) -> None:
         work = self._logs.checkpoints.begin(checkpoint)
@@ -275,10 +268,16 @@ class LogCleaner:
         )
 
 
-def _workshop_type() -> type[Workshop]:
-    from odradek.broker.logs.cleaner_runner import Workshop
+def _can_be_cleaned(held: Log) -> bool:
+    """Retention is over soon and worth waiting for. A move or an upload could block a cleaner thread for hours."""
+    is_free = all(lease.work is Work.RETENTION for lease in held.owner.leases)
+    return is_free and held.configuration.is_compacted and not held.is_offline
 
-    return Workshop
+
+def _runner_type() -> type[CleanerRunner]:
+    from odradek.broker.logs.cleaner_runner import CleanerRunner
+
+    return CleanerRunner
 
 
 def _do_not_sleep(seconds: float) -> None:

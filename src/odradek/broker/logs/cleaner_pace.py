@@ -52,6 +52,10 @@ class CleanerPace:
         self._sleep = sleep
         self.is_stopped = False
 
+    def stop(self) -> None:
+        """Make the cleaning end at its next step."""
+        self.is_stopped = True
+
     def __call__(self, byte_count: int) -> None:
         """So many bytes have been read or written since the last call.
 

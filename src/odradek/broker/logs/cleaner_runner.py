@@ -1,9 +1,9 @@
-"""One cleaning of one log after another, from the plan to the new segments in their places. Loaded when there is something to compact."""
+"""Runs one cleaning of a log, from the plan to the replaced segments. Imported when there is first something to compact."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import Executor
 from contextlib import contextmanager
 from functools import partial
@@ -26,99 +26,104 @@ from odradek.storage.cleaner.statistics import CleaningStatistics
 from odradek.storage.errors import is_shortage
 from odradek.storage.files.filesystem import RealFileSystem
 from odradek.storage.log.log import Log
+from odradek.storage.log.owner import Lease
 from odradek.storage.log.replacement import SegmentReplacement, begin_replacement
+from odradek.storage.segment.segment import Segment
 
-# Blocks are no smaller, whatever the buffers of all threads come to.
+# The smallest read buffer, however many threads share `log.cleaner.io.buffer.size`.
 BLOCK_BYTES_MIN: Final = 64 << 10
-# When a step that cannot be left out finds no room, it is tried again after this time.
+# The delay before a step of a replacement is retried on a full disk.
 RETRY_S: Final = 1.0
 
 
 class Cleaned(NamedTuple):
-    """Up to where the log is clean."""
+    """The result of a cleaning: the log is clean up to `end_offset`."""
 
     end_offset: int
     statistics: CleaningStatistics
 
 
 @final
-class Workshop:
-    """That of one node."""
+class CleanerRunner:
+    """Runs the cleanings of one node."""
 
     def __init__(self, threads: Executor, configuration: DynamicConfiguration) -> None:
         self.processes = CleanerProcesses()
         self._threads = threads
         self._configuration = configuration
 
-    async def clean(self, dirty: DirtyLog, now_ms: int, secret: int, pace: CleanerPace) -> Cleaned | None:
-        """Clean a log; None if it has changed in a way that makes it useless.
+    async def clean(self, dirty: DirtyLog, lease: Lease, now_ms: int, secret: int, pace: CleanerPace) -> Cleaned | None:
+        """Clean a log under a granted lease. Returns None if the cleaning made no progress or was abandoned.
 
         Raises:
-            CleaningStopped: `pace` says so, or the log was cut, deleted or moved, or lost its disk.
+            CleaningStopped: the lease was revoked.
             CorruptRecords, CorruptIndex: a segment is damaged.
-            CleanerEnded: its process was killed.
-            OSError, StorageFailure: the disk failed, or has no room.
+            CleanerEnded: the cleaner process was killed.
+            OSError, StorageFailure: the disk failed or is full.
         """
         plan = plan_cleaning(dirty, now_ms)
-        try:
-            with self._cleaning(plan, secret, pace) as cleaning:
-                is_clean = await self._clean_all(dirty.log, plan, cleaning, pace)
-        except Exception as error:
-            if plan.is_outdated(dirty.log):
-                raise CleaningStopped from error
-            raise
-        return Cleaned(cleaning.end_offset, cleaning.statistics) if is_clean else None
+        with self._cleaning(plan, secret, pace) as cleaning:
+            groups = await self._read_keys(lease, cleaning, pace)
+            if cleaning.end_offset <= plan.first_dirty_offset:
+                return None
+            for group in groups:
+                made = await self._read_log(lease, pace, partial(cleaning.clean, group))
+                sizes = {base_offset: plan.size_by_segment[base_offset] for base_offset in group}
+                if not await self._replace(dirty.log, lease, made, sizes, pace):
+                    return None
+        return None if lease.is_revoked else Cleaned(cleaning.end_offset, cleaning.statistics)
 
     @contextmanager
     def _cleaning(self, plan: CleaningPlan, secret: int, pace: CleanerPace) -> Iterator[Cleaning | CleaningElsewhere]:
-        """In another process, where that can see the files."""
+        """Clean in a separate process, unless the files exist only in this one's memory."""
         if isinstance(plan.filesystem, RealFileSystem):
             with self.processes.lend() as process:
                 yield CleaningElsewhere(process, plan, self._memory(), pace, secret)
         else:
             yield Cleaning(plan, self._memory(), pace, secret)
 
-    async def _clean_all(self, held: Log, plan: CleaningPlan, cleaning: Cleaning | CleaningElsewhere, pace: CleanerPace) -> bool:
-        """Both passes."""
-        await self._in_thread(pace, cleaning.read_keys)
-        if cleaning.end_offset <= plan.first_dirty_offset:
-            return False
-        for group in await self._in_thread(pace, cleaning.groups):
-            made = await self._in_thread(pace, partial(cleaning.clean, group))
-            sizes = {base_offset: plan.size_by_segment[base_offset] for base_offset in group}
-            replacement: SegmentReplacement | None = None
-            try:
-                replacement = None if plan.is_outdated(held) else begin_replacement(held, made, sizes)
-            finally:
-                if replacement is None:
-                    discard(made)
-            if replacement is None or not await self._put_in_place(replacement, pace):
-                return False
-        return not plan.is_outdated(held)
+    async def _read_keys(self, lease: Lease, cleaning: Cleaning | CleaningElsewhere, pace: CleanerPace) -> Sequence[Sequence[int]]:
+        """Run the first pass. Returns the groups of segments that the second pass rewrites."""
+        await self._read_log(lease, pace, cleaning.read_keys)
+        return await self._read_log(lease, pace, cleaning.groups)
 
-    async def _put_in_place(self, replacement: SegmentReplacement, pace: CleanerPace) -> bool:
-        """Let a new segment take its place; False if the log was cut meanwhile."""
-        await self._surely(pace, replacement.sync)
+    async def _read_log(self, lease: Lease, pace: CleanerPace, work: Callable[[], Outcome]) -> Outcome:
+        """Run a step that opens segments by name. After a revocation they may be gone or shorter, which is no fault of the disk."""
+        try:
+            return await in_thread(self._threads, pace, work)
+        except Exception as error:
+            if lease.is_revoked:
+                raise CleaningStopped from error
+            raise
+
+    async def _replace(self, held: Log, lease: Lease, made: Segment, size_by_segment: Mapping[int, int], pace: CleanerPace) -> bool:
+        """Replace the old segments with `made`. Returns False if the log keeps its old segments."""
+        replacement: SegmentReplacement | None = None
+        try:
+            replacement = begin_replacement(held, lease, made, size_by_segment)
+        finally:
+            if replacement is None:
+                discard(made)
+        if replacement is None:
+            return False
+        await self._complete(replacement.sync, pace)
         if not replacement.switch():
             return False
-        await self._surely(pace, replacement.retire)
-        replacement.name_batches()
-        await self._surely(pace, replacement.sync)
-        replacement.end()
+        await self._complete(replacement.retire, pace)
+        await self._complete(replacement.name_batches)
+        await self._complete(replacement.sync, pace)
+        await self._complete(replacement.end)
         return True
 
-    async def _surely(self, pace: CleanerPace, step: Callable[[], None]) -> None:
-        """Do a step that others depend on, as soon as there is room for it."""
+    async def _complete(self, step: Callable[[], None], pace: CleanerPace | None = None) -> None:
+        """Run a step of a replacement, retrying while the disk is full. The step runs in a thread if `pace` is given."""
         while True:
             try:
-                return await self._in_thread(pace, step)
+                return step() if pace is None else await in_thread(self._threads, pace, step)
             except OSError as error:
                 if not is_shortage(error):
                     raise
             await asyncio.sleep(RETRY_S)
-
-    async def _in_thread(self, pace: CleanerPace, work: Callable[[], Outcome]) -> Outcome:
-        return await in_thread(self._threads, pace, work)
 
     def _memory(self) -> CleanerMemory:
         configuration = self._configuration

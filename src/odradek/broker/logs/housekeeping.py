@@ -12,6 +12,7 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Executor
+from contextlib import ExitStack
 from functools import partial
 
 from odradek.base.clock import Clock
@@ -34,7 +35,8 @@ from odradek.storage.directories.log_directories import LogDirectories
 from odradek.storage.errors import NoRoom
 from odradek.storage.log.flush_work import FlushWork
 from odradek.storage.log.log import Log
-from odradek.storage.log.retention import OldSegments, drop_old_segments, make_way
+from odradek.storage.log.owner import Lease, Work
+from odradek.storage.log.retention import OldSegments, drop_old_segments, make_way, old_segments
 
 log = logging.getLogger("odradek.broker.log_housekeeping")
 
@@ -73,12 +75,15 @@ class LogHousekeeping:
         self._pool = pool
         self._removal: asyncio.Future[list[tuple[str, bool, OSError]]] | None = None
         self._last_retention_ms: int | None = None
+        # Logs that were being cleaned when retention was due. Their leases keep the next cleaning from starting first.
+        self._awaiting_retention: dict[Log, Lease] = {}
         now_ms = clock.monotonic_ms()
         from_the_start = (
             ("room", LOOK_INTERVAL_MS, self._make_room),
             # Before whatever waits for a disk: on a full one this is what makes room.
             ("leftovers", LOOK_INTERVAL_MS, self._remove_leftovers),
             ("flush", LOOK_INTERVAL_MS, self._flush_due),
+            ("deferred retention", LOOK_INTERVAL_MS, self._resume_retention),
             ("gone logs", LOOK_INTERVAL_MS, self._forget_gone_logs),
             (
                 "high watermarks",
@@ -156,23 +161,41 @@ class LogHousekeeping:
             partition.after_append()
 
     async def _drop_old_segments(self) -> None:
-        """Let segments go that retention no longer keeps. Between two logs everybody else has a turn."""
+        """Delete the segments that retention no longer keeps."""
         self._last_retention_ms = self._clock.monotonic_ms()
+        await self._apply_retention(list(self._logs))
+
+    async def _resume_retention(self) -> None:
+        """Apply retention to the logs whose cleaning has ended since the last retention check."""
+        await self._apply_retention([held for held, lease in self._awaiting_retention.items() if lease.is_granted])
+
+    async def _apply_retention(self, logs: list[Log]) -> None:
         now_ms = self._clock.now_ms()
-        logs = list(self._logs)
         for first in range(0, len(logs), LOGS_PER_WAIT_MAX):
-            group = logs[first : first + LOGS_PER_WAIT_MAX]
-            works: list[tuple[Log, FlushWork]] = []
-            for held in group:
-                work = self._make_way(held, now_ms)
-                if work is not None:
-                    works.append((held, work))
+            with ExitStack() as leases:
+                granted = []
+                for held in logs[first : first + LOGS_PER_WAIT_MAX]:
+                    lease = self._awaiting_retention.pop(held, None) or held.owner.request(Work.RETENTION)
+                    if lease.is_granted:
+                        leases.enter_context(lease)
+                        granted.append(held)
+                    else:
+                        self._awaiting_retention[held] = lease
+                await self._drop_from(granted, now_ms)
+
+    async def _drop_from(self, logs: list[Log], now_ms: int) -> None:
+        """Delete the old segments of logs that are leased for it, yielding to the event loop between logs."""
+        works: list[tuple[Log, FlushWork]] = []
+        for held in logs:
+            work = self._make_way(held, now_ms)
+            if work is not None:
+                works.append((held, work))
+            await asyncio.sleep(0)
+        if works:
+            await self._wait_for_all(works)
+        for held in logs:
+            while self._drop_portion(held, now_ms):
                 await asyncio.sleep(0)
-            if works:
-                await self._wait_for_all(works)
-            for held in group:
-                while self._drop_portion(held, now_ms):
-                    await asyncio.sleep(0)
 
     def _make_way(self, held: Log, now_ms: int) -> FlushWork | None:
         if held.is_offline:
@@ -235,6 +258,14 @@ class LogHousekeeping:
             for chore in self._chores:
                 if chore.do == self._drop_old_segments:
                     chore.due_ms = now_ms
+        full_paths = {directory.path for directory in full}
+        for held in self._awaiting_retention:
+            if (
+                not held.is_offline
+                and held.directory.rpartition("/")[0] in full_paths
+                and old_segments(held, self._clock.now_ms()).segments
+            ):
+                held.owner.preempt_cleaning()
 
     async def _remove_leftovers(self) -> None:
         """Remove, in the pool, the files whose `file.delete.delay.ms` is over; large ones take their time, and everything else goes on."""

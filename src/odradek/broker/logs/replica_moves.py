@@ -18,12 +18,14 @@ from odradek.base.identifiers import TopicPartition
 from odradek.base.quick_tuple import NamedTuple
 from odradek.broker.background import Tasks
 from odradek.broker.logs.cleaner import LogCleaner
+from odradek.broker.logs.leases import wait_for_grant
 from odradek.broker.replicas.partition import Partition
 from odradek.broker.replicas.registry import PartitionRegistry
 from odradek.storage.directories.checkpoints import Checkpoint
 from odradek.storage.directories.log_copy import LogCopy
 from odradek.storage.directories.log_directories import LogDirectories
 from odradek.storage.directories.log_directory import LogDirectory
+from odradek.storage.log.owner import Lease, Work
 
 log = logging.getLogger("odradek.broker.replica_moves")
 
@@ -56,7 +58,7 @@ class _Move:
 class ReplicaMoves:
     """The moves of one node. `bytes_per_second_max` gives what each may copy now (`replica.alter.log.dirs.io.max.bytes.per.second`)."""
 
-    __slots__ = ("_bytes_per_second_max", "_cleaner", "_logs", "_moves", "_partitions", "_pool", "_tasks")
+    __slots__ = ("_bytes_per_second_max", "_logs", "_moves", "_partitions", "_pool", "_tasks")
 
     def __init__(
         self,
@@ -67,7 +69,6 @@ class ReplicaMoves:
         cleaner: LogCleaner,
         bytes_per_second_max: Callable[[], int],
     ) -> None:
-        self._cleaner = cleaner
         self._bytes_per_second_max = bytes_per_second_max
         self._logs = logs
         self._partitions = partitions
@@ -99,11 +100,7 @@ class ReplicaMoves:
         extra = {"partition": str(partition.topic_partition), "directory": move.directory.path}
         log.info("replica is being moved", extra=extra)
         try:
-            # Segments that are written anew while they are copied would be copied by halves.
-            async with self._cleaner.paused(partition.topic_partition):
-                has_moved = await self._copy(move)
-                if has_moved:
-                    self._logs.go_on_in(move.directory, partition.topic_partition, move.copy)
+            has_moved = await self._move(move)
             log.info("replica was moved" if has_moved else "replica stays where it is", extra=extra)
             if has_moved:
                 await self._note_moved(partition)
@@ -115,30 +112,50 @@ class ReplicaMoves:
             # What was not given the name of a log is of no use to anybody.
             await self._in_pool(move.copy.discard)
 
-    async def _copy(self, move: _Move) -> bool:
-        """Copy until next to nothing is missing; False if the replica is gone, or is to go elsewhere."""
-        held = move.partition.log
-        truncations_count = held.truncations_count
-        is_first = True
-        while self._moves.get(move.partition.topic_partition) is move and not held.is_offline and not move.partition.is_stopped:
-            if held.truncations_count != truncations_count:
-                # Other records may stand where those stood that were copied.
-                truncations_count, is_first = held.truncations_count, True
-                outdated, move.copy = move.copy, self._logs.copy_to(move.directory, move.partition.topic_partition)
+    async def _move(self, move: _Move) -> bool:
+        """Copy the log and switch to the copy. Returns False if the replica is gone or has another destination now."""
+        held, name = move.partition.log, move.partition.topic_partition
+        while self._is_wanted(move):
+            with held.owner.request(Work.MOVE) as lease:
+                held.owner.preempt_cleaning()
+                if await wait_for_grant(lease) and await self._copy(move, lease):
+                    self._logs.go_on_in(move.directory, name, move.copy)
+                    return True
+            if self._is_wanted(move):
+                # The log was truncated, so other records may now have the offsets that were copied.
+                outdated, move.copy = move.copy, self._logs.copy_to(move.directory, name)
                 await self._in_pool(outdated.discard)
-                continue
+        return False
+
+    def _is_wanted(self, move: _Move) -> bool:
+        partition = move.partition
+        return self._moves.get(partition.topic_partition) is move and not partition.log.is_offline and not partition.is_stopped
+
+    async def _copy(self, move: _Move, lease: Lease) -> bool:
+        """Copy until almost nothing is missing. Returns False if the lease is revoked or the move is no longer wanted."""
+        held = move.partition.log
+        is_first = True
+        while self._is_wanted(move) and not lease.is_revoked:
             sizes = held.size_by_segment()
             if not is_first and sum(sizes.values()) - move.copy.size <= LAST_BYTES_MAX:
                 return True
             end_offset, limit = held.log_end_offset, self._bytes_per_second_max()
             if sum(sizes.values()) - move.copy.size <= limit:
-                await self._in_pool(partial(move.copy.catch_up, sizes))
+                await self._catch_up(move, lease, sizes)
                 move.copied_offset = end_offset
             else:
-                await self._in_pool(partial(move.copy.catch_up, _first_of(sizes, move.copy.size + limit)))
+                await self._catch_up(move, lease, _first_of(sizes, move.copy.size + limit))
                 await asyncio.sleep(STEP_S)
             is_first = False
         return False
+
+    async def _catch_up(self, move: _Move, lease: Lease, size_by_segment: Mapping[str, int]) -> None:
+        try:
+            await self._in_pool(partial(move.copy.catch_up, size_by_segment))
+        except OSError:
+            # A truncation shortens the files under the copy. That restarts the move and does not fail it.
+            if not lease.is_revoked:
+                raise
 
     async def _note_moved(self, partition: Partition) -> None:
         if partition.registration is not None:

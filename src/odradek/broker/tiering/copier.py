@@ -20,6 +20,7 @@ from odradek.config.broker.remote_settings import (
     REMOTE_LOG_MANAGER_COPY_QUOTA_WINDOW_SIZE_SECONDS,
 )
 from odradek.replication.quota import RateLimit
+from odradek.storage.log.owner import Lease, Work
 from odradek.storage.tiered.copying import Candidate, SegmentSources, candidates, describe, open_sources
 from odradek.storage.tiered.remote_segment import RemoteSegment, SegmentState
 from odradek.storage.tiered.store import ReadableFile, StoreError, StoreUnavailable
@@ -54,17 +55,20 @@ class SegmentCopier:
         """
         held = leadership.partition.log
         while leadership.holds and held.configuration.is_copied_to_remote and (found := candidates(held)):
-            await self._copy(leadership, found[0])
+            with held.owner.request(Work.TIERING) as lease:
+                if not lease.is_granted:
+                    # A cleaning from before the topic was tiered is still replacing segments. The next interval retries.
+                    return
+                await self._copy(leadership, lease, found[0])
 
-    async def _copy(self, leadership: Leadership, candidate: Candidate) -> None:
+    async def _copy(self, leadership: Leadership, lease: Lease, candidate: Candidate) -> None:
         parts, held = self._parts, leadership.partition.log
         segment = describe(held, candidate, broker_id=parts.node_id, now_ms=parts.clock.now_ms(), rng=parts.rng)
-        truncations_count = held.truncations_count
         parts.being_copied.add(segment.segment_id)
         try:
             await parts.metadata.publish(segment.record())
             is_copied, custom_metadata = await self._until_copied(leadership, candidate, segment)
-            if not is_copied or held.truncations_count != truncations_count:
+            if not is_copied or lease.is_revoked:
                 # What has come to the store is deleted by whoever leads: nobody was told that the copy is finished.
                 return
             record = segment.update_record(
@@ -73,7 +77,7 @@ class SegmentCopier:
             await parts.metadata.publish(record)
         finally:
             parts.being_copied.discard(segment.segment_id)
-        if leadership.holds and held.truncations_count == truncations_count:
+        if leadership.holds and not lease.is_revoked and held.configuration.remote_storage_enable:
             held.highest_remote_offset = max(held.highest_remote_offset, segment.end_offset)
         parts.counts.copied_bytes[segment.topic_partition.topic] += segment.size
         log.info("copied segment to the remote store", extra={"segment": str(segment), "bytes": segment.size})

@@ -9,7 +9,6 @@ from odradek.config.topic.log_configuration import LogConfiguration
 from odradek.storage.cleaner.batch_filter import LastBatch
 from odradek.storage.cleaner.cleanable import DirtyLog
 from odradek.storage.files.filesystem import FileSystem
-from odradek.storage.log.log import Log
 from odradek.storage.segment.transaction_index import AbortedTransaction
 
 
@@ -17,7 +16,7 @@ from odradek.storage.segment.transaction_index import AbortedTransaction
 class CleaningPlan:
     """One cleaning: keys are read from `first_dirty_offset` to `end_offset`, and everything before `end_offset` is written anew.
 
-    `size_by_segment` has the base offsets in order. `truncations_count` tells whether the log was cut meanwhile.
+    `size_by_segment` has the base offsets in order. The plan is valid until the cleaner's lease is revoked.
     """
 
     filesystem: FileSystem
@@ -28,12 +27,7 @@ class CleaningPlan:
     size_by_segment: Mapping[int, int]
     aborted: tuple[AbortedTransaction, ...]
     last_batches: Mapping[int, LastBatch]
-    truncations_count: int
     now_ms: int
-
-    def is_outdated(self, log: Log) -> bool:
-        """Whether the files are not what they were: the log was cut, deleted, moved or lost its disk."""
-        return log.is_offline or log.truncations_count != self.truncations_count or log.directory != self.directory
 
 
 def plan_cleaning(dirty: DirtyLog, now_ms: int) -> CleaningPlan:
@@ -58,6 +52,5 @@ def plan_cleaning(dirty: DirtyLog, now_ms: int) -> CleaningPlan:
             for producer_id, entry in log.producers.entries.items()
             if entry.last_data_offset() < dirty.end_offset
         },
-        truncations_count=log.truncations_count,
         now_ms=now_ms,
     )

@@ -8,6 +8,7 @@ this node has open what it reads, so nobody but the disk can tell that a file we
 from __future__ import annotations
 
 import logging
+from contextlib import suppress
 from heapq import heapify, heappop, heappush
 
 from odradek.storage.directories.log_removal import deleted_topic_in, remove_deleted_log
@@ -79,7 +80,9 @@ class DelayedDeletions:
         index of aborted transactions would look as if it had none.
         """
         if is_directory or path.endswith(TRANSACTION_INDEX_SUFFIX + DELETED_SUFFIX):
-            self._filesystem.fsync_directory(path.rpartition("/")[0])
+            # The directory is gone if the log was deleted or moved after the segment was.
+            with suppress(FileNotFoundError):
+                self._filesystem.fsync_directory(path.rpartition("/")[0])
         if is_directory:
             foreign = remove_deleted_log(self._filesystem, path)
             if foreign:

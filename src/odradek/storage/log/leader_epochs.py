@@ -1,11 +1,12 @@
-"""At which offset each leader epoch begins in one partition's log (`LeaderEpochFileCache.java`, KIP-101, KIP-279).
+"""The offset at which each leader epoch starts in one partition's log (`LeaderEpochFileCache.java`, KIP-101, KIP-279).
 
-Kept as `leader-epoch-checkpoint`. Epochs and start offsets both grow from entry to entry; a new entry removes those that contradict
-it. The file is replaced on every change without waiting for the disk, and made durable by the log's next flush, before the recovery
-point moves: what a crash takes away, recovery reads from the batches behind the recovery point, and from all those in front of which the
-file knows nothing.
+The entries are stored in `leader-epoch-checkpoint`. Epochs and start offsets both increase, and a new entry removes those that contradict
+it. Every change replaces the file.
 
-mypyc compiles this module; it also runs as it stands.
+For a local log the replacement is not synced until the next flush, before the recovery point moves, because recovery can rebuild lost
+entries from the batches. A tiered log no longer has its old batches on disk, so its file is synced before it replaces the previous one.
+
+mypyc compiles this module; it also runs uncompiled.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ NOTHING_WRITTEN: Final = -2
 class LeaderEpochs:
     """The leader epochs of one log, in order."""
 
-    __slots__ = ("_directory", "_entries", "_filesystem", "_written", "durable_version", "version")
+    __slots__ = ("_directory", "_entries", "_filesystem", "_written", "durable_version", "syncs_every_write", "version")
 
     def __init__(self, filesystem: FileSystem, directory: str, known: Sequence[EpochStart] | None = None) -> None:
         """`known` is what the file says, if somebody knows that: nothing where there is no file."""
@@ -39,6 +40,7 @@ class LeaderEpochs:
         self._written = self._entries
         # How often the file was replaced, and which of these is on the disk for good.
         self.version = self.durable_version = 0
+        self.syncs_every_write = False
         if known is None:
             self._load()
 
@@ -77,9 +79,11 @@ class LeaderEpochs:
     def write_changes(self) -> None:
         """Replace the file if it does not say what is known here."""
         if not self._is_written():
-            write_epoch_checkpoint(self._filesystem, self._path(), self._entries, sync=False)
+            write_epoch_checkpoint(self._filesystem, self._path(), self._entries, sync=self.syncs_every_write)
             self._written = self._entries
             self.version += 1
+            if self.syncs_every_write:
+                self.durable_version = self.version
 
     def end_offset_for(self, epoch: int, log_end_offset: int) -> tuple[int, int]:
         """The greatest epoch not above `epoch` and the offset behind its last record: (-1, -1) if that is unknown."""

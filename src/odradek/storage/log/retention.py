@@ -135,8 +135,8 @@ def drop_old_segments(log: Log, now_ms: int, segments_max: int) -> OldSegments:
         StorageFailure: the disk refused.
         OSError: the disk could not be asked.
     """
-    if log.replacement is not None:
-        # The files of a segment that has just been compacted are about to get their names.
+    if log.owner.is_being_cleaned:
+        # The cleaner opens segments by name. Retention waits for its lease (`storage.log.owner`).
         return OldSegments([], Reason.LOG_START)
     found = old_segments(log, now_ms)
     going = [segment for segment in found.segments if segment is not log.segments.active][:segments_max]

@@ -146,6 +146,7 @@ class _Loading:
         snapshots = [offset for name in names if name.endswith(PRODUCER_SNAPSHOT_SUFFIX) and (offset := offset_of(name)) is not None]
         self._had_snapshots = bool(snapshots)
         self._epochs = LeaderEpochs(location.filesystem, location.directory, None if LEADER_EPOCH_CHECKPOINT in known else ())
+        self._epochs.syncs_every_write = configuration.remote_storage_enable
         # If the checkpoint is empty, scans add the epochs of single segments, which must not be mistaken for the whole history.
         self._loaded_epochs = frozenset(self._epochs.entries)
         self._producers = ProducerStates(location.filesystem, location.directory, snapshots, location.producer_id_expiration_ms)

@@ -1,0 +1,189 @@
+"""The read side of a partition's log: its offsets, and lookups by offset, timestamp and leader epoch.
+
+`Log` adds everything that changes files. Invariants: log start <= high watermark <= log end, and last stable offset <= high watermark.
+Readers see only what has been written, never what is staged.
+
+mypyc compiles this module together with `log`, which subclasses it.
+"""
+
+from __future__ import annotations
+
+from odradek.base.identifiers import NO_LEADER_EPOCH, NO_OFFSET, NO_TIMESTAMP, TopicPartition
+from odradek.config.topic.log_configuration import LogConfiguration
+from odradek.storage.errors import OffsetOutOfRange
+from odradek.storage.log import lookup as log_lookup
+from odradek.storage.log.location import LogLocation
+from odradek.storage.log.writer import LogWriter
+from odradek.storage.recovery.loader import LoadedLog
+from odradek.storage.segment.log_slice import LogSlice
+from odradek.storage.segment.segment import TimestampAt
+from odradek.storage.segment.transaction_index import AbortedTransaction
+
+
+class ReadableLog:
+    """The state of one log and the queries on it. The log owns `location` and the contents of `loaded` from now on."""
+
+    __slots__ = ("_writer", "highest_remote_offset", "leader_epochs", "location", "producers", "segments", "tail")
+
+    def __init__(self, location: LogLocation, configuration: LogConfiguration, loaded: LoadedLog) -> None:
+        self.location = location
+        self.segments = loaded.segments
+        self.leader_epochs = loaded.leader_epochs
+        self.producers = loaded.producers
+        # The last offset in the remote store, or -1 while unknown. Tiered storage sets it, and local retention never passes it.
+        self.highest_remote_offset = -1
+        self._writer = LogWriter(location, configuration, loaded)
+        # The compiled produce path stages and writes through the tail directly.
+        self.tail = self._writer.tail
+        self.tail.recovery_point = loaded.recovery_point
+
+    @property
+    def topic_partition(self) -> TopicPartition:
+        return self.location.topic_partition
+
+    @property
+    def directory(self) -> str:
+        return self.location.directory
+
+    @property
+    def log_start_offset(self) -> int:
+        return int(self.tail.log_start_offset)
+
+    @property
+    def local_log_start_offset(self) -> int:
+        """The first offset on the local disk. Offsets from the log start up to this one are only in the remote store."""
+        return max(self.log_start_offset, self.segments.first.base_offset)
+
+    @property
+    def log_end_offset(self) -> int:
+        """The offset of the next visible record. Staged records do not count."""
+        return int(self.tail.log_end_offset)
+
+    @property
+    def recovery_point(self) -> int:
+        """Everything below this offset survives a power loss. Recovery scans from here."""
+        return int(self.tail.recovery_point)
+
+    @recovery_point.setter
+    def recovery_point(self, offset: int) -> None:
+        self.tail.recovery_point = offset
+
+    @property
+    def high_watermark(self) -> int:
+        return int(self.tail.high_watermark)
+
+    @high_watermark.setter
+    def high_watermark(self, offset: int) -> None:
+        """Set the high watermark from a checkpoint or from the leader. It is clamped to the log and may decrease."""
+        self.tail.high_watermark = max(self.log_start_offset, min(offset, self.log_end_offset))
+
+    def advance_high_watermark(self, offset: int) -> bool:
+        """Advance the high watermark to `offset`, which must be in the log. Returns whether it moved."""
+        if not self.tail.advance_high_watermark(offset):
+            return False
+        # This cannot wait until a reader requests the last stable offset, because a follower has no readers.
+        self.producers.forget_replicated(offset)
+        return True
+
+    @property
+    def last_stable_offset(self) -> int:
+        """The first offset of the oldest open transaction, or the high watermark if that is lower."""
+        high_watermark = self.high_watermark
+        first_unstable = self.producers.first_unstable_offset(high_watermark)
+        if first_unstable is None or first_unstable >= high_watermark:
+            return high_watermark
+        return max(first_unstable, self.log_start_offset)
+
+    @property
+    def size(self) -> int:
+        """Bytes of batches that readers can see."""
+        return self.segments.size()
+
+    def size_by_segment(self) -> dict[str, int]:
+        """The final size of each segment file, by file name. Bytes past that size may still be rolled back."""
+        return {segment.log.path.rpartition("/")[2]: segment.size for segment in self.segments}
+
+    def read(
+        self, offset: int, bytes_max: int, *, upper_bound: int | None = None, at_least_one: bool = True, never_waits: bool = False
+    ) -> LogSlice:
+        """Read whole batches from the one containing `offset`, up to `bytes_max` bytes and below `upper_bound` (default: the log end).
+
+        The first batch may start before `offset`; readers skip those records. With `at_least_one` it is returned whatever its size.
+
+        Raises:
+            OffsetOutOfRange: `offset` is below the log start or above the log end.
+            MovedToRemote: `offset` is below the local log start; only the remote store has it.
+            NotInMemory: only with `never_waits`, where the disk would have to be waited for.
+            StorageFailure: the disk could not be read.
+        """
+        log_end_offset = self.log_end_offset
+        if offset < self.tail.log_start_offset or offset > log_end_offset:
+            raise OffsetOutOfRange(offset, log_start_offset=self.log_start_offset, log_end_offset=log_end_offset)
+        upper = log_end_offset if upper_bound is None else min(upper_bound, log_end_offset)
+        try:
+            return log_lookup.slice_from(
+                self.segments, self.tail, offset, bytes_max, upper_bound=upper, at_least_one=at_least_one, never_waits=never_waits
+            )
+        except OSError as error:
+            raise self._writer.side_file_failed(error) from error
+
+    def earliest(self) -> TimestampAt:
+        """The log start, with its leader epoch."""
+        start = self.log_start_offset
+        first = self.leader_epochs.earliest
+        return TimestampAt(NO_TIMESTAMP, start, first.epoch if first is not None and first.start_offset <= start else -1)
+
+    def earliest_local(self) -> TimestampAt:
+        """The local log start, with its leader epoch."""
+        start = self.local_log_start_offset
+        return TimestampAt(NO_TIMESTAMP, start, self.leader_epochs.epoch_for_offset(start))
+
+    def latest_remote(self) -> TimestampAt:
+        """The last offset that the remote store has, with its leader epoch; -1 for both where it has nothing."""
+        offset = self.highest_remote_offset
+        return TimestampAt(NO_TIMESTAMP, offset, self.leader_epochs.epoch_for_offset(offset))
+
+    def earliest_pending_upload(self) -> TimestampAt:
+        """The first offset that is not in the remote store yet, with its leader epoch.
+
+        Both are -1 if part of the log is only in the store and the store's contents are not known yet (KIP-1023).
+        """
+        if self.highest_remote_offset < 0:
+            has_all = self.local_log_start_offset == self.log_start_offset
+            return self.earliest() if has_all else TimestampAt(NO_TIMESTAMP, NO_OFFSET, NO_LEADER_EPOCH)
+        offset = max(self.highest_remote_offset + 1, self.log_start_offset)
+        return TimestampAt(NO_TIMESTAMP, offset, self.leader_epochs.epoch_for_offset(offset))
+
+    def offset_for_timestamp(self, timestamp: int) -> TimestampAt | None:
+        """The first record that is not earlier than `timestamp`, None if all are.
+
+        Raises:
+            StorageFailure: the disk could not be read.
+        """
+        try:
+            return log_lookup.first_at_or_after(self.segments, timestamp, self.log_start_offset)
+        except OSError as error:
+            raise self._writer.side_file_failed(error) from error
+
+    def offset_of_max_timestamp(self) -> TimestampAt | None:
+        """The first record with the greatest timestamp, None in an empty log.
+
+        Raises:
+            StorageFailure: the disk could not be read.
+        """
+        try:
+            return log_lookup.first_with_max_timestamp(self.segments)
+        except OSError as error:
+            raise self._writer.side_file_failed(error) from error
+
+    def aborted_transactions(self, first_offset: int, upper_bound: int, *, never_waits: bool = False) -> list[AbortedTransaction]:
+        """The aborted transactions with records from `first_offset` to before `upper_bound`.
+
+        Raises:
+            NotInMemory: only with `never_waits`, where the disk would have to be waited for.
+            StorageFailure: the disk could not be read.
+        """
+        try:
+            return log_lookup.aborted_transactions(self.segments, first_offset, upper_bound, never_waits=never_waits)
+        except OSError as error:
+            raise self._writer.side_file_failed(error) from error
