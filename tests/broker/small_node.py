@@ -22,7 +22,6 @@ from odradek.broker.fetch.path import FetchParts, FetchPath
 from odradek.broker.fetch.remote_fetch import RemoteFetches
 from odradek.broker.fetch.remote_times import RemoteTimes
 from odradek.broker.fetch.sessions import FetchSessionCache
-from odradek.broker.logs.cleaner import LogCleaner
 from odradek.broker.logs.replica_moves import ReplicaMoves
 from odradek.broker.metrics.client_telemetry import ClientTelemetry
 from odradek.broker.node import Node
@@ -125,7 +124,7 @@ class SmallNode:
         self.pool = InlineExecutor()
         self.partitions = PartitionRegistry(NODE_ID, self.logs, self.purgatory, self._configuration_of)
         # No replica moves here: there is one directory, and nobody to do the work.
-        self.moves = ReplicaMoves(self.logs, self.partitions, self.pool, cast(Tasks, None), cast(LogCleaner, None), lambda: 0)
+        self.moves = ReplicaMoves(self.logs, self.partitions, self.pool, cast(Tasks, None), lambda: 0)
         self.fetch_sessions = FetchSessionCache(self.clock, random.Random(7))
         self.metadata = MetadataPublisher()
         self.endpoints = ClientEndpoints(NODE_ID, advertised, is_alone=lambda: len(self.image.cluster.brokers) <= 1)

@@ -120,7 +120,7 @@ def test_read_below_the_local_log_start_says_where_the_records_are() -> None:
 @pytest.mark.parametrize("is_clean", [True, False])
 @pytest.mark.parametrize("has_checkpoint", [True, False])
 def test_log_start_and_leader_epochs_outlive_the_local_segments(is_clean: bool, has_checkpoint: bool) -> None:
-    """The checkpoint may not have been written since the log began where it does: the leader epochs say it, too."""
+    """Without a checkpoint the log starts at 0 until it is reconciled with the store: epochs alone may have been rebuilt."""
     shelf = tiered_shelf(copied_up_to=7, local_retention_ms=0)
     shelf.log.delete_records_before(1)
     retain(shelf)
@@ -131,7 +131,7 @@ def test_log_start_and_leader_epochs_outlive_the_local_segments(is_clean: bool, 
 
     log = shelf.open(was_clean=is_clean, recovery_point=recovery_point, log_start_offset=1 if has_checkpoint else 0)
 
-    assert (log.log_start_offset, log.local_log_start_offset, log.log_end_offset) == (1, 8, 10)
+    assert (log.log_start_offset, log.local_log_start_offset, log.log_end_offset) == (1 if has_checkpoint else 0, 8, 10)
     assert log.leader_epochs.entries == entries
     assert log.hole_offset is None
 

@@ -20,6 +20,7 @@ ZERO_UUID = Uuid(bytes(16))
 # The topic id of `__cluster_metadata` and, as a directory id, "not assigned yet" (`DirectoryId.java`).
 METADATA_TOPIC_ID = Uuid(bytes(15) + b"\x01")
 METADATA_TOPIC_NAME = "__cluster_metadata"
+REMOTE_LOG_METADATA_TOPIC = "__remote_log_metadata"
 MIGRATING_DIRECTORY = ZERO_UUID
 UNASSIGNED_DIRECTORY = Uuid(bytes(15) + b"\x01")
 LOST_DIRECTORY = Uuid(bytes(15) + b"\x02")

@@ -51,7 +51,7 @@ from odradek.broker.requests.purgatory import Purgatory
 from odradek.broker.server import Server
 from odradek.broker.spare_memory import SpareMemory
 from odradek.broker.tables.keeper_process import KeeperProcess
-from odradek.broker.tiering.missing_store import tell_of_missing_store
+from odradek.broker.tiering.missing_store import MissingStoreReporter, require_no_tiered_topics
 from odradek.broker.transactions.coordinator import TransactionCoordinator
 from odradek.broker.upkeep import Upkeep
 from odradek.config.broker import table as setting
@@ -268,6 +268,8 @@ class NodeRun:
         self._publisher.add(self._configuration)
         if not is_broker(self._settings):
             return True
+        if self._store is None:
+            require_no_tiered_topics(self._publisher.image)
         if not foundation.controller.raft.node.is_whole_quorum:
             # Logs may take minutes after a crash. The others may elect this node meanwhile, and need a controller that decides.
             self._control.begin(foundation, tasks)
@@ -308,7 +310,7 @@ class NodeRun:
             await upkeep.close()
             return
         if self._store is None:
-            tell_of_missing_store(self._publisher.image)
+            self._publisher.add(MissingStoreReporter())
         upkeep.begin_registered()
         self._serve(node, tasks, upkeep)
         await self._metrics.open(node, self._server, upkeep, tasks)
@@ -381,7 +383,6 @@ class NodeRun:
             node.partitions,
             self._pool,
             tasks,
-            upkeep.cleaner,
             lambda: rate_of(self._publisher.image, node.node_id, REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND),
         )
         node.groups = GroupCoordinator(parts)
@@ -431,6 +432,7 @@ class NodeRun:
             clock=self._clock,
             rng=self._rng,
             pool=self._store_pool,
+            was_topic_deleted=foundation.logs.was_topic_deleted,
         )
         self._publisher.add(tiered)
         return tiered

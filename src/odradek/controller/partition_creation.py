@@ -8,6 +8,7 @@ from collections.abc import Sequence
 
 from odradek.base.decision import Decision
 from odradek.base.error_codes import ErrorCode
+from odradek.base.identifiers import REMOTE_LOG_METADATA_TOPIC
 from odradek.controller.refusal import RECORDS_PER_REQUEST_MAX, TOO_MANY_RECORDS, Refusal
 from odradek.controller.topic_creation import assigned_partition, place_partitions
 from odradek.metadata.image import MetadataImage
@@ -49,6 +50,11 @@ def _grow(image: MetadataImage, asked: CreatePartitionsTopic, rng: random.Random
     topic = image.topics.by_name.get(asked.name)
     if topic is None:
         return Refusal(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
+    if topic.name == REMOTE_LOG_METADATA_TOPIC:
+        return Refusal(
+            ErrorCode.INVALID_REQUEST,
+            f"The partition count of {topic.name} cannot be changed: brokers would no longer find the existing remote log segments.",
+        )
     present = len(topic.partitions)
     refusal = _count_refusal(asked, present)
     if refusal is not None:

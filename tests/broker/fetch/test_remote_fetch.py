@@ -2,6 +2,15 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+import pytest
+from odradek.records.builder import encode_batch
+from odradek.records.control import ControlType
+from odradek.records.end_marker import encode_end_marker
+from odradek.records.record import Record
+from odradek.storage.tiered.remote_segment import SegmentState
+from odradek.storage.tiered.store import IndexType
+from tests.storage.tiered.segments import remote_log
 from odradek.base.error_codes import ErrorCode
 from odradek.broker.fetch.plan import READ_COMMITTED
 from odradek.broker.fetch.remote_fetch import RemoteFetch
@@ -273,5 +282,68 @@ def test_client_that_goes_away_leaves_nothing_behind() -> None:
         assert not reader.received
         assert node.purgatory.statistics()["parked"] == 0
         assert reader.fetch(wanted) is not None, "its place is free again"
+
+    with_loop(scenario)
+
+
+def node_with_aborted_transaction() -> TieredNode:
+    """Four copied segments. The first is only in the store and has the transaction's record; the second has its abort marker."""
+    node = TieredNode(CONFIGURATION)
+    node.create_topic(TOPIC)
+    log = node.partition(TOPIC).log
+    record = encode_batch([Record(0, 0, None, b"aborted")], producer_id=5, producer_epoch=0, base_sequence=0, is_transactional=True)
+    for data in (record, encode_end_marker(ControlType.ABORT, coordinator_epoch=0, producer_id=5, producer_epoch=0, timestamp=0)):
+        log.append(data, 0, 0)
+        log.roll()
+    for _ in range(2):
+        node.append(TOPIC, b"value")
+        log.roll()
+    node.tier(TOPIC, 4, 1)
+    return node
+
+
+async def fetch_committed(node: TieredNode) -> tuple[int, list[int]]:
+    """The error code and the aborted producers of a read_committed fetch from offset 0."""
+    reader = Reader(node)
+    reader.fetch(by_id(node.partition(TOPIC).topic_id, at(0)), isolation=READ_COMMITTED)
+    await settle()
+    return reader.partition.error_code, [it.producer_id for it in reader.partition.aborted_transactions or ()]
+
+
+def test_abort_marker_is_found_if_its_segment_leaves_the_disk_during_the_read() -> None:
+    async def scenario() -> None:
+        node = node_with_aborted_transaction()
+        log = node.partition(TOPIC).log
+        node.store.before_read = lambda: log.remove_segments([segment for segment in log.segments if segment.base_offset == 1])
+
+        assert await fetch_committed(node) == (ErrorCode.NONE, [5])
+
+    with_loop(scenario)
+
+
+@pytest.mark.parametrize("lost", ["metadata", "transaction index"])
+def test_committed_read_fails_if_the_abort_marker_is_lost(lost: str) -> None:
+    async def scenario() -> None:
+        node = node_with_aborted_transaction()
+        log = node.partition(TOPIC).log
+        log.remove_segments([log.segments.first])
+        ((identity, remote),) = node.remote_logs.items()
+        first, second, *others = remote.segments()
+        if lost == "metadata":
+            node.remote_logs[identity] = remote_log(*(replace(it, state=SegmentState.COPY_STARTED) for it in (first, *others)))
+        else:
+            del node.store.contents[second.segment_id, IndexType.TRANSACTION.value]
+
+        assert await fetch_committed(node) == (ErrorCode.UNKNOWN_SERVER_ERROR, [])
+
+    with_loop(scenario)
+
+
+def test_missing_segment_is_an_error_that_does_not_reset_the_consumer() -> None:
+    async def scenario() -> None:
+        node = node_with_records()
+        node.remote_logs = {identity: remote_log() for identity in node.remote_logs}
+
+        assert await fetch_committed(node) == (ErrorCode.UNKNOWN_SERVER_ERROR, [])
 
     with_loop(scenario)

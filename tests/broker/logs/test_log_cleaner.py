@@ -248,4 +248,4 @@ def test_retention_that_is_due_during_a_cleaning_runs_after_it(monkeypatch: pyte
         assert not node.said("ERROR")
 
     monkeypatch.setattr(cleaner_runner, "in_thread", slowly)
-    run_scenario(scenario, log_cleaner_backoff_ms="1000")
+    run_scenario(scenario, log_cleaner_backoff_ms="1000", log_initial_task_delay_ms="30000")

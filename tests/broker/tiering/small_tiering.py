@@ -109,7 +109,10 @@ class SmallTiering:
 
     def set_remote_storage(self, *, is_enabled: bool) -> None:
         """What the topic's settings say; how its log behaves is said by the configuration."""
-        name, value = "remote.storage.enable", str(is_enabled).lower()
+        self.set_topic_setting("remote.storage.enable", str(is_enabled))
+        self.set_topic_setting("remote.log.delete.on.disable", str(not is_enabled))
+
+    def set_topic_setting(self, name: str, value: str) -> None:
         self.node.replay(ConfigRecord(resource_type=ResourceType.TOPIC, resource_name=TOPIC, name=name, value=value))
 
     def add_segment(self, *values: bytes) -> None:

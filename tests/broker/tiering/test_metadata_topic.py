@@ -6,6 +6,9 @@ import asyncio
 from collections.abc import Callable, Coroutine
 from typing import cast
 
+import pytest
+
+from odradek.base.identifiers import EARLIEST_TIMESTAMP
 from odradek.base.clock import ManualClock
 from odradek.base.error_codes import ErrorCode
 from odradek.broker.background import Tasks
@@ -30,22 +33,28 @@ from tests.storage.tiered.segments import TOPIC_ID, remote_segment
 class LeaderOfOneRecord:
     """Leads the topic, and shows its record only once it knows that the others have it (KIP-207)."""
 
-    def __init__(self) -> None:
+    def __init__(self, start_offset: int) -> None:
+        self.start_offset = start_offset
         self.knows_high_watermark = False
 
     async def request(
         self, broker_id: int, api: type[Message], make: Callable[[int], Message], response_type: type[Message], timeout_s: float
     ) -> Message:
         await asyncio.sleep(0.1)
-        if api is ListOffsetsRequest:
-            code = ErrorCode.NONE if self.knows_high_watermark else ErrorCode.OFFSET_NOT_AVAILABLE
-            found = ListOffsetsPartitionResponse(partition_index=0, error_code=code, offset=1)
-            return ListOffsetsResponse(topics=[ListOffsetsTopicResponse(REMOTE_LOG_METADATA_TOPIC, [found])])
         request = make(0)
+        if isinstance(request, ListOffsetsRequest):
+            is_earliest = request.topics[0].partitions[0].timestamp == EARLIEST_TIMESTAMP
+            code = ErrorCode.NONE if is_earliest or self.knows_high_watermark else ErrorCode.OFFSET_NOT_AVAILABLE
+            found = ListOffsetsPartitionResponse(partition_index=0, error_code=code, offset=self.start_offset + (not is_earliest))
+            return ListOffsetsResponse(topics=[ListOffsetsTopicResponse(REMOTE_LOG_METADATA_TOPIC, [found])])
         assert isinstance(request, FetchRequest)
-        high_watermark = int(self.knows_high_watermark)
+        if request.topics[0].partitions[0].fetch_offset < self.start_offset:
+            failed = PartitionData(partition_index=0, error_code=ErrorCode.OFFSET_OUT_OF_RANGE, log_start_offset=-1)
+            return FetchResponse(responses=[FetchableTopicResponse(partitions=[failed])])
+        high_watermark = self.start_offset + int(self.knows_high_watermark)
         is_behind = request.topics[0].partitions[0].fetch_offset < high_watermark
         records = encode_batch([Record(0, 0, None, encode_remote_record(remote_segment(1, 0, 9).record()))]) if is_behind else b""
+        records = records and self.start_offset.to_bytes(8, "big") + records[8:]
         fetched = PartitionData(partition_index=0, high_watermark=high_watermark, records=records)
         return FetchResponse(responses=[FetchableTopicResponse(partitions=[fetched])])
 
@@ -55,11 +64,12 @@ class _LoopTasks:
         return asyncio.get_running_loop().create_task(work, name=name)
 
 
-def test_nothing_is_said_of_remote_segments_before_the_leader_knows_what_there_is() -> None:
+@pytest.mark.parametrize("start_offset", [0, 7])
+def test_topic_is_read_from_its_start_and_counts_only_once_the_leader_knows_its_end(start_offset: int) -> None:
     """A consumer of old records would hear that they are gone, and begin somewhere else."""
 
     async def scenario() -> None:
-        node, leader = SmallNode(), LeaderOfOneRecord()
+        node, leader = SmallNode(), LeaderOfOneRecord(start_offset)
         node.create_topic(REMOTE_LOG_METADATA_TOPIC)
         topic = MetadataTopic(node.metadata, cast(BrokerPeers, leader), node.clock, cast(Tasks, _LoopTasks()))
         topic.follow({0})

@@ -10,6 +10,7 @@ import pytest
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import StartRefused
+from odradek.protocol.messages.create_partitions import CreatePartitionsRequest, CreatePartitionsResponse, CreatePartitionsTopic
 from odradek.protocol.messages.create_topics import CreatableTopic, CreatableTopicConfig, CreateTopicsRequest, CreateTopicsResponse
 from odradek.protocol.messages.delete_topics import DeleteTopicsRequest, DeleteTopicsResponse, DeleteTopicState
 from odradek.protocol.messages.list_offsets import ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic
@@ -103,8 +104,7 @@ def test_node_without_the_library_for_its_store_says_how_to_get_it(monkeypatch: 
         NodeInProcess(TIERED | {"odradek.remote.store.url": "s3://archive"}).__enter__()
 
 
-def test_node_without_the_store_of_its_topics_says_so_and_loses_nothing(caplog: pytest.LogCaptureFixture) -> None:
-    """Whoever forgets the settings at a start reads the newest records only; with them, the topic is whole again."""
+def test_node_does_not_start_without_the_store_of_its_topics() -> None:
     filesystem = MemoryFileSystem()
     filesystem.make_directories(STORE)
     tiered = {**TIERED, "log.initial.task.delay.ms": "0", "log.retention.check.interval.ms": "100"}
@@ -114,12 +114,17 @@ def test_node_without_the_store_of_its_topics_says_so_and_loses_nothing(caplog: 
         for _ in range(4):
             produce(client, "orders", 0, batch_of([bytes(150)], timestamp_ms=now_ms()))
         wait_until(lambda: not filesystem.exists(f"/data/orders-0/{2:020}.log"))
-    assert "no remote store" not in caplog.text
 
-    with NodeInProcess({}, filesystem) as node, closing(node.client()) as client:
-        assert log_start(client) == 3
-    (told,) = [record for record in caplog.records if "no remote store" in record.message]
-    assert (told.levelname, vars(told)["topics"]) == ("ERROR", "orders")
+    with pytest.raises(StartRefused, match=r"remote\.storage\.enable=true: orders"):
+        NodeInProcess({}, filesystem).__enter__()
 
     with NodeInProcess(tiered, filesystem) as node, closing(node.client()) as client:
         assert log_start(client) == 0
+
+
+def test_partitions_cannot_be_added_to_the_remote_log_metadata_topic() -> None:
+    with NodeInProcess() as node, closing(node.client()) as client:
+        assert create_topic(client, "__remote_log_metadata", {})[0] is ErrorCode.NONE
+        request = CreatePartitionsRequest(topics=[CreatePartitionsTopic("__remote_log_metadata", 50, None)], timeout_ms=10_000)
+
+        assert client.request(request, CreatePartitionsResponse, 3).results[0].error_code == ErrorCode.INVALID_REQUEST

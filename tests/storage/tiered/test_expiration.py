@@ -66,10 +66,21 @@ def test_segments_below_the_log_start_go() -> None:
     assert found(expire(remote, log_state(log_start_offset=150, epochs=(EpochStart(0, 150),)), NOW_MS)) == (None, [(0, Expiry.LOG_START)])
 
 
-def test_segments_of_epochs_that_the_log_has_forgotten_go() -> None:
+def test_segments_of_unknown_epochs_stay_until_the_log_start_passes_them() -> None:
+    """The leader epoch checkpoint may have been lost."""
     remote = remote_log(remote_segment(1, 0, 99, leader_epochs={1: 0}), remote_segment(2, 0, 99, leader_epochs={4: 0}))
 
-    assert found(expire(remote, log_state(epochs=(EpochStart(4, 0),)), NOW_MS)) == (None, [(0, Expiry.FORGOTTEN)])
+    assert found(expire(remote, log_state(epochs=(EpochStart(4, 0),)), NOW_MS)) == (None, [])
+    passed = log_state(epochs=(EpochStart(4, 100),), log_start_offset=100)
+    assert found(expire(remote, passed, NOW_MS)) == (None, [(0, Expiry.LOG_START)] * 2)
+
+
+def test_empty_segment_does_not_stop_size_retention() -> None:
+    """Compaction can leave empty segments."""
+    remote = remote_log(*(remote_segment(number, number * 100, number * 100 + 99, size=size) for number, size in enumerate([0, 10, 10])))
+
+    assert found(expire(remote, log_state(retention_bytes=10), NOW_MS)) == (200, [(0, Expiry.SIZE), (100, Expiry.SIZE)])
+    assert found(expire(remote, log_state(retention_bytes=20), NOW_MS)) == (None, [])
 
 
 def test_copy_that_was_cut_off_goes_at_once_if_it_was_this_nodes() -> None:

@@ -28,11 +28,12 @@ from odradek.replication.quota import RateLimit
 from odradek.storage.segment.log_slice import LogSlice
 from odradek.storage.segment.segment import Segment
 from odradek.storage.segment.transaction_index import AbortedTransaction
-from odradek.storage.tiered.reading.log_parts import RemotePart, part_at, parts_between
+from odradek.storage.tiered.reading.log_parts import RemotePart, part_at
 from odradek.storage.tiered.reading.reader import FoundTransactions, RemoteReader
 from odradek.storage.tiered.reading.remote_logs import RemoteLogs
 from odradek.storage.tiered.remote_log import RemoteLog
 from odradek.storage.tiered.remote_segment import RemoteSegment
+from odradek.storage.tiered.store import NotInStore
 
 log = logging.getLogger("odradek.broker.remote_reads")
 
@@ -71,10 +72,12 @@ class RemoteRead:
         "is_over",
         "key",
         "next_offset",
+        "local_start_offset",
         "opened",
         "part",
         "partition",
         "records",
+        "searched_to",
         "waiting",
     )
 
@@ -97,6 +100,9 @@ class RemoteRead:
         self.found: LogSlice | None = None
         self.found_aborted: FoundTransactions | None = None
         self.failure: Exception | None = None
+        # The remote transaction indexes are searched up to `searched_to`. The local log started at `local_start_offset` at that time.
+        self.searched_to = 0
+        self.local_start_offset = 0
 
     def look_at(self, part: RemotePart, following: RemoteSegment | None, segments: Sequence[RemoteSegment] | None) -> None:
         """Read in `part` next, and in `segments` which transactions of it were aborted, unless that is known or not wanted."""
@@ -218,6 +224,9 @@ class RemoteReads:
             except StorageFailure:
                 self._finish(read, ErrorCode.KAFKA_STORAGE_ERROR)
                 return
+            except NotInStore as error:
+                self.on_failure(read, error)
+                return
             if aborted is None:
                 self._go_on(read)
                 return
@@ -248,6 +257,9 @@ class RemoteReads:
         if read.next_offset >= min(held.local_log_start_offset, read.key.upper_bound):
             self._finish(read)
             return
+        if read.next_offset < held.log_start_offset:
+            self._finish(read, ErrorCode.OFFSET_OUT_OF_RANGE)
+            return
         remote_log = self._logs.remote_log(read.partition.topic_id, read.partition.index)
         if remote_log is None:
             # As a store that is too slow: after a start it is known in a moment, and an error would reach the consumer's user.
@@ -255,7 +267,7 @@ class RemoteReads:
             return
         part = part_at(remote_log, held.leader_epochs, read.next_offset)
         if part is None:
-            self._finish(read, ErrorCode.OFFSET_OUT_OF_RANGE)
+            self._on_not_found(read, remote_log)
             return
         following = part_at(remote_log, held.leader_epochs, part.upper_bound) if part.upper_bound < held.local_log_start_offset else None
         read.look_at(part, None if following is None else following.segment, self._with_aborted(read, remote_log, part))
@@ -267,6 +279,17 @@ class RemoteReads:
             log.warning("remote read was refused: too many wait", extra={"partition": str(read.partition.topic_partition)})
             self._finish(read, ErrorCode.UNKNOWN_SERVER_ERROR)
 
+    def _on_not_found(self, read: RemoteRead, remote_log: RemoteLog) -> None:
+        """No remote segment holds the read's next offset. OFFSET_OUT_OF_RANGE makes consumers skip, so it needs a recorded deletion."""
+        offset = read.next_offset
+        if remote_log.skip_deleted(offset) > offset:
+            self._finish(read, ErrorCode.OFFSET_OUT_OF_RANGE)
+        elif read.partition.log.leader_epochs.epoch_for_offset(offset) < 0:
+            # The log is about to be reconciled with the store, which restores the epoch or advances the log start. The client fetches again.
+            read.part = None
+        else:
+            self.on_failure(read, NotInStore(f"the remote log metadata has no segment with offset {offset}"))
+
     def _keep(self, segment_id: Uuid, opened: Segment) -> None:
         """The next read may find what it wants in it at once."""
         self._opened[segment_id] = opened
@@ -275,18 +298,28 @@ class RemoteReads:
             self._opened.popitem(last=False)
 
     def _with_aborted(self, read: RemoteRead, remote_log: RemoteLog, part: RemotePart) -> Sequence[RemoteSegment] | None:
-        """Where the end of a transaction in `part` can be noted; None if that was read already, or is not wanted."""
+        """The remote segments that can hold abort markers for `part`. None if they have been searched or the reader does not need them."""
         if not read.key.is_committed or (part.segment.segment_id, read.key.leader_epoch) in self._aborted_by_segment:
             return None
         held = read.partition.log
-        parts = [part, *parts_between(remote_log, held.leader_epochs, part.upper_bound, held.local_log_start_offset)]
+        read.local_start_offset = held.local_log_start_offset
+        parts = [part]
+        while parts[-1].upper_bound < read.local_start_offset:
+            following = part_at(remote_log, held.leader_epochs, parts[-1].upper_bound)
+            if following is None:
+                break
+            parts.append(following)
+        read.searched_to = parts[-1].upper_bound
         return [it.segment for it in parts if not it.segment.is_transaction_index_empty]
 
     def _aborted_in(self, read: RemoteRead, part: RemotePart) -> list[AbortedTransaction] | None:
-        """All aborted transactions with records in `part`, in the order of their markers; None if that was known, and is forgotten again.
+        """All aborted transactions with records in `part`, in marker order.
+
+        Returns None if the search must be repeated, because its cached result was evicted or segments left the local disk during it.
 
         Raises:
             StorageFailure: the local disk could not be read.
+            NotInStore: a segment that could hold an abort marker is missing.
         """
         key = (part.segment.segment_id, read.key.leader_epoch)
         known = self._aborted_by_segment.get(key)
@@ -294,7 +327,13 @@ class RemoteReads:
         if known is None and found is not None:
             aborted = found.aborted
             if not found.is_complete:
-                aborted += read.partition.log.aborted_transactions(part.segment.start_offset, part.upper_bound)
+                held = read.partition.log
+                if read.searched_to < held.local_log_start_offset:
+                    # An abort marker could be in the offsets that neither search covers.
+                    if held.local_log_start_offset != read.local_start_offset:
+                        return None
+                    raise NotInStore(f"the remote log metadata has no segment with offset {read.searched_to}")
+                aborted += held.aborted_transactions(part.segment.start_offset, part.upper_bound)
             # Two copies of a segment, or one here and one in the store, say the same twice.
             known = self._aborted_by_segment[key] = list(dict.fromkeys(aborted))
             if len(self._aborted_by_segment) > SEGMENTS_REMEMBERED_MAX:

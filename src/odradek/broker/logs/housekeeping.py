@@ -127,15 +127,19 @@ class LogHousekeeping:
             log.error("housekeeping failed", extra={"chore": chore.name}, exc_info=error)
 
     async def _flush_due(self) -> None:
-        """Make rolled segments durable."""
-        works: list[tuple[Log, FlushWork]] = []
-        for held in self._logs.logs_to_flush():
-            works.extend(self._begin_flush(held, held.segments.active.base_offset))
-        for held, work in works:
-            await self._flush(held, work)
-        if works:
+        if await self._flush_rolled(self._logs.logs_to_flush()):
             # Kafka writes them once a minute: a segment that was rolled since then is read again after a crash, although it is durable.
             await self._write_checkpoint(Checkpoint.RECOVERY_POINTS)
+
+    async def _flush_rolled(self, logs: list[Log]) -> bool:
+        """Make the rolled segments of `logs` durable. Returns whether there were any to flush."""
+        works: list[tuple[Log, FlushWork]] = []
+        for held in logs:
+            if not held.is_offline:
+                works.extend(self._begin_flush(held, held.segments.active.base_offset))
+        for held, work in works:
+            await self._flush(held, work)
+        return bool(works)
 
     def _begin_flush(self, held: Log, up_to: int | None = None) -> list[tuple[Log, FlushWork]]:
         """What to wait for; nothing if there is nothing, or no room for what has to be written first."""
@@ -186,25 +190,34 @@ class LogHousekeeping:
     async def _drop_from(self, logs: list[Log], now_ms: int) -> None:
         """Delete the old segments of logs that are leased for it, yielding to the event loop between logs."""
         works: list[tuple[Log, FlushWork]] = []
+        shrinking: list[Log] = []
         for held in logs:
-            work = self._make_way(held, now_ms)
-            if work is not None:
-                works.append((held, work))
+            if self._make_way(held, now_ms, works):
+                shrinking.append(held)
             await asyncio.sleep(0)
+        if not shrinking:
+            return
         if works:
             await self._wait_for_all(works)
-        for held in logs:
+        # If the first segment starts past the checkpointed recovery point, recovery concludes that a power loss took the earlier ones.
+        await self._flush_rolled(shrinking)
+        await self._write_checkpoint(Checkpoint.RECOVERY_POINTS)
+        for held in shrinking:
             while self._drop_portion(held, now_ms):
                 await asyncio.sleep(0)
 
-    def _make_way(self, held: Log, now_ms: int) -> FlushWork | None:
-        if held.is_offline:
-            return None
+    def _make_way(self, held: Log, now_ms: int, works: list[tuple[Log, FlushWork]]) -> bool:
+        """Whether the log has segments to delete. Adds to `works` what must be durable before they are deleted."""
         try:
-            return make_way(held, now_ms)
+            if held.is_offline or not old_segments(held, now_ms).segments:
+                return False
+            work = make_way(held, now_ms)
         except (StorageFailure, OSError) as error:
             log.error("old segments were not dropped", extra={"partition": str(held.topic_partition), "reason": str(error)})
-            return None
+            return False
+        if work is not None:
+            works.append((held, work))
+        return True
 
     async def _wait_for_all(self, works: list[tuple[Log, FlushWork]]) -> None:
         failed = await asyncio.get_running_loop().run_in_executor(self._pool, _run_all, [work for _, work in works])

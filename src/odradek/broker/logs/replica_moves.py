@@ -17,7 +17,6 @@ from odradek.base.errors import StorageFailure
 from odradek.base.identifiers import TopicPartition
 from odradek.base.quick_tuple import NamedTuple
 from odradek.broker.background import Tasks
-from odradek.broker.logs.cleaner import LogCleaner
 from odradek.broker.logs.leases import wait_for_grant
 from odradek.broker.replicas.partition import Partition
 from odradek.broker.replicas.registry import PartitionRegistry
@@ -66,7 +65,6 @@ class ReplicaMoves:
         partitions: PartitionRegistry,
         pool: Executor,
         tasks: Tasks,
-        cleaner: LogCleaner,
         bytes_per_second_max: Callable[[], int],
     ) -> None:
         self._bytes_per_second_max = bytes_per_second_max

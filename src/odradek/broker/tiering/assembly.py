@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import random
+from collections.abc import Callable
 from concurrent.futures import Executor, ThreadPoolExecutor
 from typing import Final
 
 from odradek.base.clock import Clock
 from odradek.base.errors import StartRefused
-from odradek.base.identifiers import NodeId
+from odradek.base.identifiers import NodeId, Uuid
 from odradek.broker.background import Tasks
 from odradek.broker.configs.dynamic import DynamicConfiguration
 from odradek.broker.quorum.broker_peers import BrokerPeers
@@ -60,6 +61,7 @@ def tiered_storage(
     clock: Clock,
     rng: random.Random,
     pool: Executor | None,
+    was_topic_deleted: Callable[[Uuid], bool],
 ) -> TieredStorage:
     """The node's tiered storage over `store`; without `pool` it waits for the store in threads of its own."""
     parts = TieringParts(
@@ -70,5 +72,6 @@ def tiered_storage(
         clock=clock,
         rng=rng,
         configuration=configuration,
+        was_topic_deleted=was_topic_deleted,
     )
     return TieredStorage(parts, partitions, MetadataTopicCreation(controller, metadata_topic_settings(settings)), tasks)

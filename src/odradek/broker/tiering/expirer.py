@@ -1,7 +1,6 @@
-"""Deletes remote segments: those that no limit keeps any more, and all of a partition that is not in the remote store any more.
+"""Deletes remote segments: the expired ones of a partition, or all of them when the topic is deleted or its tiering is disabled.
 
-Each deletion is written down before it begins and after it has ended (`RemoteLogManager.RLMExpirationTask`). One that is cut off is taken
-up again by whoever looks next.
+Each deletion is recorded before it starts and after it ends (`RemoteLogManager.RLMExpirationTask`), so any broker can resume it.
 """
 
 from __future__ import annotations
@@ -10,14 +9,16 @@ import logging
 from collections.abc import Callable
 from typing import final
 
+from odradek.broker.replicas.partition import Partition
+from odradek.broker.tiering.metadata_topic import Identity
 from odradek.broker.tiering.parts import Leadership, TieringParts
 from odradek.broker.tiering.slots import Slots
 from odradek.config.broker.remote_settings import REMOTE_LOG_MANAGER_EXPIRATION_THREAD_POOL_SIZE
 from odradek.config.topic.log_configuration import NO_LIMIT
 from odradek.storage.log.log import Log
 from odradek.storage.tiered.copying import only_local_sizes
-from odradek.storage.tiered.expiration import LogState, expire
-from odradek.storage.tiered.reading.log_parts import first_offset_kept
+from odradek.storage.tiered.expiration import Expiry, LogState, expire
+from odradek.storage.tiered.reconciliation import find_log_start
 from odradek.storage.tiered.remote_log import RemoteLog
 from odradek.storage.tiered.remote_segment import RemoteSegment, SegmentState
 from odradek.storage.tiered.store import StoreError
@@ -29,10 +30,11 @@ log = logging.getLogger("odradek.broker.tiering")
 class SegmentExpirer:
     """Deletes for all partitions of the node, so many at once as `remote.log.manager.expiration.thread.pool.size` says."""
 
-    __slots__ = ("_parts", "_slots")
+    __slots__ = ("_parts", "_reported_gaps", "_slots")
 
     def __init__(self, parts: TieringParts) -> None:
         self._parts = parts
+        self._reported_gaps: set[Identity] = set()
         self._slots = Slots(lambda: parts.configuration[REMOTE_LOG_MANAGER_EXPIRATION_THREAD_POOL_SIZE])
 
     async def expire(self, leadership: Leadership, remote: RemoteLog) -> None:
@@ -44,13 +46,10 @@ class SegmentExpirer:
         """
         parts, partition = self._parts, leadership.partition
         held = partition.log
-        first = first_offset_kept(remote, held.leader_epochs, held.log_start_offset, held.local_log_start_offset)
-        if held.log_start_offset < first <= held.high_watermark:
-            # Who asks for the earliest offset would else be sent to what is not there, again and again.
-            partition.delete_records_before(first)
+        self._reconcile_log_start(partition, remote)
         found = expire(remote, _state_of(held, parts), parts.clock.now_ms(), parts.being_copied)
         if found.log_start_offset is not None:
-            # Before anything is deleted: no reader may be sent to what is not there.
+            # The log start moves first, so that no reader is sent to a deleted segment.
             partition.delete_records_before(min(found.log_start_offset, held.high_watermark))
         for segment, reason in found.segments:
             if not leadership.holds:
@@ -58,18 +57,38 @@ class SegmentExpirer:
             await self.delete(segment)
             log.info("deleted remote segment", extra={"segment": str(segment), "reason": reason.value})
 
-    async def delete_all(self, remote: RemoteLog, is_wanted: Callable[[], bool]) -> None:
-        """Delete all segments of a partition, unless it turns out to be wanted.
+    def _reconcile_log_start(self, partition: Partition, remote: RemoteLog) -> None:
+        """Advance the log start over recorded deletions, and report offsets that are missing without one."""
+        held = partition.log
+        start = find_log_start(remote, held.leader_epochs, held.log_start_offset, held.local_log_start_offset)
+        if held.log_start_offset < start.recorded <= held.high_watermark:
+            partition.delete_records_before(start.recorded)
+        identity = (partition.topic_id, partition.index)
+        if start.recorded == start.readable:
+            self._reported_gaps.discard(identity)
+        elif identity not in self._reported_gaps:
+            self._reported_gaps.add(identity)
+            log.error(
+                "remote log metadata has no segments for offsets that were never deleted; the log start and the remote store are kept",
+                extra={"partition": str(partition.topic_partition), "first_offset": start.recorded, "end_offset": start.readable},
+            )
+
+    async def delete_all(self, remote: RemoteLog, reason: Callable[[], str | None]) -> None:
+        """Delete all segments of a partition while `reason` returns one. Without a reason, only resume recorded deletions.
+
+        All deletions are recorded before the first starts. The reason may be forgotten by the time an unreachable store is back.
 
         Raises:
-            MetadataUnavailable: nobody can be told of a deletion now.
+            MetadataUnavailable: the deletion could not be recorded.
             StoreError: the store did not delete a segment.
         """
         for segment in remote.segments():
-            if is_wanted():
-                return
-            await self.delete(segment)
-            log.info("deleted remote segment", extra={"segment": str(segment), "reason": "its topic is not in the remote store any more"})
+            if segment.state is not SegmentState.DELETE_STARTED and reason() is not None:
+                await self._note(segment, SegmentState.DELETE_STARTED)
+        for segment in remote.segments():
+            if segment.state is SegmentState.DELETE_STARTED:
+                await self.delete(segment)
+                log.info("deleted remote segment", extra={"segment": str(segment), "reason": reason() or Expiry.NOT_DELETED.value})
 
     async def delete(self, segment: RemoteSegment) -> None:
         """Delete one segment from the store, and write that down."""

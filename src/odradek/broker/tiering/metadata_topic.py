@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final, final
 from odradek.base.clock import Clock
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import CorruptRecords, OdradekError, ProtocolViolation
-from odradek.base.identifiers import CONSUMER_REPLICA_ID, LATEST_TIMESTAMP, Uuid
+from odradek.base.identifiers import CONSUMER_REPLICA_ID, EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, Uuid
 from odradek.broker.background import Tasks
 from odradek.broker.quorum.broker_peers import BrokerPeers
 from odradek.broker.quorum.metadata_publisher import MetadataPublisher
@@ -62,16 +62,19 @@ class MetadataUnavailable(OdradekError):
 class _Reading:
     """One partition of the topic, as far as it was read."""
 
-    __slots__ = ("end_offset", "has_advanced", "index", "is_complete", "logs", "next_offset")
+    __slots__ = ("end_offset", "has_advanced", "has_start", "index", "is_complete", "logs", "next_offset")
 
     def __init__(self, index: int) -> None:
         self.index = index
-        self.begin_anew(0)
+        self.reset()
         # Set and replaced each time records were read.
         self.has_advanced = asyncio.Event()
 
-    def begin_anew(self, offset: int) -> None:
-        self.next_offset = offset
+    def reset(self) -> None:
+        """Forget everything, to read the partition again from its start."""
+        self.next_offset = 0
+        # Whether the partition's start offset is known. Retention or DeleteRecords may have moved it past 0.
+        self.has_start = False
         self.logs: dict[Identity, RemoteLog] = {}
         # Where the partition ended when that was first known, and whether it was read up to there.
         self.end_offset: int | None = None
@@ -82,7 +85,7 @@ class _Reading:
 class MetadataTopic:
     """The node's reader and writer of the topic."""
 
-    __slots__ = ("_brokers", "_clock", "_metadata", "_readers", "_readings", "_tasks")
+    __slots__ = ("_brokers", "_clock", "_metadata", "_readers", "_readings", "_tasks", "_topic_id")
 
     def __init__(self, metadata: MetadataPublisher, brokers: BrokerPeers, clock: Clock, tasks: Tasks) -> None:
         self._metadata = metadata
@@ -90,6 +93,7 @@ class MetadataTopic:
         self._clock = clock
         self._tasks = tasks
         self._readings: dict[int, _Reading] = {}
+        self._topic_id: Uuid | None = None
         # By leader: who reads from it.
         self._readers: dict[int, asyncio.Task[None]] = {}
 
@@ -117,7 +121,10 @@ class MetadataTopic:
         topic = self.topic
         if topic is None:
             return
-        for index in self._readings.keys() - indexes:
+        # The offsets of a topic that was deleted and created again mean nothing in the new one.
+        kept = indexes if topic.id == self._topic_id else set()
+        self._topic_id = topic.id
+        for index in self._readings.keys() - kept:
             self._readings.pop(index).has_advanced.set()
         for index in indexes - self._readings.keys():
             self._readings[index] = _Reading(index)
@@ -170,8 +177,7 @@ class MetadataTopic:
         """Read what `leader` leads of the topic, as long as it leads any of it that is wanted."""
         while readings := self._led_by(leader):
             try:
-                if any(reading.end_offset is None for reading in readings.values()):
-                    await self._ask_for_ends(leader, readings)
+                await self._list_bounds(leader, readings)
                 await self._fetch(leader, readings)
             except (OSError, ProtocolViolation) as error:
                 log.debug("remote log metadata could not be fetched", extra={"leader": leader, "reason": str(error)})
@@ -179,32 +185,37 @@ class MetadataTopic:
 
     def _led_by(self, leader: int) -> dict[int, _Reading]:
         topic = self.topic
-        if topic is None:
+        if topic is None or topic.id != self._topic_id:
             return {}
         return {index: reading for index, reading in self._readings.items() if topic.partitions[index].leader == leader}
 
-    async def _ask_for_ends(self, leader: int, readings: dict[int, _Reading]) -> None:
-        """Find out how much there is to read.
+    async def _list_bounds(self, leader: int, readings: dict[int, _Reading]) -> None:
+        """Find out where the partitions start and end, unless that is known.
 
-        The high watermark of a fetch does not say that: a new leader begins with what it had heard of, and a node that took this for all
-        there is would tell consumers that their records are gone. Only this request is refused until the leader knows (KIP-207).
+        The high watermark in a fetch response does not give the end: a new leader starts with a stale one, and this node would conclude
+        that segments are missing. ListOffsets fails until the leader's high watermark is current (KIP-207).
         """
-        topic = self.topic
-        assert topic is not None
-        asked = [
-            ListOffsetsPartition(partition_index=index, timestamp=LATEST_TIMESTAMP)
-            for index, it in readings.items()
-            if it.end_offset is None
-        ]
-        request = ListOffsetsRequest(replica_id=CONSUMER_REPLICA_ID, topics=[ListOffsetsTopic(topic.name, asked)])
+        starts = await self._list_offsets(leader, [index for index, it in readings.items() if not it.has_start], EARLIEST_TIMESTAMP)
+        for index, offset in starts.items():
+            readings[index].next_offset = max(readings[index].next_offset, offset)
+            readings[index].has_start = True
+        ends = await self._list_offsets(leader, [index for index, it in readings.items() if it.end_offset is None], LATEST_TIMESTAMP)
+        for index, offset in ends.items():
+            readings[index].end_offset = offset
+
+    async def _list_offsets(self, leader: int, indexes: list[int], timestamp: int) -> dict[int, int]:
+        if not indexes:
+            return {}
+        partitions = [ListOffsetsPartition(partition_index=index, timestamp=timestamp) for index in indexes]
+        request = ListOffsetsRequest(replica_id=CONSUMER_REPLICA_ID, topics=[ListOffsetsTopic(REMOTE_LOG_METADATA_TOPIC, partitions)])
         response = await self._brokers.request(leader, ListOffsetsRequest, lambda _: request, ListOffsetsResponse, RESPONSE_TIMEOUT_S)
-        for found in (partition for topic_response in response.topics for partition in topic_response.partitions):
-            if found.error_code == ErrorCode.NONE:
-                readings[found.partition_index].end_offset = found.offset
+        results = (partition for topic_response in response.topics for partition in topic_response.partitions)
+        return {result.partition_index: result.offset for result in results if result.error_code == ErrorCode.NONE}
 
     async def _fetch(self, leader: int, readings: dict[int, _Reading]) -> None:
         topic = self.topic
-        assert topic is not None
+        if topic is None:
+            return
         partitions = [
             FetchPartition(partition=index, fetch_offset=reading.next_offset, partition_max_bytes=PARTITION_BYTES_MAX)
             for index, reading in readings.items()
@@ -227,8 +238,9 @@ class MetadataTopic:
     def _take(self, reading: _Reading, fetched: PartitionData) -> bool:
         if fetched.error_code == ErrorCode.OFFSET_OUT_OF_RANGE:
             # An unclean election has taken records away, or the topic was made anew.
-            log.warning("remote log metadata is read again from the beginning", extra={"partition": reading.index})
-            reading.begin_anew(max(fetched.log_start_offset, 0))
+            if reading.has_start:
+                log.warning("remote log metadata is read again from the beginning", extra={"partition": reading.index})
+            reading.reset()
             return False
         if fetched.error_code != ErrorCode.NONE:
             return False

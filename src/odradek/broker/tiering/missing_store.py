@@ -1,29 +1,57 @@
-"""A node that was started without the remote store of its topics: `remote.log.storage.system.enable` is off or was forgotten.
+"""A broker without a remote store in a cluster that has tiered topics.
 
-Apache Kafka does not start then. Here what is on the disks is served, and the log says that it is not all. Nothing is lost in the store:
-with the settings back, the topics begin where they did.
+Like Apache Kafka, such a broker does not start. If a topic becomes tiered while the broker is already running, it reports an error. It
+still treats the topic's logs as tiered, so it never advances their start or deletes segments that have not been copied.
 """
 
 from __future__ import annotations
 
 import logging
-from typing import Final
+from collections.abc import Iterable
+from typing import Final, final
 
+from odradek.base.errors import StartRefused
+from odradek.config.broker.own_settings import REMOTE_STORE_URL
 from odradek.config.broker.remote_settings import REMOTE_LOG_STORAGE_SYSTEM_ENABLE
 from odradek.config.topic.remote_rules import has_remote_storage
+from odradek.metadata.delta import MetadataDelta
 from odradek.metadata.image import MetadataImage
 
 log = logging.getLogger("odradek.broker.tiering")
 
-# Enough to know what it is about.
-NAMED_MAX: Final = 5
+TOPICS_NAMED_MAX: Final = 5
 
 
-def tell_of_missing_store(image: MetadataImage) -> None:
-    """Say which topics would need it."""
-    topics = [name for name in sorted(image.topics.by_name) if has_remote_storage(image.configs.of_topic(name))]
-    if topics:
-        log.error(
-            "only the newest records of some topics can be read: this node has no remote store",
-            extra={"topics": ", ".join(topics[:NAMED_MAX]), "count": len(topics), "setting": REMOTE_LOG_STORAGE_SYSTEM_ENABLE.name},
+def require_no_tiered_topics(image: MetadataImage) -> None:
+    """Check that a broker without a remote store may start.
+
+    Raises:
+        StartRefused: a topic has `remote.storage.enable=true`.
+    """
+    if topics := _tiered_among(image.topics.by_name, image):
+        raise StartRefused(
+            f"tiered storage is not enabled on this broker, but these topics have remote.storage.enable=true: {topics}. "
+            f"Start it with {REMOTE_LOG_STORAGE_SYSTEM_ENABLE.name}=true and {REMOTE_STORE_URL.name}. "
+            "To turn tiered storage off, first delete these topics or disable it for them"
         )
+
+
+@final
+class MissingStoreReporter:
+    """A metadata subscriber that reports topics that become tiered while this broker has no store."""
+
+    __slots__ = ()
+
+    def on_metadata_update(self, delta: MetadataDelta, image: MetadataImage) -> None:
+        if topics := _tiered_among(delta.configs.changed_topics, image):
+            log.error(
+                "tiered storage is not enabled on this broker: it cannot copy, expire or read remote segments until it restarts with it",
+                extra={"topics": topics, "setting": REMOTE_LOG_STORAGE_SYSTEM_ENABLE.name},
+            )
+
+
+def _tiered_among(names: Iterable[str], image: MetadataImage) -> str:
+    """The first few tiered topics as text; empty if there is none."""
+    topics = sorted(name for name in names if has_remote_storage(image.configs.of_topic(name)))
+    more = f" and {len(topics) - TOPICS_NAMED_MAX} more" if len(topics) > TOPICS_NAMED_MAX else ""
+    return ", ".join(topics[:TOPICS_NAMED_MAX]) + more

@@ -71,6 +71,8 @@ class TieringParts:
     clock: Clock
     rng: random.Random
     configuration: DynamicConfiguration
+    # Whether the cluster metadata log still holds the record of a topic's deletion.
+    was_topic_deleted: Callable[[Uuid], bool] = lambda _: False
     being_copied: set[Uuid] = field(default_factory=set)
     counts: TieringCounts = field(default_factory=TieringCounts)
 

@@ -1,10 +1,10 @@
-"""Tiered storage of one node: which partitions take part, and when each is looked at (`RemoteLogManager`, KIP-405, KIP-950).
+"""Schedules a node's tiered storage work (`RemoteLogManager`, KIP-405, KIP-950).
 
-Every `remote.log.manager.task.interval.ms` each partition with remote storage learns how far the store has it, which lets its local
-segments go, on followers as on the leader. Leaders copy and expire, one task of either kind for a partition.
+Every `remote.log.manager.task.interval.ms`, each tiered replica learns how much of its log the store has, which lets local retention
+delete those segments. Leaders also run one copy task and one expiration task per partition.
 
-Of a topic that was deleted, or has its remote storage disabled, the segments are deleted by the node that leads the partition of
-`__remote_log_metadata` that speaks of them. What has to be deleted is in there, so nothing is forgotten when a node ends.
+When a topic is deleted, or disables tiering with `remote.log.delete.on.disable`, the leader of the `__remote_log_metadata` partition that
+lists its segments deletes them. A topic that is merely unknown keeps its segments, and they are reported.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Coroutine
+from contextlib import suppress
 from functools import partial
 from typing import Final, NamedTuple, final
 
@@ -26,18 +27,21 @@ from odradek.broker.tiering.metadata_topic import Identity, MetadataUnavailable
 from odradek.broker.tiering.metadata_topic_creation import MetadataTopicCreation
 from odradek.broker.tiering.parts import Leadership, TieringParts
 from odradek.config.broker.remote_settings import REMOTE_LOG_MANAGER_TASK_INTERVAL_MS
-from odradek.config.topic.remote_rules import has_remote_storage
+from odradek.config.topic.remote_rules import has_remote_storage, is_remote_deletion_requested
+from odradek.config.topic.log_configuration import LONG_MAX
 from odradek.metadata.delta import MetadataDelta
 from odradek.metadata.image import EMPTY_IMAGE, MetadataImage
 from odradek.storage.tiered.lineage import copied_offset
 from odradek.storage.tiered.metadata_codec import REMOTE_LOG_METADATA_TOPIC, metadata_partition
 from odradek.storage.tiered.remote_log import RemoteLog
+from odradek.storage.tiered.remote_segment import SegmentState
+from odradek.storage.tiered.reconciliation import lost_epochs
+from odradek.storage.log.log import Log
 from odradek.storage.tiered.store import SegmentStore, StoreError
 
 log = logging.getLogger("odradek.broker.tiering")
 
-# A topic that nobody here has ever known as one with remote storage may be so new that this node has not heard of it. Its segments are
-# left alone for this long.
+# An unknown topic may just be newer than this node's metadata, so its segments are reported only after this long.
 UNKNOWN_TOPIC_MS: Final = 600_000
 # How soon what is not read yet, or was changed, is looked at again.
 SOON_S: Final = 0.5
@@ -64,9 +68,9 @@ class TieredStorage:
         "_known_ids",
         "_partitions",
         "_parts",
+        "_report_at_ms",
         "_running",
         "_tasks",
-        "_unknown_since_ms",
     )
 
     def __init__(self, parts: TieringParts, partitions: PartitionRegistry, creation: MetadataTopicCreation, tasks: Tasks) -> None:
@@ -80,9 +84,10 @@ class TieredStorage:
         self._hurry = asyncio.Event()
         self._image = EMPTY_IMAGE
         self._is_closed = False
-        # Topics that this node has seen with remote storage.
+        # Topics that this node has seen with remote segments. One that is no longer in the image was deleted.
         self._known_ids: set[Uuid] = set()
-        self._unknown_since_ms: dict[Identity, int] = {}
+        # When to report segments that belong to no tiered topic.
+        self._report_at_ms: dict[Identity, int] = {}
 
     @property
     def store(self) -> SegmentStore:
@@ -102,7 +107,7 @@ class TieredStorage:
         self._image = image
         for name in delta.configs.changed_topics:
             topic = image.topics.by_name.get(name)
-            if topic is not None and self._has_remote_storage(topic.id):
+            if topic is not None and (self._has_remote_storage(topic.id) or self._deletion_reason(topic.id) is not None):
                 self._known_ids.add(topic.id)
         if delta.topics.changed_topics or delta.topics.deleted_topics or delta.configs.changed_topics:
             self._hurry.set()
@@ -145,6 +150,7 @@ class TieredStorage:
 
     def _look_at(self, partition: Partition, remote: RemoteLog) -> None:
         held = partition.log
+        self._restore_epochs(held, remote)
         held.highest_remote_offset = copied_offset(remote, held.leader_epochs.entries, held.local_log_start_offset, held.log_end_offset)
         if partition.is_leader:
             leadership = Leadership(partition, partition.leader_epoch)
@@ -152,18 +158,46 @@ class TieredStorage:
             self._begin(_Work(identity, "copy"), self._copier.copy_all(leadership))
             self._begin(_Work(identity, "expire"), self._expirer.expire(leadership, remote))
 
+    def _restore_epochs(self, held: Log, remote: RemoteLog) -> None:
+        """Recover the leader epochs of the remote segments if the checkpoint has lost them. Reads find segments by epoch."""
+        earlier = lost_epochs(remote, held.leader_epochs, held.log_start_offset, held.local_log_start_offset)
+        # A failed disk takes the log offline and is reported there.
+        with suppress(StorageFailure):
+            held.restore_leader_epochs(earlier)
+        if earlier:
+            log.info(
+                "restored leader epochs from the remote log metadata",
+                extra={"partition": str(held.topic_partition), "first_offset": earlier[0].start_offset},
+            )
+
     def _look_for_unwanted(self, led: set[int]) -> None:
-        """Delete the segments of partitions that have no remote storage any more."""
+        """Delete the segments of partitions that are no longer tiered, if the reason is on record."""
         now_ms = self._parts.clock.monotonic_ms()
-        unknown: dict[Identity, int] = {}
+        report_at_ms: dict[Identity, int] = {}
         for identity, remote in (found for index in led for found in self._parts.metadata.logs_of(index)):
             topic_id = identity[0]
-            if self._has_remote_storage(topic_id) or not remote.segments():
+            if self._has_remote_storage(topic_id) or not (segments := remote.segments()):
                 continue
-            unknown[identity] = self._unknown_since_ms.get(identity, now_ms)
-            if topic_id in self._known_ids or now_ms - unknown[identity] >= UNKNOWN_TOPIC_MS:
-                self._begin(_Work(identity, "delete"), self._expirer.delete_all(remote, partial(self._has_remote_storage, topic_id)))
-        self._unknown_since_ms = unknown
+            if self._deletion_reason(topic_id) is not None or any(it.state is SegmentState.DELETE_STARTED for it in segments):
+                self._begin(_Work(identity, "delete"), self._expirer.delete_all(remote, partial(self._deletion_reason, topic_id)))
+                continue
+            report_at_ms[identity] = self._report_at_ms.get(identity, now_ms + UNKNOWN_TOPIC_MS)
+            if report_at_ms[identity] <= now_ms:
+                report_at_ms[identity] = LONG_MAX
+                log.warning(
+                    "remote segments belong to no tiered topic and are kept, because no deletion is on record",
+                    extra={"partition": str(segments[0].topic_partition), "topic_id": uuid_to_text(topic_id), "segments": len(segments)},
+                )
+        self._report_at_ms = report_at_ms
+
+    def _deletion_reason(self, topic_id: Uuid) -> str | None:
+        """The recorded reason to delete all remote segments of a topic, if there is one."""
+        topic = self._image.topics.by_id.get(topic_id)
+        if topic is None:
+            is_deleted = topic_id in self._known_ids or self._parts.was_topic_deleted(topic_id)
+            return "its topic was deleted" if is_deleted else None
+        is_requested = is_remote_deletion_requested(self._image.configs.of_topic(topic.name))
+        return "tiered storage was disabled with remote.log.delete.on.disable" if is_requested else None
 
     def _has_remote_storage(self, topic_id: Uuid) -> bool:
         topic = self._image.topics.by_id.get(topic_id)
@@ -181,7 +215,6 @@ class TieredStorage:
         try:
             await doing
         except (MetadataUnavailable, StoreError, StorageFailure) as error:
-            # It is begun again with the next look.
             log.warning(
                 "remote segments are seen to again with the next look",
                 extra={"work": work.kind, "topic_id": uuid_to_text(work.identity[0]), "partition": work.identity[1], "reason": str(error)},

@@ -48,7 +48,7 @@ class LogConfiguration:
     min_compaction_lag_ms: int = 0
     max_compaction_lag_ms: int = LONG_MAX
     min_cleanable_dirty_ratio: float = 0.5
-    # Whether closed segments go to the remote store: the topic wants it, and the node has one.
+    # Whether the log can start in the remote store. This depends on the topic alone: a broker without a store must not forget that part.
     remote_storage_enable: bool = False
     remote_log_copy_disable: bool = False
     local_retention_ms: int = AS_WHOLE_LOG

@@ -78,7 +78,7 @@ def topic_log_configuration(overrides: Mapping[str, str], broker: Settings) -> L
         min_compaction_lag_ms=values[MIN_COMPACTION_LAG_MS],
         max_compaction_lag_ms=values[MAX_COMPACTION_LAG_MS],
         min_cleanable_dirty_ratio=values[MIN_CLEANABLE_DIRTY_RATIO],
-        remote_storage_enable=values[REMOTE_STORAGE_ENABLE] and broker[REMOTE_LOG_STORAGE_SYSTEM_ENABLE],
+        remote_storage_enable=values[REMOTE_STORAGE_ENABLE],
         remote_log_copy_disable=values[REMOTE_LOG_COPY_DISABLE],
         local_retention_ms=values[LOCAL_RETENTION_MS],
         local_retention_bytes=values[LOCAL_RETENTION_BYTES],

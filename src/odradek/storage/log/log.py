@@ -323,7 +323,20 @@ class Log(ReadableLog):
         Raises:
             StorageFailure: the disk refused; the log is offline, or the rest of the segments can be removed another time (`NoRoom`).
         """
+        if self.configuration.remote_storage_enable:
+            # If the log start has passed segments that were never copied, the first epoch's start is the durable record of that.
+            self._writer.write_epochs()
         self._truncation.remove_segments(segments)
+
+    def restore_leader_epochs(self, earlier: Sequence[EpochStart]) -> None:
+        """Prepend epochs that were recovered from the remote store, if any, and bring the checkpoint up to date.
+
+        Raises:
+            StorageFailure: the disk failed; the log is offline.
+        """
+        if earlier:
+            self.leader_epochs.fill_in(earlier)
+        self._writer.write_epochs()
 
     def roll(self) -> Segment:
         """Start a new segment at the log end, unless the active one is empty."""

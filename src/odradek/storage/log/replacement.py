@@ -121,9 +121,14 @@ class SegmentReplacement:
         # From here on the new segment is incomplete and must not be switched in, even if the disk fails and the truncation is retried.
         self._is_over = True
         filesystem, directory = self._log.location.filesystem, self._log.directory
-        for handle in self._made.handles():
+        batches, *indexes = self._made.handles()
+        # Recovery discards the `.swap` files of a segment while one of its files is `.cleaned`, so that file is removed last.
+        _change_suffix(batches, SWAP_SUFFIX, CLEANED_SUFFIX)
+        filesystem.fsync_directory(directory)
+        for handle in indexes:
             handle.unlink()
         filesystem.fsync_directory(directory)
+        batches.unlink()
         self._close()
 
     def _close(self) -> None:

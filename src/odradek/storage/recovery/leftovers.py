@@ -52,14 +52,20 @@ def settle_leftovers(location: LogLocation, names: list[str]) -> list[str]:
     cleaned_from = min(
         (offset for name in names if name.endswith(CLEANED_SUFFIX) and (offset := offset_of(name)) is not None), default=1 << 63
     )
+    abandoned = [name for name in names if name.endswith(SWAP_SUFFIX) and (offset_of(name) or 0) >= cleaned_from]
+    for name in abandoned:
+        filesystem.unlink(f"{directory}/{name}")
+    if abandoned:
+        # Only the `.cleaned` files mark these as incomplete. If one came back without them, the next start would swap it in.
+        filesystem.fsync_directory(directory)
     kept: dict[str, None] = {}
     swapped: list[str] = []
     for name in names:
         if name.endswith(SWAP_SUFFIX) and (offset_of(name) or 0) < cleaned_from:
             swapped.append(name)
-        elif name.endswith((CLEANED_SUFFIX, SWAP_SUFFIX)) or (name.endswith(DELETED_SUFFIX) and not name.endswith(_STAYING_SUFFIXES)):
+        elif name.endswith(CLEANED_SUFFIX) or (name.endswith(DELETED_SUFFIX) and not name.endswith(_STAYING_SUFFIXES)):
             filesystem.unlink(f"{directory}/{name}")
-        else:
+        elif name not in abandoned:
             kept[name] = None
     _complete_swaps(location, kept, swapped)
     for name in [name for name in kept if name.endswith(INDEX_SUFFIXES)]:

@@ -213,13 +213,15 @@ class _Loading:
         if not len(segments):
             segments.add(self._location.new_segment(log_start_offset, self._configuration))
         self._epochs.truncate_from_end(log_end_offset)
-        # Not at the first segment: a node that was started without its remote store must not forget the epochs of what is there.
+        # Not at the first local segment: a tiered log needs the epochs of its remote segments.
         self._epochs.truncate_from_start(log_start_offset)
         hole_offset = None if self._hole_offset is None else max(self._hole_offset, log_start_offset)
         if not was_clean and segments.first.base_offset > max(log_start_offset, recovery_point):
             # Retention takes what was flushed long ago: a beginning that never was on the disk for certain has been lost.
             hole_offset = log_start_offset
-        log_start_offset = max(log_start_offset, self._lowest_log_start())
+        if not self._configuration.remote_storage_enable:
+            # A tiered log starts where the checkpoint has it, until it is compared with the remote store (`tiered.reconciliation`).
+            log_start_offset = max(log_start_offset, segments.first.base_offset)
         self._fill_in_epochs(log_start_offset, log_end_offset)
         if not self._loaded_epochs.issuperset(self._epochs.entries):
             # The checkpoint is written only now that it is complete: the next start trusts any checkpoint that has entries.
@@ -253,17 +255,6 @@ class _Loading:
             recovery_point=log_end_offset if was_clean else min(recovery_point, log_end_offset),
             hole_offset=hole_offset,
         )
-
-    def _lowest_log_start(self) -> int:
-        """Where the log can begin at the earliest: at its first segment, unless there are others in the remote store.
-
-        Then the leader epochs begin where the log does, which tells while no checkpoint names it yet.
-        """
-        first = self._segments.first.base_offset
-        if not self._configuration.remote_storage_enable:
-            return first
-        earliest = self._epochs.earliest
-        return 0 if earliest is None or not self._loaded_epochs else min(first, earliest.start_offset)
 
     def _has_hole_behind(self, segment: Segment, log_start_offset: int) -> bool:
         """Whether a power cut has taken the end of a segment of the quorum's log, and left the next one.

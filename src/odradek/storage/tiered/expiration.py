@@ -1,11 +1,11 @@
-"""Which remote segments of a partition go, and where its log begins then (`RemoteLogManager.RLMExpirationTask`).
+"""Decides which remote segments of a partition to delete, and where its log starts afterwards (`RemoteLogManager.RLMExpirationTask`).
 
-The limits `retention.ms` and `retention.bytes` are those of the whole log, local and remote. They are held from the oldest segment on, and
-the first of the lineage that stays keeps all behind it. The log start moves first: whoever leads next, and finds segments below it, deletes
-them.
+`retention.ms` and `retention.bytes` apply to the whole log, local and remote. They are enforced from the oldest segment on, and the first
+segment of the log's lineage that stays keeps all later ones. The log start moves first, so that the next leader finishes the deletion.
 
-Segments go for other reasons, too: a copy that was never finished, a deletion that was not, one that another copy covers, and those of
-epochs that the log has forgotten.
+Besides retention and the log start, only segments that hold nothing unique are deleted: unfinished copies, unfinished deletions and
+duplicates. Unlike Apache Kafka, a segment is not deleted because the log lacks its leader epochs, since the epochs may have been lost. A
+segment that an unclean election discarded stays until the log start passes it.
 """
 
 from __future__ import annotations
@@ -33,7 +33,6 @@ class Expiry(Enum):
     NOT_FINISHED = "its copy was never finished"
     NOT_DELETED = "its deletion was not finished"
     COVERED = "another segment has all of its records"
-    FORGOTTEN = "the log has no leader epoch of it any more"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -85,13 +84,19 @@ def _leftover(remote: RemoteLog, segment: RemoteSegment, log: LogState, epochs: 
         return None
     if segment.end_offset < log.log_start_offset and all(epoch <= epochs[0].epoch for epoch in segment.leader_epochs):
         return Expiry.LOG_START
-    if all(epoch < epochs[0].epoch for epoch in segment.leader_epochs):
-        return Expiry.FORGOTTEN
-    # Its records are those of the same epochs in the segments that are found in its place, if these are the log's.
-    found = [remote.segment_at(epoch, start) for epoch, start in segment.leader_epochs.items() if segment.end_offset_of(epoch) >= start]
-    if all(other is not None and other is not segment and is_of_lineage(other, epochs, log.log_end_offset) for other in found):
-        return Expiry.COVERED
-    return None
+    return Expiry.COVERED if _is_covered(remote, segment, epochs, log.log_end_offset) else None
+
+
+def _is_covered(remote: RemoteLog, segment: RemoteSegment, epochs: Sequence[EpochStart], log_end_offset: int) -> bool:
+    """Whether other segments of the log's lineage hold every record of `segment`."""
+    starts = {epoch: start for epoch, start in segment.leader_epochs.items() if segment.end_offset_of(epoch) >= start}
+    for epoch, start in starts.items():
+        other = remote.segment_at(epoch, start)
+        if other is None or other is segment or other.end_offset_of(epoch) < segment.end_offset_of(epoch):
+            return False
+        if not is_of_lineage(other, epochs, log_end_offset):
+            return False
+    return bool(starts)
 
 
 def _hold_limits(found: Expiration, readable: Sequence[RemoteSegment], log: LogState, now_ms: int) -> None:
@@ -99,7 +104,7 @@ def _hold_limits(found: Expiration, readable: Sequence[RemoteSegment], log: LogS
     for segment in readable:
         if log.retention_ms >= 0 and segment.max_timestamp_ms < now_ms - log.retention_ms:
             reason = Expiry.TIME
-        elif 0 < segment.size <= excess:
+        elif excess > 0 and segment.size <= excess:
             reason = Expiry.SIZE
         else:
             return

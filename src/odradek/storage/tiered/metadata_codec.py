@@ -10,6 +10,7 @@ from functools import lru_cache
 from typing import Final
 
 from odradek.base.errors import CorruptRecords, ProtocolViolation
+from odradek.base.identifiers import REMOTE_LOG_METADATA_TOPIC as REMOTE_LOG_METADATA_TOPIC
 from odradek.base.identifiers import Uuid
 from odradek.protocol.internal_records.storage import (
     RemoteLogSegmentMetadataRecord,
@@ -19,7 +20,6 @@ from odradek.protocol.internal_records.storage import (
 from odradek.storage.tiered.remote_log import RemoteLogRecord
 from odradek.wire.varint import read_unsigned_varint, write_unsigned_varint
 
-REMOTE_LOG_METADATA_TOPIC: Final = "__remote_log_metadata"
 FRAME_VERSION: Final = 1
 # Every fetch of old records asks for one.
 PARTITIONS_REMEMBERED_MAX: Final = 10_000

@@ -28,11 +28,13 @@ RemoteLogRecord = RemoteLogSegmentMetadataRecord | RemoteLogSegmentMetadataUpdat
 class RemoteLog:
     """The segments of one partition that are in the remote store, or on their way into it or out of it."""
 
-    __slots__ = ("_epochs", "_segments")
+    __slots__ = ("_deleted", "_epochs", "_segments")
 
     def __init__(self) -> None:
         self._segments: dict[Uuid, RemoteSegment] = {}
         self._epochs: dict[int, _EpochSegments] = {}
+        # The offsets of copied segments whose deletion is recorded, as sorted, disjoint (start, exclusive end) ranges.
+        self._deleted: list[tuple[int, int]] = []
 
     def segment_at(self, leader_epoch: int, offset: int) -> RemoteSegment | None:
         """The segment that can be read and holds `offset` as it was written in `leader_epoch`."""
@@ -54,6 +56,14 @@ class RemoteLog:
         """The greatest offset of `leader_epoch` that was ever copied, also when it has expired since; None if there was none."""
         epoch = self._epochs.get(leader_epoch)
         return epoch.highest_offset if epoch is not None else None
+
+    def leader_epochs(self) -> list[int]:
+        """Every epoch that has or had a segment, in ascending order."""
+        return sorted(self._epochs)
+
+    def skip_deleted(self, offset: int) -> int:
+        """The first offset from `offset` on that was not in a copied segment whose deletion is recorded."""
+        return next((end for start, end in self._deleted if start <= offset < end), offset)
 
     def segments(self, leader_epoch: int | None = None) -> list[RemoteSegment]:
         """All segments that are not deleted for good, in every state, by start offset; of one epoch, or of all."""
@@ -94,8 +104,20 @@ class RemoteLog:
             segment = known.updated(record)
         if segment.state not in TRANSITIONS[known.state if known is not None else None]:
             return False
+        if known is not None and known.state is SegmentState.COPY_FINISHED and segment.state is SegmentState.DELETE_STARTED:
+            self._note_deleted(segment.start_offset, segment.end_offset + 1)
         self._apply(segment)
         return True
+
+    def _note_deleted(self, start: int, end: int) -> None:
+        apart: list[tuple[int, int]] = []
+        for other_start, other_end in self._deleted:
+            if other_end < start or other_start > end:
+                apart.append((other_start, other_end))
+            else:
+                start, end = min(start, other_start), max(end, other_end)
+        apart.append((start, end))
+        self._deleted = sorted(apart)
 
     def _readable(self) -> list[RemoteSegment]:
         return [segment for segment in self._segments.values() if segment.state is SegmentState.COPY_FINISHED]

@@ -48,11 +48,7 @@ def parts_between(remote_log: RemoteLog, epochs: LeaderEpochs, offset: int, uppe
 
 
 def first_offset_kept(remote_log: RemoteLog, epochs: LeaderEpochs, log_start_offset: int, local_log_start_offset: int) -> int:
-    """The first offset from `log_start_offset` on that can be read.
-
-    It is a later one where a leader has expired segments and nobody has heard how far the log start had come with that: a node that crashes
-    comes up with the log start of its last checkpoint (`RemoteLogManager.findLogStartOffset`).
-    """
+    """The first offset from `log_start_offset` on that can be read, from the store or from the local disk."""
     first = next(parts_between(remote_log, epochs, log_start_offset, local_log_start_offset), None)
     return local_log_start_offset if first is None else max(log_start_offset, first.segment.start_offset)
 

@@ -23,7 +23,7 @@ from odradek.storage.tiered.reading.log_parts import RemotePart
 from odradek.storage.tiered.reading.pieces import READ_AHEAD_BYTES, SegmentPieces
 from odradek.storage.tiered.reading.read_only_file import ReadOnlyFile
 from odradek.storage.tiered.remote_segment import RemoteSegment
-from odradek.storage.tiered.store import IndexType, NotInStore
+from odradek.storage.tiered.store import IndexType
 
 
 class FoundTransactions(NamedTuple):
@@ -146,11 +146,7 @@ class RemoteReader:
         found: list[AbortedTransaction] = []
         for remote in segments:
             segment = self._segment(remote)
-            try:
-                segment.transaction_index.handle.adopt(self._indexes.open(remote, IndexType.TRANSACTION))
-            except NotInStore:
-                # Older brokers did not say of a segment that it has no aborted transactions.
-                continue
+            segment.transaction_index.handle.adopt(self._indexes.open(remote, IndexType.TRANSACTION))
             more, is_complete = segment.transaction_index.collect(first_offset, upper_bound)
             found.extend(more)
             if is_complete:
