@@ -3,21 +3,22 @@
 from __future__ import annotations
 
 from dataclasses import replace
+
 import pytest
+
+from odradek.base.error_codes import ErrorCode
+from odradek.broker.fetch.plan import READ_COMMITTED
+from odradek.broker.fetch.remote_fetch import RemoteFetch
+from odradek.config.topic.log_configuration import LogConfiguration
 from odradek.records.builder import encode_batch
 from odradek.records.control import ControlType
 from odradek.records.end_marker import encode_end_marker
 from odradek.records.record import Record
 from odradek.storage.tiered.remote_segment import SegmentState
-from odradek.storage.tiered.store import IndexType
-from tests.storage.tiered.segments import remote_log
-from odradek.base.error_codes import ErrorCode
-from odradek.broker.fetch.plan import READ_COMMITTED
-from odradek.broker.fetch.remote_fetch import RemoteFetch
-from odradek.config.topic.log_configuration import LogConfiguration
-from odradek.storage.tiered.store import StoreUnavailable
+from odradek.storage.tiered.store import IndexType, StoreUnavailable
 from tests.broker.fetch.reader import Reader, at, by_id, partitions_of, values_of
 from tests.broker.fetch.tiered_node import TieredNode, settle, with_loop
+from tests.storage.tiered.segments import remote_log
 
 TOPIC = "orders"
 CONFIGURATION = LogConfiguration(segment_bytes=250, remote_storage_enable=True)
@@ -307,7 +308,8 @@ async def fetch_committed(node: TieredNode) -> tuple[int, list[int]]:
     reader = Reader(node)
     reader.fetch(by_id(node.partition(TOPIC).topic_id, at(0)), isolation=READ_COMMITTED)
     await settle()
-    return reader.partition.error_code, [it.producer_id for it in reader.partition.aborted_transactions or ()]
+    partition = reader.partition
+    return partition.error_code, [it.producer_id for it in partition.aborted_transactions or ()]
 
 
 def test_abort_marker_is_found_if_its_segment_leaves_the_disk_during_the_read() -> None:

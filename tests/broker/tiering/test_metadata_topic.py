@@ -8,9 +8,9 @@ from typing import cast
 
 import pytest
 
-from odradek.base.identifiers import EARLIEST_TIMESTAMP
 from odradek.base.clock import ManualClock
 from odradek.base.error_codes import ErrorCode
+from odradek.base.identifiers import EARLIEST_TIMESTAMP
 from odradek.broker.background import Tasks
 from odradek.broker.quorum.broker_peers import BrokerPeers
 from odradek.broker.tiering.metadata_topic import MetadataTopic

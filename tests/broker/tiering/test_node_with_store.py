@@ -74,7 +74,8 @@ def test_segments_of_a_topic_come_to_the_store_and_leave_it_with_the_topic() -> 
         for _ in range(4):
             assert produce(client, "orders", 0, batch_of([bytes(150)], timestamp_ms=now_ms())).error_code == ErrorCode.NONE
         wait_until(lambda: len(stored_logs(filesystem)) == 3)
-    before = stored_logs(filesystem)
+    # The node may have stopped before it recorded the end of the last copy, which is then repeated.
+    before = stored_logs(filesystem)[:-1]
 
     with NodeInProcess(TIERED, filesystem) as node, closing(node.client()) as client:
         produce(client, "orders", 0, batch_of([bytes(150)], timestamp_ms=now_ms()))

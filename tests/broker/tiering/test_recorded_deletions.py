@@ -79,6 +79,7 @@ def test_segments_stay_unless_deletion_on_disable_was_requested(tiering):
 
 def test_recorded_deletion_is_finished_after_its_reason_is_gone(tiering):
     tiering.bucket.refusal = "403"
+    tiering.node.log_configuration_by_topic[TOPIC] = LogConfiguration()
     tiering.set_remote_storage(is_enabled=False)
     tiering.run_for(2 * INTERVAL_MS)
     tiering.set_topic_setting("remote.log.delete.on.disable", "false")

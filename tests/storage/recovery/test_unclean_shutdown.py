@@ -3,6 +3,9 @@
 import logging
 import random
 
+import pytest
+
+from odradek.storage.directories.checkpoints import Checkpoint
 from odradek.storage.files.checkpoint_file import EpochStart
 from odradek.storage.files.names import LEADER_EPOCH_CHECKPOINT, offset_name
 from tests.simulator.machine.disk import CrashKind, SimulatedDisk
@@ -62,3 +65,23 @@ def test_segments_that_recovery_removed_do_not_return_after_a_power_loss():
         crashed = disk.copy()
         crashed.crash(CrashKind.POWER, random.Random(seed))
         assert [name for name in crashed.mount().list_names(LOG_PATH) if name.endswith(".log")] == [f"{offset_name(0)}.log"], seed
+
+
+@pytest.mark.parametrize("is_clean", [True, False])
+def test_gap_from_a_power_loss_is_found_again_until_replication_has_dealt_with_it(is_clean):
+    machine = Machine()
+    logs = machine.start()
+    log = logs.create(FIRST, TOPIC_ID, machine.configuration)
+    for _ in range(3):
+        log.append(batch("value"), 1, START_MS)
+        log.roll()
+    machine.filesystem.open(f"{log.directory}/{offset_name(1)}.log").truncate(0)
+    logs = machine.crash_and_start(logs)
+    assert logs.get(FIRST).hole_offset == 1
+
+    logs.get(FIRST).flush()
+    logs.checkpoints.write(Checkpoint.RECOVERY_POINTS)
+    if is_clean:
+        logs.close()
+
+    assert machine.crash_and_start(logs).get(FIRST).hole_offset == 1

@@ -71,8 +71,8 @@ class RemoteRead:
         "found_aborted",
         "is_over",
         "key",
-        "next_offset",
         "local_start_offset",
+        "next_offset",
         "opened",
         "part",
         "partition",
@@ -285,7 +285,7 @@ class RemoteReads:
         if remote_log.skip_deleted(offset) > offset:
             self._finish(read, ErrorCode.OFFSET_OUT_OF_RANGE)
         elif read.partition.log.leader_epochs.epoch_for_offset(offset) < 0:
-            # The log is about to be reconciled with the store, which restores the epoch or advances the log start. The client fetches again.
+            # Reconciliation with the store is about to restore the epoch or advance the log start. The client fetches again.
             read.part = None
         else:
             self.on_failure(read, NotInStore(f"the remote log metadata has no segment with offset {offset}"))

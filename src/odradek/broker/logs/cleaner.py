@@ -271,7 +271,8 @@ class LogCleaner:
 def _can_be_cleaned(held: Log) -> bool:
     """Retention is over soon and worth waiting for. A move or an upload could block a cleaner thread for hours."""
     is_free = all(lease.work is Work.RETENTION for lease in held.owner.leases)
-    return is_free and held.configuration.is_compacted and not held.is_offline
+    # Recovery rescans a log from an unresolved gap on, and would mistake the cleaner's gaps for lost records.
+    return is_free and held.configuration.is_compacted and not held.is_offline and held.hole_offset is None
 
 
 def _runner_type() -> type[CleanerRunner]:

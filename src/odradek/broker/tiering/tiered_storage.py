@@ -27,16 +27,16 @@ from odradek.broker.tiering.metadata_topic import Identity, MetadataUnavailable
 from odradek.broker.tiering.metadata_topic_creation import MetadataTopicCreation
 from odradek.broker.tiering.parts import Leadership, TieringParts
 from odradek.config.broker.remote_settings import REMOTE_LOG_MANAGER_TASK_INTERVAL_MS
-from odradek.config.topic.remote_rules import has_remote_storage, is_remote_deletion_requested
 from odradek.config.topic.log_configuration import LONG_MAX
+from odradek.config.topic.remote_rules import has_remote_storage, is_remote_deletion_requested
 from odradek.metadata.delta import MetadataDelta
 from odradek.metadata.image import EMPTY_IMAGE, MetadataImage
+from odradek.storage.log.log import Log
 from odradek.storage.tiered.lineage import copied_offset
 from odradek.storage.tiered.metadata_codec import REMOTE_LOG_METADATA_TOPIC, metadata_partition
+from odradek.storage.tiered.reconciliation import lost_epochs
 from odradek.storage.tiered.remote_log import RemoteLog
 from odradek.storage.tiered.remote_segment import SegmentState
-from odradek.storage.tiered.reconciliation import lost_epochs
-from odradek.storage.log.log import Log
 from odradek.storage.tiered.store import SegmentStore, StoreError
 
 log = logging.getLogger("odradek.broker.tiering")

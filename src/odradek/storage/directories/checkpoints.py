@@ -39,7 +39,7 @@ def offsets_for(checkpoint: Checkpoint, logs: Iterable[Log]) -> dict[TopicPartit
     """What the checkpoint says now of the logs of one directory."""
     match checkpoint:
         case Checkpoint.RECOVERY_POINTS:
-            return {held.topic_partition: held.recovery_point for held in logs}
+            return {held.topic_partition: _recovery_point_of(held) for held in logs}
         case Checkpoint.LOG_STARTS:
             return {held.topic_partition: held.log_start_offset for held in logs if not held.is_log_start_in_names}
         case Checkpoint.HIGH_WATERMARKS:
@@ -48,6 +48,11 @@ def offsets_for(checkpoint: Checkpoint, logs: Iterable[Log]) -> dict[TopicPartit
             return {held.topic_partition: held.first_dirty_offset for held in logs if held.first_dirty_offset is not None}
         case _:
             assert_never(checkpoint)
+
+
+def _recovery_point_of(held: Log) -> int:
+    """A gap that replication has not dealt with yet must be found again by the next recovery."""
+    return held.recovery_point if held.hole_offset is None else min(held.recovery_point, held.hole_offset)
 
 
 @dataclass(slots=True, kw_only=True)

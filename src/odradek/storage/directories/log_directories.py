@@ -419,7 +419,7 @@ class LogDirectories:
                 return
             try:
                 held.close()
-                line = line_of(held.location, held.parts())
+                line = line_of(held.location, held.parts()) if held.hole_offset is None else None
                 if line is not None:
                     self._closed.setdefault(directory.path, []).append(line)
             except (OSError, StorageFailure) as error:
@@ -434,7 +434,8 @@ class LogDirectories:
             for directory in self.directories.online():
                 try:
                     write_closed_logs(self._filesystem, directory.path, self._closed.get(directory.path, ()))
-                    if directory.is_in_order:
+                    # Only recovery finds a gap again, so a directory with an unresolved one is not marked clean.
+                    if directory.is_in_order and all(held.hole_offset is None for held in self.logs_in(directory)):
                         directory.mark_clean(broker_epoch)
                 except OSError as error:
                     (self.directories.note_shortage if is_shortage(error) else self._fail)(directory, error)
