@@ -216,7 +216,7 @@ class TieredStorage:
             await doing
         except (MetadataUnavailable, StoreError, StorageFailure) as error:
             log.warning(
-                "remote segments are seen to again with the next look",
+                "remote segment copy or deletion failed; retrying at the next interval",
                 extra={"work": work.kind, "topic_id": uuid_to_text(work.identity[0]), "partition": work.identity[1], "reason": str(error)},
             )
         finally:
