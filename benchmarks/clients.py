@@ -47,10 +47,11 @@ class Work:
     value_bytes: int
     record_count: int
     floors: Mapping[str, float]
+    partition_count: int = PARTITIONS
 
     @property
     def is_reading(self) -> bool:
-        return self.kind in ("consume", "table")
+        return self.kind in ("consume", "iterate-blocking", "get", "table")
 
 
 _BOTH: Final = {"confluent-kafka": 1.0, "aiokafka": 5.0}
@@ -64,6 +65,12 @@ WORKS: Final = [
         ("consume", "`get_many`", _BOTH),
         ("table", "`get_table`", {"confluent-kafka": 3.0}),
     )
+] + [
+    # Compared with `produce` and `poll`. `get` may take 1.5 times the CPU time of `poll`, with any number of partitions.
+    Work("produce-blocking", "blocking `send`, 100 B", 100, 1_000_000, {"confluent-kafka": 1.0}),
+    Work("iterate-blocking", "blocking iteration, 100 B", 100, 1_000_000, {"confluent-kafka": 1.0}),
+    Work("get", "`get` for each record, 100 B", 100, 1_000_000, {"confluent-kafka": 0.67}),
+    Work("get", "`get` for each record, 200 partitions, 100 B", 100, 1_000_000, {"confluent-kafka": 0.67}, partition_count=200),
 ]
 
 
@@ -105,8 +112,8 @@ def measured(broker: Broker, work: Work, effort: Effort, runs: int, fresh_name: 
     count = effort.amount(work.record_count)
     source = fresh_name("read")
     if work.is_reading:
-        create_topic(broker, source, PARTITIONS)
-        _cpu_s(broker, SUBJECT, "produce-many", source, count, work.value_bytes)
+        create_topic(broker, source, work.partition_count)
+        _cpu_s(broker, SUBJECT, "produce-many", source, count, work)
     clients = [SUBJECT, *work.floors]
     found: list[dict[str, float]] = []
     for run in range(runs):
@@ -115,8 +122,8 @@ def measured(broker: Broker, work: Work, effort: Effort, runs: int, fresh_name: 
             own_count = count if work.is_reading else count // WRITING_SHARES.get(client, 1)
             topic = source if work.is_reading else fresh_name("written")
             if not work.is_reading:
-                create_topic(broker, topic, PARTITIONS)
-            rates[client] = own_count / _cpu_s(broker, client, work.kind, topic, own_count, work.value_bytes)
+                create_topic(broker, topic, work.partition_count)
+            rates[client] = own_count / _cpu_s(broker, client, work.kind, topic, own_count, work)
             if not work.is_reading:
                 delete_topics(broker, [topic])
         told = ", ".join(f"{client} {rate / 1000:,.0f} k/s" for client, rate in rates.items())
@@ -127,8 +134,8 @@ def measured(broker: Broker, work: Work, effort: Effort, runs: int, fresh_name: 
     return found
 
 
-def _cpu_s(broker: Broker, client: str, kind: str, topic: str, count: int, value_bytes: int) -> float:
-    arguments = (client, kind, broker.address, topic, PARTITIONS, count, value_bytes)
+def _cpu_s(broker: Broker, client: str, kind: str, topic: str, count: int, work: Work) -> float:
+    arguments = (client, kind, broker.address, topic, work.partition_count, count, work.value_bytes)
     return float(own_load_outcome("benchmarks.load.python_clients", *arguments, seconds_max=SECONDS_MAX)["cpu_s"])
 
 

@@ -2,7 +2,8 @@
 
     python -m benchmarks.load.python_clients CLIENT KIND ADDRESS TOPIC PARTITIONS COUNT VALUE_BYTES
 
-CLIENT is odradek, confluent-kafka or aiokafka; KIND is produce, produce-many, consume or table. What is measured ends with the last record:
+CLIENT is odradek, confluent-kafka or aiokafka; KIND is produce, produce-blocking, produce-many, consume, iterate-blocking, get or table.
+What is measured ends with the last record:
 the processor time of the whole process, threads of libraries included, without the imports. It begins before a consumer is made, and once
 a producer has had a first record acknowledged: it knows the topic then, as it does for all but the first moment of its life. All producers
 have the same linger and size of batches, and wait for all replicas. Everybody looks at every value that is read.
@@ -15,7 +16,7 @@ import json
 import sys
 import time
 from collections.abc import Callable, Iterator
-from itertools import repeat
+from itertools import islice, repeat
 from typing import Final
 
 import pyarrow as pa
@@ -48,6 +49,8 @@ class Stopwatch:
 def odradek_load(kind: str, stopwatch: Stopwatch) -> Load:
     import odradek.client.consumer.arrow_batches  # noqa: F401  # which is imported when the first table is asked for
     from odradek.base.identifiers import TopicPartition
+    from odradek.client.blocking import Consumer as BlockingConsumer
+    from odradek.client.blocking import Producer as BlockingProducer
     from odradek.client.consumer.consumer import Consumer
     from odradek.client.producer.producer import BufferFull, Producer
 
@@ -62,7 +65,7 @@ def odradek_load(kind: str, stopwatch: Stopwatch) -> Load:
                 try:
                     producer.send(topic, value)
                 except BufferFull:
-                    await producer.room()
+                    await producer.wait_for_buffer_space()
                     producer.send(topic, value)
         return record_count * value_bytes
 
@@ -98,7 +101,39 @@ def odradek_load(kind: str, stopwatch: Stopwatch) -> Load:
                 received += len(found)
         return seen
 
-    work = {"produce": produce, "produce-many": produce_many, "consume": consume, "table": table}[kind]
+    async def get(address: str, topic: str, partition_count: int, record_count: int, value_bytes: int) -> int:
+        seen = 0
+        async with Consumer(address, {"auto.offset.reset": "earliest"}) as consumer:
+            await consumer.assign([TopicPartition(topic, index) for index in range(partition_count)])
+            for _ in range(record_count):
+                record = await consumer.get(timeout_s=SILENCE_S_MAX)
+                if record is None:
+                    break
+                seen += len(record.value or b"")
+        return seen
+
+    def produce_blocking(address: str, topic: str, partition_count: int, record_count: int, value_bytes: int) -> int:
+        value = bytes(value_bytes)
+        with BlockingProducer(address, producer_settings) as producer:
+            producer.send(topic, value).result()
+            stopwatch.begin()
+            for _ in range(record_count):
+                producer.send(topic, value)
+            producer.flush()
+            return (producer.statistics().records - 1) * value_bytes
+
+    def iterate_blocking(address: str, topic: str, partition_count: int, record_count: int, value_bytes: int) -> int:
+        seen = 0
+        with BlockingConsumer(address, {"auto.offset.reset": "earliest"}) as consumer:
+            consumer.assign([TopicPartition(topic, index) for index in range(partition_count)])
+            for record in islice(consumer, record_count):
+                seen += len(record.value or b"")
+        return seen
+
+    blocking: dict[str, Load] = {"produce-blocking": produce_blocking, "iterate-blocking": iterate_blocking}
+    if kind in blocking:
+        return blocking[kind]
+    work = {"produce": produce, "produce-many": produce_many, "consume": consume, "get": get, "table": table}[kind]
     return lambda *arguments: asyncio.run(work(*arguments))
 
 
@@ -187,7 +222,20 @@ def confluent_load(kind: str, stopwatch: Stopwatch) -> Load:
             seen += pc.sum(pc.binary_length(found.column("value"))).as_py()
         return seen
 
-    return {"produce": produce, "produce-many": produce_many, "consume": consume, "table": table}[kind]
+    def poll(address: str, topic: str, partition_count: int, record_count: int, value_bytes: int) -> int:
+        consumer = Consumer({"bootstrap.servers": address, "group.id": "unused", "enable.auto.commit": False})
+        consumer.assign([TopicPartition(topic, partition, OFFSET_BEGINNING) for partition in range(partition_count)])
+        seen = 0
+        for _ in range(record_count):
+            message = consumer.poll(SILENCE_S_MAX)
+            if message is None:
+                break
+            seen += len(message.value() or b"")
+        consumer.close()
+        return seen
+
+    one_by_one = {"produce": produce, "produce-blocking": produce, "iterate-blocking": poll, "get": poll}
+    return {**one_by_one, "produce-many": produce_many, "consume": consume, "table": table}[kind]
 
 
 def aiokafka_load(kind: str, stopwatch: Stopwatch) -> Load:

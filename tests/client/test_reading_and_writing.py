@@ -334,7 +334,7 @@ def test_many_records_are_written_within_the_buffer(address: str, topic: str) ->
             assert await producer.partitions(topic) == 4
             for _ in range(30):
                 producer.send(topic, b"x" * 1000)
-            with pytest.raises(BufferFull, match=r"await room\(\)"):
+            with pytest.raises(BufferFull, match="await wait_for_buffer_space"):
                 producer.send(topic, b"x" * 20_000)
             await producer.flush()
             assert await producer.send_many(topic, (b"x" * 1000 for _ in range(200))) == 200

@@ -25,8 +25,19 @@ def test_examples_of_the_page_on_the_client_run() -> None:
     assert printed[1].startswith("b'customer-7' b'{\"order\": 1}'\n")
     assert printed[3].endswith("b'{\"order\": 2}'\n")
     assert printed[4].startswith("6\nbilling ")
-    assert printed[5] == "2 records written, 0 given up, 0 bytes wait\nb'tea' then {TopicPartition(topic='drinks', partition=0): 1}\n"
+    assert printed[5] == "2 records delivered, 0 failed, 0 bytes buffered\nb'tea' then {TopicPartition(topic='drinks', partition=0): 1}\n"
     assert copied[0].value == b'{"ORDER": 1}'
+
+
+def test_abort_branch_of_the_page_on_transactions_reads_the_record_again() -> None:
+    example = EXAMPLE.findall((PROJECT / "docs" / "transactions.md").read_text(encoding="utf-8"))[0]
+
+    with Kafka({"group.initial.rebalance.delay.ms": 0}) as kafka:
+        fault = kafka.faults.fail("TxnOffsetCommit", "ILLEGAL_GENERATION", times=1)
+        printed = run(example.replace("127.0.0.1:9092", kafka.bootstrap))
+
+    assert fault.hits == 1
+    assert printed.splitlines() == [f"bill of order {number}" for number in range(3)]
 
 
 def run(example: str) -> str:

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 
 import pytest
 from confluent_kafka import Consumer, KafkaException, Producer
 
+from odradek.cli.node.local_cluster import free_ports
 from odradek.testing import Kafka, KafkaCluster, KafkaContainer, Topic
 
 pytest_plugins = ["odradek.testing.plugin"]
@@ -162,6 +164,16 @@ def test_drop_in_for_testcontainers_takes_the_settings_of_an_image() -> None:
 
     assert address == f"{container.get_container_host_ip()}:{address.rpartition(':')[2]}"
     assert errors in (["UNKNOWN_TOPIC_OR_PART"], ["_UNKNOWN_TOPIC"], ["_MSG_TIMED_OUT"])
+
+
+def test_drop_in_for_testcontainers_binds_a_port_and_returns_its_log() -> None:
+    port = free_ports(1)
+    with KafkaContainer().with_name("kafka").with_exposed_ports(9093).with_bind_ports(9093, port) as container:
+        assert container.get_exposed_port(9093) == port
+        logging.getLogger("odradek.client").warning("not from the broker")
+        stdout, stderr = container.get_logs()
+
+    assert (b"Kafka Server started" in stdout, b"not from the broker" in stdout, stderr) == (True, False, b"")
 
 
 def test_broker_that_cannot_start_says_why() -> None:

@@ -1,0 +1,99 @@
+"""An asyncio client for any Kafka cluster. `odradek.client.blocking` has the same clients without `await`."""
+
+from typing import TYPE_CHECKING
+
+from odradek.base.lazy_exports import lazy_exports
+
+if TYPE_CHECKING:
+    from odradek.base.errors import Misuse, SettingError
+    from odradek.base.identifiers import TopicPartition
+    from odradek.client.admin.admin import Admin
+    from odradek.client.admin.core.topic_calls import NewTopic
+    from odradek.client.consumer.consumer import Consumer
+    from odradek.client.consumer.core.fetched_part import ConsumerRecord
+    from odradek.client.consumer.core.group_membership import GroupMembership
+    from odradek.client.consumer.core.offsets import OffsetAndMetadata
+    from odradek.client.consumer.position_finder import NoOffset, RecordsLost
+    from odradek.client.errors import (
+        BrokerError,
+        BufferFull,
+        ClientError,
+        ConnectionLost,
+        Fenced,
+        NoBrokersAvailable,
+        OperationTimedOut,
+        RequestTimedOut,
+        TransactionAborted,
+        UnknownBroker,
+        UnsupportedByBroker,
+    )
+    from odradek.client.producer.delivery import Delivery, RecordMetadata
+    from odradek.client.producer.producer import Producer
+    from odradek.client.runtime.client_tasks import ClientBroken
+    from odradek.client.serialization import UnreadableRecord
+    from odradek.records.record import Header
+else:
+    __getattr__ = lazy_exports(
+        __name__,
+        {
+            "Admin": "odradek.client.admin.admin",
+            "BrokerError": "odradek.client.errors",
+            "BufferFull": "odradek.client.errors",
+            "ClientBroken": "odradek.client.runtime.client_tasks",
+            "ClientError": "odradek.client.errors",
+            "ConnectionLost": "odradek.client.errors",
+            "Consumer": "odradek.client.consumer.consumer",
+            "ConsumerRecord": "odradek.client.consumer.core.fetched_part",
+            "Delivery": "odradek.client.producer.delivery",
+            "Fenced": "odradek.client.errors",
+            "GroupMembership": "odradek.client.consumer.core.group_membership",
+            "Header": "odradek.records.record",
+            "Misuse": "odradek.base.errors",
+            "NewTopic": "odradek.client.admin.core.topic_calls",
+            "NoBrokersAvailable": "odradek.client.errors",
+            "NoOffset": "odradek.client.consumer.position_finder",
+            "OffsetAndMetadata": "odradek.client.consumer.core.offsets",
+            "OperationTimedOut": "odradek.client.errors",
+            "Producer": "odradek.client.producer.producer",
+            "RecordMetadata": "odradek.client.producer.delivery",
+            "RecordsLost": "odradek.client.consumer.position_finder",
+            "RequestTimedOut": "odradek.client.errors",
+            "SettingError": "odradek.base.errors",
+            "TopicPartition": "odradek.base.identifiers",
+            "TransactionAborted": "odradek.client.errors",
+            "UnknownBroker": "odradek.client.errors",
+            "UnreadableRecord": "odradek.client.serialization",
+            "UnsupportedByBroker": "odradek.client.errors",
+        },
+    )
+
+__all__ = [
+    "Admin",
+    "BrokerError",
+    "BufferFull",
+    "ClientBroken",
+    "ClientError",
+    "ConnectionLost",
+    "Consumer",
+    "ConsumerRecord",
+    "Delivery",
+    "Fenced",
+    "GroupMembership",
+    "Header",
+    "Misuse",
+    "NewTopic",
+    "NoBrokersAvailable",
+    "NoOffset",
+    "OffsetAndMetadata",
+    "OperationTimedOut",
+    "Producer",
+    "RecordMetadata",
+    "RecordsLost",
+    "RequestTimedOut",
+    "SettingError",
+    "TopicPartition",
+    "TransactionAborted",
+    "UnknownBroker",
+    "UnreadableRecord",
+    "UnsupportedByBroker",
+]

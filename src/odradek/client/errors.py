@@ -1,7 +1,7 @@
-"""What can go wrong between a client and its cluster, as exceptions: unreachable brokers, refused requests, timeouts.
+"""The errors that clients raise: unreachable brokers, error responses and timeouts.
 
-Error codes turn into exceptions here and nowhere else. `Refused` is also used as a value: one request is about many groups or partitions,
-and each of them has its own result.
+Kafka's error codes become exceptions only here. `BrokerError` is also used as a value, because one request can cover many groups or
+partitions and each of them has its own result.
 """
 
 from __future__ import annotations
@@ -15,12 +15,19 @@ from odradek.client.connection.core.address import Address
 
 
 class ClientError(OdradekError):
-    """A request of a client has failed for good."""
+    """An operation failed, and the client has stopped retrying it.
+
+    `retriable` is true if the cause is temporary, so that the same call may succeed later.
+    """
+
+    retriable: bool = False
 
 
 @final
-class NoBrokerReached(ClientError):
-    """None of the addresses that a client was given could be reached; `reason_by_address` says why, one by one."""
+class NoBrokersAvailable(ClientError):
+    """None of the client's addresses could be reached. `reason_by_address` has the reason for each."""
+
+    retriable = True
 
     def __init__(self, reason_by_address: Mapping[Address, str]) -> None:
         super().__init__(", ".join(f"{address} ({reason})" for address, reason in reason_by_address.items()))
@@ -28,22 +35,26 @@ class NoBrokerReached(ClientError):
 
 
 class ConnectionLost(ClientError):
-    """A connection could not be made, or ended, before the response came. The request may or may not have been carried out."""
+    """A connection failed or closed before the response arrived. The broker may or may not have executed the request."""
+
+    retriable = True
 
 
 @final
 class RequestTimedOut(ConnectionLost):
-    """A broker took too long for one response. The connection was closed, because later responses on it would be late too."""
+    """One response took too long. The client closed the connection, because later responses on it would be late too."""
 
 
 @final
-class DeadlinePassed(ClientError):
-    """An operation was tried until its time was over."""
+class OperationTimedOut(ClientError, TimeoutError):
+    """An operation was retried until its timeout expired. Like every `TimeoutError`, this is also an `OSError`."""
+
+    retriable = True
 
 
 @final
 class UnknownBroker(ClientError):
-    """A broker was named that the cluster does not have, or that is down."""
+    """The requested broker does not exist or is down."""
 
     def __init__(self, node_id: int, known: Iterable[int]) -> None:
         super().__init__(f"there is no broker {node_id}; up are {', '.join(map(str, sorted(known)))}")
@@ -52,15 +63,41 @@ class UnknownBroker(ClientError):
 
 @final
 class UnsupportedByBroker(ClientError):
-    """The broker has no version of an API that could carry the request (`UnsupportedVersionException`)."""
+    """The broker supports no API version that can express the request (`UnsupportedVersionException`)."""
 
 
-class Refused(ClientError):
-    """The response has an error code. `message` is the broker's own, or what the table of codes says."""
+class BrokerError(ClientError):
+    """The response has an error code. `message` is the broker's message, or the standard text for the code."""
 
     def __init__(self, code: int, message: str | None = None) -> None:
         entry = error_entry(code)
         self.code = code
         self.name = entry.name
         self.message = message or entry.sentence
+        self.retriable = entry.retriable
         super().__init__(f"{self.message} [{self.name} {code}]")
+
+
+@final
+class BufferFull(ClientError):
+    """The record does not fit into `buffer.memory` and was not accepted. Await `Producer.wait_for_buffer_space`, then send it again."""
+
+    retriable = True
+
+
+@final
+class Fenced(ClientError):
+    """Another producer started with the same `transactional.id`. This producer can only be closed."""
+
+
+@final
+class TransactionAborted(ClientError):
+    """The transaction was aborted, or has to be. Its work can be repeated in a new transaction."""
+
+    retriable = True
+
+
+# Released names.
+DeadlinePassed = OperationTimedOut
+NoBrokerReached = NoBrokersAvailable
+Refused = BrokerError

@@ -57,6 +57,11 @@ class Node:
     def is_running(self) -> bool:
         return self._thread is not None
 
+    @property
+    def thread_id(self) -> int | None:
+        """The thread in which the node runs; None while it is stopped."""
+        return None if (thread := self._thread) is None else thread.thread_id
+
     def format(self, request: FormatRequest) -> None:
         """Make the empty disk into that of a node."""
         settings = load_broker_settings(self._properties)

@@ -48,6 +48,10 @@ class NodeThread:
         self._is_settled = threading.Event()
         self._thread = threading.Thread(target=self._run, name=f"odradek node {properties['node.id']}", daemon=True)
 
+    @property
+    def thread_id(self) -> int | None:
+        return self._thread.ident
+
     def begin(self) -> None:
         """Start without waiting: nodes of a new cluster wait for one another."""
         self._thread.start()

@@ -1,18 +1,22 @@
-"""Programs that write with `odradek.client`: records by themselves, idempotent, and records in transactions.
+"""Programs that write with `odradek.client`: idempotent records, and records in transactions.
 
-A record by itself is a transaction of its own in the history, whose outcome is known when its delivery is. One that was given up may be in
-the log or not, at any time and behind any other; it is there once all the same.
+In the history, a plain record is a transaction whose outcome is known when its delivery is. A failed record may or may not be in the
+log, at any position, but at most once.
+
+The programs misbehave at random. They cancel sends, flushes and commits, leave the producer's block by an exception, send records that
+cannot be delivered inside transactions, and send during a commit.
 """
 
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 from functools import partial
 
-from odradek.client.errors import ClientError
+from odradek.base.errors import Misuse
+from odradek.client.errors import ClientError, Fenced
 from odradek.client.producer.delivery import Delivery
 from odradek.client.producer.producer import Producer
-from odradek.client.producer.transactions import Fenced
 from tests.simulator.checkers.transaction_operations import (
     Acknowledged,
     EndAcknowledged,
@@ -29,6 +33,8 @@ from tests.simulator.record_scene import back_off
 TRANSACTION_TIMEOUTS_MS = (4_000, 15_000)
 SESSION_TRANSACTIONS_MAX = 15
 TRANSACTION_RECORDS_MAX = 12
+# How long an impatient program waits before it cancels a call.
+PATIENCES_S = (0, 0.001, 0.003, 0.01, 0.05, 0.3)
 
 
 class PlainWriter:
@@ -39,6 +45,7 @@ class PlainWriter:
         self._name = name
         self._topics = topics
         self._machine = Machine(scene, name)
+        self._mischief = scene.rng_for(f"{name}/mischief")
         self._session = ""
         self._sessions_count = 0
         # When it was sent, and where to.
@@ -55,21 +62,35 @@ class PlainWriter:
                 self._tell(value, f"{value} alone")
 
     async def _live(self) -> None:
-        scene, rng = self._scene, self._machine.rng
+        with suppress(_ChangedItsMind):
+            async with self._machine.producer() as producer:
+                await self._write(producer)
+                if self._mischief.random() < 0.5:
+                    self._scene.count("producers left by an exception")
+                    raise _ChangedItsMind
+        assert not self._undecided, f"the closed producer neither delivered nor failed {list(self._undecided)}"
+
+    async def _write(self, producer: Producer) -> None:
+        scene, rng, mischief = self._scene, self._machine.rng, self._mischief
         pace_ms = rng.choice((20, 60, 200))
-        async with self._machine.producer() as producer:
-            for number in range(rng.randint(20, 200)):
-                topic = scene.growing[rng.choice(self._topics)]
-                place = topic.name, rng.randrange(topic.partitions_count)
-                value = f"{self._session}/{number}"
-                self._undecided[value] = scene.transactions.moment(), place
-                delivery = producer.send(place[0], value, partition=place[1])
-                delivery.when_done(partial(self._on_done, value, delivery))
-                if rng.random() < 0.02:
-                    await producer.flush()
-                await asyncio.sleep(rng.randint(0, pace_ms) / 1_000)
-                if scene.is_over:
-                    return
+        for number in range(rng.randint(20, 200)):
+            await asyncio.sleep(rng.randint(0, pace_ms) / 1_000)
+            if scene.is_over:
+                return
+            topic = scene.growing[rng.choice(self._topics)]
+            place = topic.name, rng.randrange(topic.partitions_count)
+            value = f"{self._session}/{number}"
+            self._undecided[value] = scene.transactions.moment(), place
+            delivery = producer.send(place[0], value, partition=place[1])
+            delivery.when_done(partial(self._on_done, value, delivery))
+            if rng.random() < 0.02:
+                await producer.flush()
+                assert not self._undecided, f"flush returned before {list(self._undecided)}"
+            elif mischief.random() < 0.1:
+                scene.count("impatient sends")
+                with suppress(TimeoutError, ClientError):
+                    async with asyncio.timeout(mischief.choice(PATIENCES_S)):
+                        await (delivery if mischief.random() < 0.5 else producer.flush())
 
     def _on_done(self, value: str, delivery: Delivery) -> None:
         scene, history = self._scene, self._scene.transactions
@@ -105,6 +126,7 @@ class TransactionWriter:
         self._transactional_id = transactional_id
         self._topics = topics
         self._machine = Machine(scene, name)
+        self._mischief = scene.rng_for(f"{name}/mischief")
         self._sessions_count = 0
 
     async def run(self) -> None:
@@ -136,6 +158,9 @@ class TransactionWriter:
                 except ClientError as error:
                     # As the manual says: the block can be tried again.
                     scene.note(session, "has aborted", {"error": error})
+                except TimeoutError:
+                    scene.note(session, "has cancelled a transaction")
+                    scene.count("transactions cancelled")
                 if scene.is_over:
                     return
 
@@ -143,21 +168,44 @@ class TransactionWriter:
         scene, rng, history = self._scene, self._machine.rng, self._scene.transactions
         is_commit = rng.random() < 0.8
         history.add(TransactionBegan(at=history.moment(), transaction=transaction, session=session))
+        mischief, loop = self._mischief, asyncio.get_running_loop()
+        is_doomed = mischief.random() < 0.15
+        intruder: asyncio.Task[bool] | None = None
         try:
-            async with producer.transaction():
+            async with asyncio.timeout(None) as patience, producer.transaction():
+                if mischief.random() < 0.05:
+                    patience.reschedule(loop.time() + mischief.choice(PATIENCES_S))
                 await self._write(producer, transaction)
                 if rng.random() < 0.05:
                     # Longer than some timeouts.
                     await asyncio.sleep(rng.randint(1_000, 8_000) / 1_000)
                 if not is_commit:
                     raise _ChangedItsMind
-                history.add(EndAsked(at=history.moment(), transaction=transaction, is_commit=True))
+                if is_doomed:
+                    self._send_undeliverable(producer)
+                else:
+                    history.add(EndAsked(at=history.moment(), transaction=transaction, is_commit=True))
+                if mischief.random() < 0.2:
+                    patience.reschedule(loop.time() + mischief.choice(PATIENCES_S))
+                if mischief.random() < 0.2:
+                    intruder = asyncio.create_task(_is_send_accepted(producer, self._topics[0]))
         except _ChangedItsMind:
             history.add(EndAcknowledged(at=history.moment(), transaction=transaction, is_commit=False))
             scene.count("transactions aborted")
         else:
+            assert not is_doomed, f"{transaction} was committed without a record that failed"
+            assert intruder is None or not await intruder, f"a record was accepted during the commit of {transaction}"
             history.add(EndAcknowledged(at=history.moment(), transaction=transaction, is_commit=True))
             scene.count("transactions committed")
+        finally:
+            if intruder is not None:
+                intruder.cancel()
+
+    def _send_undeliverable(self, producer: Producer) -> None:
+        self._scene.count("undeliverable records")
+        topic, how = self._topics[0], self._mischief.randrange(3)
+        with suppress(Misuse):
+            producer.send("no such/topic" if how == 0 else topic, bytes(2_000_000 if how == 1 else 1), partition=-1 if how == 2 else 0)
 
     async def _write(self, producer: Producer, transaction: str) -> None:
         scene, rng, history = self._scene, self._machine.rng, self._scene.transactions
@@ -170,8 +218,16 @@ class TransactionWriter:
             await asyncio.sleep(rng.choice((0, 0, 0, 0.05, 0.4)))
 
 
+async def _is_send_accepted(producer: Producer, topic: str) -> bool:
+    try:
+        producer.send(topic, "sent during a commit", partition=0)
+    except (Misuse, ClientError):
+        return False
+    return True
+
+
 class _ChangedItsMind(Exception):
-    """The writer wants its transaction to be aborted."""
+    """Raised by a writer to leave a transaction, or the producer's block."""
 
 
 def acknowledge(scene: ClusterScene, value: str, delivery: Delivery) -> None:

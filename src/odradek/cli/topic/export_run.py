@@ -30,7 +30,9 @@ from odradek.client.consumer.arrow_batches import as_table
 from odradek.client.consumer.core.fetch_calls import IsolationLevel
 from odradek.client.consumer.core.reading_plan import OffsetRange, ReadingPlan
 from odradek.client.consumer.partition_reader import PartitionReader, ReadBatches
+from odradek.client.errors import ClientError, UnsupportedByBroker
 from odradek.iceberg.registered_values import RegisteredValues, with_originals
+from odradek.iceberg.truncation import validated
 from odradek.tables.destination import Destination, UnknownDestination, destination
 from odradek.tables.layout import Form, Layout, NoObjects, misfit_count
 from odradek.tables.topic_files import ExistingFiles, ForeignFiles, TopicFiles
@@ -131,6 +133,9 @@ async def _exported(
     try:
         writer = _Writer(target, options.topic, layout, figures, values)
         await _written(reader, plan, writer)
+    except ClientError:
+        # A timeout of the client is an OSError too, and is not caused by the destination.
+        raise
     except OSError as error:
         raise CommandFailed(f"{options.to} cannot be written: {error}") from error
     except CorruptRecords as error:
@@ -157,8 +162,29 @@ async def _ranges(admin: AdminClient, options: argparse.Namespace, reader: Parti
     begin = await _offsets(admin, options.begin, partitions)
     end = await _offsets(admin, options.end, partitions)
     if existing is not None:
+        await _check_not_truncated(admin, existing, readable)
         begin |= {one: existing.next_offsets[one.partition] for one in partitions if one.partition in existing.next_offsets}
     return {one: OffsetRange(begin[one], min(end[one], readable[one])) for one in partitions}
+
+
+async def _check_not_truncated(admin: AdminClient, existing: ExistingFiles, ends: Mapping[TopicPartition, int]) -> None:
+    """Check that the partitions still have everything that an earlier export has read.
+
+    Raises:
+        CommandFailed: one does not, so resuming would skip the new records at those offsets.
+    """
+    positions = {one: existing.positions[one.partition] for one in ends if one.partition in existing.positions}
+    try:
+        valid = await validated(admin.requester, positions)
+    except UnsupportedByBroker:
+        # Before Apache Kafka 2.3, a client cannot query leader epochs.
+        valid = positions
+    for partition, position in positions.items():
+        if valid[partition].next_offset < position.next_offset:
+            raise CommandFailed(
+                f"{partition} was truncated to offset {valid[partition].next_offset} after it was exported up to {position.next_offset}",
+                help_line="new records may have reused those offsets: export into a new directory",
+            )
 
 
 async def _offsets(admin: AdminClient, where: OffsetArgument, partitions: Sequence[TopicPartition]) -> dict[TopicPartition, int]:
@@ -215,7 +241,7 @@ class _Writer:
         else:
             table = with_originals(self._layout.arranged(self._values.as_json(self._topic, raw)), raw)
         next_offset = min(read.fetched.next_offset, read.wanted.until)
-        self.files.write(read.partition.partition, read.wanted.first, next_offset, table)
+        self.files.write(read.partition.partition, read.wanted.first, next_offset, table, read.fetched.batches)
         self.figures.records += len(table)
         self.figures.misfits += misfit_count(table)
         self.figures.bytes_read += len(read.fetched.batches)

@@ -14,9 +14,17 @@ from typing import TYPE_CHECKING
 from odradek.base.lazy_exports import lazy_exports
 
 if TYPE_CHECKING:
+    from odradek.client.blocking.admin import Admin
     from odradek.client.blocking.consumer import Consumer
     from odradek.client.blocking.producer import Producer
 else:
-    __getattr__ = lazy_exports(__name__, {"Consumer": "odradek.client.blocking.consumer", "Producer": "odradek.client.blocking.producer"})
+    __getattr__ = lazy_exports(
+        __name__,
+        {
+            "Admin": "odradek.client.blocking.admin",
+            "Consumer": "odradek.client.blocking.consumer",
+            "Producer": "odradek.client.blocking.producer",
+        },
+    )
 
-__all__ = ["Consumer", "Producer"]
+__all__ = ["Admin", "Consumer", "Producer"]

@@ -1,42 +1,226 @@
-"""The background thread in which a blocking client runs its event loop."""
+"""The background thread in which a blocking client runs its event loop.
+
+Switching to that thread costs far more than sending a record. The thread therefore holds `LoopThread.lock` except while it waits for I/O,
+and any other thread that holds the lock can call the client's synchronous methods directly, as if it were a callback of the loop.
+"""
 
 from __future__ import annotations
 
 import asyncio
+import selectors
 import threading
+import time
+from collections import deque
 from collections.abc import Callable, Coroutine
-from typing import Any, TypeVar, final
+from contextlib import AbstractContextManager, suppress
+from contextvars import Context
+from typing import Any, Final, NoReturn, TypeVar, TypeVarTuple, final
+
+from odradek.base.errors import Misuse
+from odradek.client.runtime.forks import FORKED, watch_for_fork
 
 Result = TypeVar("Result")
+Arguments = TypeVarTuple("Arguments")
+
+_CLOSED: Final = "the client is closed"
+# Work that another thread schedules waits for the loop's next timer if that is this close. It saves a thread switch for each batch.
+_DELAY_S_MAX: Final = 0.005
+
+
+@final
+class _UnlockingSelector(selectors.DefaultSelector):
+    """Releases the lock while it waits."""
+
+    def __init__(self, lock: threading.RLock) -> None:
+        super().__init__()
+        self._lock = lock
+        # When the current wait ends at the latest. It is None while the loop is running, so only other threads see a number.
+        self.waits_until_s: float | None = None
+
+    def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
+        self.waits_until_s = float("inf") if timeout is None else time.monotonic() + timeout
+        self._lock.release()
+        try:
+            return super().select(timeout)
+        finally:
+            self._lock.acquire()
+            self.waits_until_s = None
+
+
+@final
+class _SharedLoop(asyncio.SelectorEventLoop):
+    """Wakes up when a thread that holds the lock schedules a callback."""
+
+    def __init__(self, selector: _UnlockingSelector) -> None:
+        self._unlocking = selector
+        super().__init__(selector)
+        # Debug mode rejects calls from other threads.
+        self.set_debug(False)
+
+    def call_soon(self, callback: Callable[[*Arguments], object], *args: *Arguments, context: Context | None = None) -> asyncio.Handle:
+        handle = super().call_soon(callback, *args, context=context)
+        self._wake()
+        return handle
+
+    def call_at(
+        self, when: float, callback: Callable[[*Arguments], object], *args: *Arguments, context: Context | None = None
+    ) -> asyncio.TimerHandle:
+        handle = super().call_at(when, callback, *args, context=context)
+        self._wake()
+        return handle
+
+    def _wake(self) -> None:
+        until_s = self._unlocking.waits_until_s
+        if until_s is not None and until_s > time.monotonic() + _DELAY_S_MAX:
+            self.call_soon_threadsafe(lambda: None)
+            self._unlocking.waits_until_s = 0.0
+
+
+@final
+class _ForkedLock:
+    """Replaces the lock in a forked child, where the thread that held it no longer exists."""
+
+    def __enter__(self) -> NoReturn:
+        raise Misuse(FORKED)
+
+    def __exit__(self, *_: object) -> None:
+        pass
 
 
 @final
 class LoopThread:
-    """An event loop in a thread of its own, for as long as somebody needs it."""
+    """An event loop in a daemon thread."""
 
     def __init__(self) -> None:
-        self.loop = asyncio.new_event_loop()
-        self._thread = threading.Thread(target=self.loop.run_forever, name="odradek client", daemon=True)
+        lock = threading.RLock()
+        self.lock: AbstractContextManager[object] = lock
+        self.loop: asyncio.AbstractEventLoop = _SharedLoop(_UnlockingSelector(lock))
+        self._is_forked = self._is_closed = False
+        # Makes checking `_is_closed` and scheduling one step, so that no caller waits for a loop that has stopped.
+        self._scheduling = threading.RLock()
+        self._posted: deque[Callable[[], object]] = deque()
+        self._is_drain_scheduled = False
+        self._thread = threading.Thread(target=self._serve, name="odradek client", daemon=True)
+        watch_for_fork(self._on_fork)
         self._thread.start()
 
+    @property
+    def is_current(self) -> bool:
+        """Whether the caller runs in the loop's thread, that is, in a callback."""
+        return threading.current_thread() is self._thread
+
+    @property
+    def is_usable(self) -> bool:
+        """Whether the loop is running in this process."""
+        return not (self._is_closed or self._is_forked)
+
+    def check_not_forked(self) -> None:
+        if self._is_forked:
+            raise Misuse(FORKED)
+
     def run(self, work: Coroutine[Any, Any, Result]) -> Result:
-        """The result of `work`, which other threads wait for too."""
-        running = asyncio.run_coroutine_threadsafe(work, self.loop)
+        """Run `work` in the loop and return its result. It is cancelled if the caller is interrupted.
+
+        Raises:
+            Misuse: the call would never return, because the loop is closed, belongs to the parent process, or is the caller's own.
+        """
+        try:
+            self.check_not_forked()
+            if self.is_current:
+                raise Misuse("this call would block the client's own thread: do not call it from a callback")
+            with self._scheduling:
+                if self._is_closed:
+                    raise Misuse(_CLOSED)
+                running = asyncio.run_coroutine_threadsafe(work, self.loop)
+        except Misuse:
+            work.close()
+            raise
         try:
             return running.result()
         except BaseException:
-            running.cancel()
+            if running.cancelled():
+                raise Misuse(_CLOSED) from None
+            # The loop may have been closed meanwhile.
+            with suppress(RuntimeError):
+                running.cancel()
             raise
 
     def call(self, function: Callable[[], Result]) -> Result:
-        """Call `function` where the loop is."""
+        """Call `function` in the loop's thread and return its result."""
+        if self.is_current:
+            return function()
 
         async def called() -> Result:
             return function()
 
         return self.run(called())
 
+    def post(self, callback: Callable[[], object]) -> None:
+        """Call `callback` in the loop's thread soon, without waiting. Many calls share one wake-up. A closed loop calls it right here."""
+        if self._is_forked:
+            return
+        with self._scheduling:
+            if not self.loop.is_closed():
+                self._posted.append(callback)
+                if not self._is_drain_scheduled:
+                    self.loop.call_soon_threadsafe(self._drain)
+                    self._is_drain_scheduled = True
+                return
+        callback()
+
+    def finish(self, last: Callable[[], Coroutine[Any, Any, object]]) -> None:
+        """Run the coroutine that closes the client, then close the loop. Does nothing if that was done before, or after a fork."""
+        if not self.is_usable:
+            return
+        if self.is_current:
+            raise Misuse("a client cannot be closed from one of its callbacks")
+        try:
+            self.run(last())
+        finally:
+            self.close()
+
     def close(self) -> None:
-        self.loop.call_soon_threadsafe(self.loop.stop)
+        """Cancel the remaining tasks and stop the thread."""
+        if self._is_forked:
+            return
+        with self._scheduling:
+            if not self._is_closed:
+                self._is_closed = True
+                self.loop.call_soon_threadsafe(self.loop.stop)
         self._thread.join()
-        self.loop.close()
+
+    def _serve(self) -> None:
+        with self.lock:
+            while not self._is_closed:
+                # asyncio lets these two out of the loop when a callback raises them. Callers would then wait forever.
+                with suppress(SystemExit, KeyboardInterrupt):
+                    self.loop.run_forever()
+            self._end_tasks()
+            with self._scheduling:
+                self.loop.close()
+            self._drain()
+
+    def _end_tasks(self) -> None:
+        async def cancel_others() -> None:
+            await asyncio.sleep(0)
+            others = asyncio.all_tasks() - {asyncio.current_task()}
+            for task in others:
+                task.cancel()
+            await asyncio.gather(*others, return_exceptions=True)
+
+        ending = self.loop.create_task(cancel_others())
+        ending.add_done_callback(lambda _: self.loop.stop())
+        # The `stop` that `close` scheduled may still be queued.
+        while not ending.done():
+            self.loop.run_forever()
+
+    def _drain(self) -> None:
+        with self._scheduling:
+            posted, self._posted = self._posted, deque()
+            self._is_drain_scheduled = False
+        for callback in posted:
+            callback()
+
+    def _on_fork(self) -> None:
+        self._is_forked = True
+        self.lock = _ForkedLock()

@@ -2,24 +2,32 @@
 
 from __future__ import annotations
 
-import asyncio
+import atexit
 from collections.abc import Iterable, Iterator, Mapping
 from concurrent.futures import Future
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from types import TracebackType
-from typing import Any, Self, final
+from typing import Any, Final, Self, final
 
 from odradek.base.identifiers import TopicPartition
+from odradek.client.blocking.delivery_future import DeliveryFuture
 from odradek.client.blocking.loop_thread import LoopThread
 from odradek.client.consumer.core.group_membership import GroupMembership
+from odradek.client.consumer.core.offsets import OffsetAndMetadata
+from odradek.client.errors import BufferFull, ClientError
 from odradek.client.metrics.core.statistics import Statistics
 from odradek.client.producer import producer as asynchronous_producer
-from odradek.client.producer.delivery import RecordMetadata
+from odradek.client.producer.core.record_parts import Headers
+from odradek.client.producer.delivery import Delivery, RecordMetadata
+
+# How long the interpreter's exit waits for the records of a producer that was not closed.
+AT_EXIT_S: Final = 30.0
+_allocate: Final = object.__new__
 
 
 @final
 class Producer:
-    """As `odradek.client.producer.producer.Producer`, with the same arguments. Threads may share it.
+    """The blocking form of `odradek.client.Producer`, with the same arguments. Threads may share it.
 
     >>> with Producer("127.0.0.1:9092") as producer:
     ...     written = producer.send("drinks", "tea", key="anna").result()
@@ -29,66 +37,124 @@ class Producer:
         self._producer = asynchronous_producer.Producer(*arguments, **options)
         self._thread = LoopThread()
 
-    def __enter__(self) -> Self:
+    def start(self) -> Self:
+        """Start the producer, as `with` does. If the program exits without closing it, it is flushed for up to 30 seconds.
+
+        >>> producer = Producer("127.0.0.1:9092").start()
+        >>> producer.close()
+        """
         try:
             self._thread.run(self._producer.start())
         except BaseException:
-            self._thread.close()
+            self.close(timeout_s=0)
             raise
+        atexit.register(self._close_at_exit)
         return self
 
-    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
-        try:
-            self._thread.run(self._producer.__aexit__(kind, error, trace))
-        finally:
-            self._thread.close()
+    def close(self, *, timeout_s: float | None = None) -> None:
+        """Flush, abort a transaction that is still open, and disconnect. Records that are pending after `timeout_s` fail and are logged.
 
-    def send(self, topic: str, value: Any = None, **options: Any) -> Future[RecordMetadata]:
-        """Put a record on its way; `result()` says where it lies. Waits while too much is under way.
+        >>> producer.close()
+        """
+        self._thread.finish(lambda: self._producer.close(timeout_s=timeout_s))
+        atexit.unregister(self._close_at_exit)
+
+    def _close_at_exit(self) -> None:
+        self.close(timeout_s=AT_EXIT_S)
+
+    def __enter__(self) -> Self:
+        return self.start()
+
+    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
+        self.close(timeout_s=asynchronous_producer.close_timeout_s(error))
+
+    def send(
+        self,
+        topic: str,
+        value: Any = None,
+        *,
+        key: Any = None,
+        partition: int | None = None,
+        headers: Headers | None = None,
+        timestamp_ms: int | None = None,
+    ) -> Future[RecordMetadata]:
+        """Serialize a record in the calling thread and add it to a batch. This blocks only while `buffer.memory` is full.
+
+        Raises:
+            OperationTimedOut: the buffer is still full after `max.block.ms`, and the record was not accepted.
+            Misuse: the record is larger than `max.request.size` or cannot be encoded, or the producer cannot send now.
 
         >>> producer.send("drinks", "tea", key="anna").result().partition
         0
         """
+        # This repeats the fast path of the asyncio `send`, and fills the future in place: each Python call would add a tenth to the cost.
+        producer, thread = self._producer, self._thread
+        with thread.lock:
+            if producer._is_plain:
+                delivery = producer._placement.send(topic, key, value, partition, headers, timestamp_ms)
+            else:
+                delivery = producer._send_watched(topic, key, value, partition, headers, timestamp_ms)
+        if delivery is None:
+            delivery = self._send_when_free(topic, value, key=key, partition=partition, headers=headers, timestamp_ms=timestamp_ms)
+        future = _allocate(DeliveryFuture)
+        future.delivery = delivery
+        future.thread = thread
+        return future
 
-        async def sent() -> RecordMetadata:
+    def _send_when_free(self, topic: str, value: Any, **options: Any) -> Delivery:
+        try:
             while True:
-                try:
-                    delivery = self._producer.send(topic, value, **options)
-                    break
-                except asynchronous_producer.BufferFull:
-                    await self._producer.room()
-            return await delivery
+                if self._thread.is_current:
+                    raise BufferFull("buffer.memory is full, and a callback cannot wait for buffer space: send from another thread")
+                self._thread.run(self._producer.wait_for_buffer_space())
+                with self._thread.lock, suppress(BufferFull):
+                    return self._producer.send(topic, value, **options)
+        except ClientError as error:
+            with self._thread.lock:
+                self._producer._fail_transaction(error)
+            raise
 
-        return asyncio.run_coroutine_threadsafe(sent(), self._thread.loop)
+    def send_many(self, topic: str, values: Iterable[Any], **options: Any) -> int:
+        """Send one record for each value, and wait until all are delivered. The options are those of the asyncio `send_many`.
 
-    def send_many(self, topic: str, values: Iterable[Any], *, keys: Iterable[Any] | None = None) -> int:
-        """Write one record for each value, and wait until all are written: the fastest way.
+        The iterables are read in the client's thread.
 
-        >>> producer.send_many("drinks", ["tea", "coffee"])
+        >>> producer.send_many("drinks", ["tea", "coffee"], keys=["anna", "ben"])
         2
         """
-        return self._thread.run(self._producer.send_many(topic, values, keys=keys))
+        return self._thread.run(self._producer.send_many(topic, values, **options))
 
-    def flush(self) -> None:
-        """Wait until everything is written or given up.
+    def flush(self, *, timeout_s: float | None = None) -> None:
+        """Wait until the records that were sent before are delivered or have failed. Raises OperationTimedOut after `timeout_s`.
 
         >>> delivery = producer.send("drinks", "tea")
         >>> producer.flush()
+        >>> delivery.done()
+        True
         """
-        self._thread.run(self._producer.flush())
+        self._thread.run(self._producer.flush(timeout_s=timeout_s))
+
+    def partitions(self, topic: str, *, timeout_s: float | None = None) -> int:
+        """Return the number of partitions of a topic.
+
+        >>> producer.partitions("drinks")
+        1
+        """
+        return self._thread.run(self._producer.partitions(topic, timeout_s=timeout_s))
 
     def statistics(self) -> Statistics:
-        """What was written so far, and what waits.
+        """Return counters of the delivered, failed and buffered records.
 
         >>> written = producer.send("drinks", "tea").result()
         >>> producer.statistics().records
         1
         """
-        return self._thread.call(self._producer.statistics)
+        with self._thread.lock:
+            return self._producer.statistics()
 
     @contextmanager
     def transaction(self) -> Iterator[None]:
-        """Everything that is sent inside counts together, or not at all if the block fails.
+        """Commit everything that the block sends, or abort it if the block raises or any record fails.
 
         >>> with Producer("127.0.0.1:9092", {"transactional.id": "till"}) as producer, producer.transaction():
         ...     delivery = producer.send("drinks", "tea")
@@ -96,13 +162,40 @@ class Producer:
         self._thread.run(self._producer._begin_next())
         try:
             yield
-            self._thread.run(self._producer.commit_transaction())
-        except BaseException:
-            self._thread.run(self._producer._take_back())
+            self.commit_transaction()
+        except BaseException as error:
+            if self._thread.is_usable:
+                self._thread.run(self._producer._abort_after(error))
             raise
 
-    def send_offsets_to_transaction(self, offsets: Mapping[TopicPartition, int], group: GroupMembership | str) -> None:
-        """Commit the offsets of a group with the transaction.
+    def begin_transaction(self) -> None:
+        """Begin a transaction.
+
+        >>> producer.begin_transaction()
+        >>> producer.commit_transaction()
+        """
+        self._thread.call(self._producer.begin_transaction)
+
+    def commit_transaction(self) -> None:
+        """Flush and commit. If this raises, call `abort_transaction` before the next transaction.
+
+        >>> producer.begin_transaction()
+        >>> delivery = producer.send("drinks", "tea")
+        >>> producer.commit_transaction()
+        """
+        self._thread.run(self._producer.commit_transaction())
+
+    def abort_transaction(self) -> None:
+        """Abort the transaction. Its unsent records fail with `TransactionAborted`.
+
+        >>> producer.begin_transaction()
+        >>> delivery = producer.send("drinks", "tea")
+        >>> producer.abort_transaction()
+        """
+        self._thread.run(self._producer.abort_transaction())
+
+    def send_offsets_to_transaction(self, offsets: Mapping[TopicPartition, int | OffsetAndMetadata], group: GroupMembership | str) -> None:
+        """Commit a group's offsets with the transaction.
 
         >>> with producer.transaction():
         ...     producer.send_offsets_to_transaction({TopicPartition("orders", 0): 3}, "stock")

@@ -10,6 +10,7 @@ others, and `ask_another` leads away from the broker that was asked last, also w
 from __future__ import annotations
 
 import asyncio
+import logging
 import random
 from collections import deque
 from collections.abc import Coroutine, Iterable, Sequence
@@ -21,8 +22,10 @@ from odradek.client.connection.broker_connection import ClientIdentity, Connecti
 from odradek.client.connection.connector import Connector, connect_plaintext
 from odradek.client.connection.core.address import Address
 from odradek.client.connection.core.cluster import Broker
-from odradek.client.errors import ClientError, ConnectionLost, NoBrokerReached
+from odradek.client.errors import ClientError, ConnectionLost, NoBrokersAvailable
 from odradek.client.runtime.loop_time import TIMER_S
+
+log = logging.getLogger("odradek.client")
 
 # `socket.connection.setup.timeout.ms`; the deadline of an operation may be earlier.
 CONNECT_TIMEOUT_S: Final = 10.0
@@ -56,6 +59,8 @@ class NodePool:
         self._opening: dict[Address, asyncio.Future[Connection]] = {}
         # Those that have taken the connection, and not said yet what they speak.
         self._silent: set[Address] = set()
+        # Addresses whose last connection attempt failed. Each outage is logged once.
+        self._unreachable: set[Address] = set()
         self._is_another_wanted = False
         self._tasks = asyncio.TaskGroup()
         # What opens connections, and what reads from them, in the order in which it began.
@@ -116,7 +121,7 @@ class NodePool:
         """A connection to any broker, an open one if there is one.
 
         Raises:
-            NoBrokerReached: no address can be reached.
+            NoBrokersAvailable: no address can be reached.
         """
         usable = self._usable()
         is_another_wanted, self._is_another_wanted = self._is_another_wanted, False
@@ -148,7 +153,7 @@ class NodePool:
         """A connection to the first of these that responds. Each has a head start before those behind it.
 
         Raises:
-            NoBrokerReached: none does in time.
+            NoBrokersAvailable: none does in time.
         """
         clock = asyncio.get_running_loop().time
         end_s = clock() + timeout_s
@@ -169,7 +174,7 @@ class NodePool:
                     return opening.pop(address).result()
                 except ClientError as error:
                     reasons[address] = str(error).removeprefix(f"{address}: ")
-        raise NoBrokerReached({address: reasons.get(address) or self._lateness(address, timeout_s) for address in addresses})
+        raise NoBrokersAvailable({address: reasons.get(address) or self._lateness(address, timeout_s) for address in addresses})
 
     async def _to_address(self, address: Address, timeout_s: float) -> Connection:
         existing = self._connections.get(address)
@@ -206,8 +211,14 @@ class NodePool:
             opening.set_exception(ConnectionLost(f"{address}: the client was closed"))
             raise
         except Exception as error:  # also what a user's own source of tokens raises
+            if address not in self._unreachable:
+                self._unreachable.add(address)
+                log.info("cannot connect to a broker", extra={"address": str(address), "reason": str(error)})
             opening.set_exception(error)
         else:
+            if address in self._connections or address in self._unreachable:
+                log.info("reconnected to a broker", extra={"address": str(address)})
+            self._unreachable.discard(address)
             self._connections[address] = connection
             opening.set_result(connection)
         finally:

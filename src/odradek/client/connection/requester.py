@@ -18,7 +18,7 @@ from odradek.client.connection.core.backoff import retry_backoff_ms
 from odradek.client.connection.core.cluster import Cluster, cluster_of
 from odradek.client.connection.core.keyed_call import ApiResult, Ask, Call, Findings, K, Lookup, Outcomes, Progress, V
 from odradek.client.connection.node_pool import NodePool
-from odradek.client.errors import ClientError, ConnectionLost, DeadlinePassed, NoBrokerReached, UnsupportedByBroker
+from odradek.client.errors import ClientError, ConnectionLost, NoBrokersAvailable, OperationTimedOut, UnsupportedByBroker
 from odradek.protocol.field_versions import METADATA_ALLOW_AUTO_TOPIC_CREATION_SINCE
 from odradek.protocol.message import Message
 from odradek.protocol.messages.metadata import MetadataRequest, MetadataRequestTopic, MetadataResponse
@@ -118,8 +118,8 @@ class Requester:
         """The outcome for each key.
 
         Raises:
-            NoBrokerReached: the cluster was never reached.
-            DeadlinePassed: a key was still unsettled at the deadline; the message has the last error.
+            NoBrokersAvailable: the cluster was never reached.
+            OperationTimedOut: a key was still unsettled at the deadline; the message has the last error.
         """
         progress: Progress[K, V] = Progress(keys, call.lookup)
         attempt = 0
@@ -188,7 +188,7 @@ class Requester:
         return sent
 
     async def _ask_any(self, ask: Ask[K], deadline: Deadline) -> list[tuple[Ask[K], Message]]:
-        """Raises ConnectionLost where another try may help, NoBrokerReached where the cluster was never reached."""
+        """Raises ConnectionLost where another try may help, NoBrokersAvailable where the cluster was never reached."""
         asked: dict[Connection, asyncio.Task[list[tuple[Ask[K], Message]]]] = {}
         try:
             while True:
@@ -224,9 +224,9 @@ class Requester:
         """Raises what `_ask_any` does."""
         try:
             return await self.pool.to_any(self._timeout_s(deadline))
-        except NoBrokerReached as error:
+        except NoBrokersAvailable as error:
             if deadline.remaining_s() == 0:
-                raise DeadlinePassed(f"no broker was reached within {deadline.timeout_s:.3g} s: {error}") from error
+                raise OperationTimedOut(f"no broker was reached within {deadline.timeout_s:.3g} s: {error}") from error
             if not self.pool.has_reached_cluster:
                 raise
             raise ConnectionLost(str(error)) from error
@@ -248,9 +248,9 @@ class Requester:
 
     async def _pause(self, attempt: int, deadline: Deadline, heard: str) -> None:
         if attempt >= HANG_UPS_MAX and heard and not self.pool.has_reached_cluster:
-            raise NoBrokerReached(dict.fromkeys(self.pool.bootstrap, heard.rpartition(": ")[2]))
+            raise NoBrokersAvailable(dict.fromkeys(self.pool.bootstrap, heard.rpartition(": ")[2]))
         pause_s = retry_backoff_ms(attempt, self.pool.rng) / 1000
         if pause_s >= deadline.remaining_s():
-            raise DeadlinePassed(f"not done within {deadline.timeout_s:.3g} s" + (f"; {heard}" if heard else ""))
+            raise OperationTimedOut(f"not done within {deadline.timeout_s:.3g} s" + (f"; {heard}" if heard else ""))
         await asyncio.sleep(pause_s)
         self.pool.ask_another()

@@ -20,7 +20,13 @@ from odradek.client.producer.core.absent_partitions import is_any_absent
 class TopicLeaders:
     """`run` is a task of the client; `on_change` is called whenever something new is known."""
 
-    def __init__(self, requester: Requester, *, age_ms_max: int, may_create: bool, on_change: Callable[[], None]) -> None:
+    def __init__(
+        self, requester: Requester, *, age_ms_max: int, may_create: bool, on_change: Callable[[], None], idle_ms_max: int | None = None
+    ) -> None:
+        """A topic that is not looked up for `idle_ms_max` is forgotten, so that a refresh does not recreate it after its deletion."""
+        self._idle_s_max = None if idle_ms_max is None else idle_ms_max / 1_000
+        self._clock = asyncio.get_running_loop().time
+        self._used_s: dict[str, float] = {}
         # Whether all topics of the cluster are followed, as an expression needs it.
         self.follows_all = False
         self._requester = requester
@@ -35,6 +41,8 @@ class TopicLeaders:
 
     def topic(self, name: str) -> TopicDescription | None:
         """The topic, if it is known and usable; otherwise it is asked for."""
+        if self._idle_s_max is not None:
+            self._used_s[name] = self._clock()
         found = self._topics.get(name)
         if found is None:
             self._topics.setdefault(name, None)
@@ -113,6 +121,7 @@ class TopicLeaders:
                     await self._is_doubted.wait()
             except TimeoutError:
                 pass
+            self._forget_idle()
             self._is_doubted.clear()
             names = None if self.follows_all else list(self._topics)
             if names == []:
@@ -140,6 +149,19 @@ class TopicLeaders:
             await asyncio.sleep(retry_backoff_ms(attempt, self._requester.pool.rng) / 1_000)
             self._is_doubted.set()
             attempt += 1
+
+    def _forget_idle(self) -> None:
+        if self._idle_s_max is None:
+            return
+        oldest_s = self._clock() - self._idle_s_max
+        idle = [name for name, used_s in self._used_s.items() if used_s < oldest_s]
+        for name in idle:
+            del self._used_s[name]
+            self._topics.pop(name, None)
+            self._errors.pop(name, None)
+        if idle:
+            # The client looks up again the topics for which it still has records.
+            self._on_change()
 
     def _is_whole(self) -> bool:
         return all(

@@ -52,8 +52,8 @@ class Tracing:
         """The span ends when the record is written or given up."""
 
         def end() -> None:
-            if delivery.error is not None:
-                failed(span, delivery.error)
+            if (error := delivery.peek_error()) is not None:
+                failed(span, error)
             else:
                 written = delivery.result()
                 span.set_attribute("messaging.destination.partition.id", str(written.partition))

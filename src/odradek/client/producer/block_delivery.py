@@ -28,5 +28,5 @@ class BlockDelivery:
     @property
     def error(self) -> ClientError | None:
         """Why a record could not be written, as far as that is known."""
-        errors = [batch.error for batch in self.batches] + [one.error for one in self.late]
+        errors = [batch.retrieve_error() for batch in self.batches] + [one.error for one in self.late]
         return next((error for error in errors if error is not None), None)

@@ -1,54 +1,52 @@
-"""Many records in one call: no object is made for each, as long as nobody wants to see them one by one."""
+"""Sends many records in one call, without an object for each record unless a hook needs to see it."""
 
 from __future__ import annotations
 
 import asyncio
-from abc import ABC, abstractmethod
+from abc import abstractmethod
 from collections.abc import AsyncIterable, Iterable, Iterator
+from contextlib import contextmanager
 from itertools import repeat
+from operator import add, itemgetter
 from typing import Any
 
+from odradek.client.errors import BufferFull, ClientError
 from odradek.client.producer.block_delivery import BlockDelivery
 from odradek.client.producer.core.pending_batch import PendingBatch
+from odradek.client.producer.core.record_parts import Headers
 from odradek.client.producer.delivery import Delivery
-from odradek.client.producer.placement import RecordPlacement
-from odradek.client.producer.record_sending import BufferFull
+from odradek.client.producer.record_sending import RecordSending
 
 
-class BulkSending(ABC):
-    """What `Producer` is to those who have many records at hand."""
+class BulkSending(RecordSending):
+    """The bulk methods of `Producer`."""
 
-    _placement: RecordPlacement
-    # Whether a serializer, an interceptor or a trace looks at each record.
+    # Whether a serializer with headers, an interceptor or tracing needs to see each record.
     _sees_each_record: bool
-
-    @abstractmethod
-    def send(self, topic: str, value: Any = None, *, key: Any = None) -> Delivery:
-        """Put a record on its way."""
 
     @abstractmethod
     async def partitions(self, topic: str) -> int:
         """Wait until the topic is known."""
 
     @abstractmethod
-    async def room(self) -> None:
+    async def wait_for_buffer_space(self) -> None:
         """Wait until half of `buffer.memory` is free."""
 
     @abstractmethod
     async def flush(self) -> None:
-        """Wait until every record that was sent before is written or given up."""
+        """Wait until every record that was sent before is delivered or has failed."""
 
     @abstractmethod
     def _check_may_send(self) -> None:
-        """Raises ClientError or Misuse where nothing can be sent now."""
+        """Raises ClientError or Misuse if the producer cannot send now."""
 
     def place(self, topic: str, pairs: Iterator[tuple[Any, Any]], into: BlockDelivery) -> int:
-        """Put records on their way, one for each pair of key and value, without an object for each; how many.
+        """Accept one record for each pair of key and value without waiting, and return how many were accepted.
 
-        What it has no room for, or cannot place before more is known of the topic, stays in `pairs`: `send` takes that.
+        Pairs stay in the iterator if the buffer is full or the topic is not known yet. Pass the next one to `send` then.
 
         Raises:
-            Misuse: a record is too large, or cannot be written; it was the last that was taken.
+            Misuse: the last pair that was taken is too large, or cannot be encoded.
 
         >>> block = BlockDelivery()
         >>> await producer.partitions("drinks")
@@ -62,31 +60,50 @@ class BulkSending(ABC):
         if self._sees_each_record:
             return 0
         self._check_may_send()
-        return self._placement.send_all(topic, pairs, are_pairs=True, headers=None, into=into.batches, late=into.late)
+        return self._placement.send_all(topic, pairs, are_pairs=True, are_rows=False, into=into.batches, late=into.late)
 
-    async def send_many(self, topic: str, values: Iterable[Any], *, keys: Iterable[Any] | None = None) -> int:
-        """Write one record for each value, and wait until all are written; how many. No object is made for a record: the fastest way.
+    async def send_many(
+        self,
+        topic: str,
+        values: Iterable[Any],
+        *,
+        keys: Iterable[Any] | None = None,
+        partitions: Iterable[int | None] | None = None,
+        timestamps_ms: Iterable[int | None] | None = None,
+        headers: Iterable[Headers | None] | None = None,
+        flush: bool = True,
+    ) -> int:
+        """Send one record for each value, wait until all are delivered, and return their number. This is the fastest way to produce.
+
+        `keys`, `partitions`, `timestamps_ms` and `headers` have one item for each value. With `flush=False` the call waits only for
+        metadata and buffer space; a later failure is logged, or fails the transaction.
 
         Raises:
-            ClientError: one could not be written. Others may have been.
+            ClientError: a record failed. Others may have been delivered.
 
-        >>> await producer.send_many("drinks", ["tea", "coffee"], keys=["anna", "ben"])
+        >>> await producer.send_many("drinks", ["tea", "coffee"], keys=["anna", "ben"], headers=[{"cups": "2"}, None])
         2
         """
-        if self._sees_each_record:
-            return await self._send_each(topic, values, keys)
-        under_way: set[PendingBatch] = set()
-        items = iter(values) if keys is None else zip(keys, values, strict=True)
-        count = await self._place(topic, items, under_way, are_pairs=keys is not None)
-        await self.flush()
-        _raise_failed(under_way)
+        self._check_may_send()
+        pending: set[PendingBatch] = set()
+        with self._as_a_whole():
+            if self._sees_each_record:
+                return await self._send_each(topic, _rows(values, keys, partitions, timestamps_ms, headers), flush=flush)
+            if partitions is None and timestamps_ms is None and headers is None:
+                items = iter(values) if keys is None else zip(keys, values, strict=True)
+                count = await self._place(topic, items, pending, are_pairs=keys is not None)
+            else:
+                count = await self._place(topic, _rows(values, keys, partitions, timestamps_ms, headers), pending, are_rows=True)
+        if flush:
+            await self.flush()
+        _raise_failed(pending)
         return count
 
     async def send_stream(self, topic: str, blocks: AsyncIterable[Iterable[Any]], *, are_pairs: bool = False) -> int:
-        """As `send_many`, for values in blocks, or with `are_pairs` keys and values: what has come leaves while the next block is awaited.
+        """Like `send_many`, for blocks of values, or of keys and values with `are_pairs`. Sending continues while a block is awaited.
 
         Raises:
-            ClientError: a record could not be written. Others may have been.
+            ClientError: a record failed. Others may have been delivered.
 
         >>> async def pages():
         ...     yield ["tea", "coffee"]
@@ -94,55 +111,90 @@ class BulkSending(ABC):
         >>> await producer.send_stream("drinks", pages())
         3
         """
-        under_way: set[PendingBatch] = set()
+        self._check_may_send()
+        pending: set[PendingBatch] = set()
         count = 0
-        async for block in blocks:
-            if self._sees_each_record:
-                pairs = list(block) if are_pairs else [(None, value) for value in block]
-                count += await self._send_each(topic, [value for _, value in pairs], [key for key, _ in pairs])
-            else:
-                count += await self._place(topic, iter(block), under_way, are_pairs=are_pairs)
+        with self._as_a_whole():
+            async for block in blocks:
+                if self._sees_each_record:
+                    pairs = block if are_pairs else zip(repeat(None), block)
+                    count += await self._send_each(topic, ((key, value, None, None, None) for key, value in pairs), flush=True)
+                else:
+                    count += await self._place(topic, iter(block), pending, are_pairs=are_pairs)
         await self.flush()
-        _raise_failed(under_way)
+        _raise_failed(pending)
         return count
 
-    async def _place(self, topic: str, items: Iterator[Any], under_way: set[PendingBatch], *, are_pairs: bool) -> int:
-        """Put all items into batches; raises what has happened to one of those in `under_way`."""
+    @contextmanager
+    def _as_a_whole(self) -> Iterator[None]:
+        """A bulk call that ends early has sent an unknown part of its records, so its transaction must not commit."""
+        try:
+            yield
+        except BaseException as error:
+            unfinished = ClientError(f"the transaction has a bulk send that did not finish: {error!r}")
+            self._fail_transaction(error if isinstance(error, ClientError) else unfinished)
+            raise
+
+    @abstractmethod
+    def _fail_transaction(self, error: ClientError) -> None:
+        """Prevent the open transaction, if there is one, from committing."""
+
+    async def _place(
+        self, topic: str, items: Iterator[Any], pending: set[PendingBatch], *, are_pairs: bool = False, are_rows: bool = False
+    ) -> int:
+        """Append all items to batches, and raise the error of a batch in `pending` as soon as one fails."""
         count = 0
         while True:
-            self._check_may_send()
-            await self.partitions(topic)
             if not self._placement.has_room:
-                await self.room()
+                await self.wait_for_buffer_space()
+            await self.partitions(topic)
+            # Nothing is awaited between these checks and `send_all`.
+            self._check_may_send()
             late: list[Delivery] = []
-            placed = self._placement.send_all(topic, items, are_pairs=are_pairs, headers=None, into=under_way, late=late)
+            had_room = self._placement.has_room
+            placed = self._placement.send_all(topic, items, are_pairs=are_pairs, are_rows=are_rows, into=pending, late=late)
             for delivery in late:
                 await delivery
-            if placed == 0 and self._placement.has_room:
+            if placed == 0 and had_room:
                 return count
             count += placed
-            _raise_failed(under_way)
-            # Lets the client send meanwhile.
+            _raise_failed(pending)
+            # Let the sender run.
             await asyncio.sleep(0)
 
-    async def _send_each(self, topic: str, values: Iterable[Any], keys: Iterable[Any] | None) -> int:
+    async def _send_each(self, topic: str, rows: Iterable[tuple[Any, ...]], *, flush: bool) -> int:
         deliveries: list[Delivery] = []
-        for key, value in zip(repeat(None) if keys is None else keys, values, strict=keys is not None):
-            try:
-                deliveries.append(self.send(topic, value, key=key))
-            except BufferFull:
-                await self.room()
-                deliveries.append(self.send(topic, value, key=key))
-        await self.flush()
-        for delivery in deliveries:
-            delivery.result()
+        for key, value, partition, timestamp_ms, headers in rows:
+            while True:
+                try:
+                    deliveries.append(self.send(topic, value, key=key, partition=partition, headers=headers, timestamp_ms=timestamp_ms))
+                    break
+                except BufferFull:
+                    await self.wait_for_buffer_space()
+        if flush:
+            await self.flush()
+        _raise_first([delivery.error for delivery in deliveries])
         return len(deliveries)
 
 
+def _rows(values: Iterable[Any], keys: Iterable[Any] | None, *others: Iterable[Any] | None) -> Iterator[tuple[Any, ...]]:
+    """Combine the columns into rows, with None for a missing column. Raises ValueError if their lengths differ."""
+    columns = (keys, values, *others)
+    given = [column for column in columns if column is not None]
+    # A missing column reads the None that is appended to each row.
+    indexes = iter(range(len(given)))
+    arrange = itemgetter(*(-1 if column is None else next(indexes) for column in columns))
+    return map(arrange, map(add, zip(*given, strict=True), repeat((None,))))
+
+
 def _raise_failed(batches: set[PendingBatch]) -> None:
-    """Raise what has happened to one of the batches; those that are done are taken out."""
+    """Remove the finished batches, and raise the error of one that failed."""
     done = [batch for batch in batches if batch.is_done]
     batches.difference_update(done)
-    for batch in done:
-        if batch.error is not None:
-            raise batch.error
+    _raise_first([batch.retrieve_error() for batch in done])
+
+
+def _raise_first(errors: list[ClientError | None]) -> None:
+    for error in errors:
+        if error is not None:
+            raise error

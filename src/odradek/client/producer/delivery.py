@@ -1,4 +1,4 @@
-"""What `Producer.send` gives back: await it to know where the record lies, or that it could not be written."""
+"""The result of `Producer.send`: await it to get the record's offset, or the error that prevented its delivery."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, final
 
+from odradek.base.errors import Misuse
 from odradek.base.identifiers import NO_TIMESTAMP
 from odradek.client.errors import ClientError
 from odradek.client.producer.core.pending_batch import UNKNOWN_OFFSET, PendingBatch
@@ -16,7 +17,7 @@ from odradek.client.producer.core.pending_batch import UNKNOWN_OFFSET, PendingBa
 @final
 @dataclass(frozen=True, slots=True)
 class RecordMetadata:
-    """Where a record lies. `offset` is None where the broker was not asked (`acks=0`) or cannot say it any more."""
+    """Where a record is stored. `offset` is None with `acks=0`, and if the broker no longer knows the offset of a retried batch."""
 
     topic: str
     partition: int
@@ -25,112 +26,119 @@ class RecordMetadata:
 
 
 def settle(future: asyncio.Future[None]) -> None:
-    """Wake whoever waits for `future`, if somebody still does."""
+    """Complete `future`, unless it was cancelled."""
     if not future.done():
         future.set_result(None)
 
 
 @final
 class Delivery:
-    """One record on its way. It need not be awaited; `Producer.flush` waits for all."""
+    """One accepted record. Awaiting it is optional: `Producer.flush` waits for all records, and unretrieved failures are logged.
 
-    __slots__ = ("_batch", "_error", "_hurry", "_index", "_listener", "_placed", "_timestamp_ms")
+    Cancelling the `await` does not cancel the record.
+    """
+
+    __slots__ = ("_batch", "_error", "_index", "_listeners", "_timestamp_ms", "hurry", "is_error_retrieved")
 
     def __init__(self, timestamp_ms: int, hurry: Any) -> None:
         self._batch: PendingBatch | None = None
         self._index = 0
         self._timestamp_ms = timestamp_ms
         self._error: ClientError | None = None
-        # Whoever waits does not want to wait longer than needed.
-        self._hurry = hurry
-        # Of each that waits: the user, and an interceptor.
-        self._placed: list[asyncio.Future[None]] | None = None
-        self._listener: Callable[[], object] | None = None
+        self.is_error_retrieved = False
+        # Tells the producer that a caller is waiting, so that the batch need not linger.
+        self.hurry = hurry
+        # Used only until the record has a batch.
+        self._listeners: list[Callable[[], object]] | None = None
 
     @property
     def is_done(self) -> bool:
-        """Whether awaiting it returns at once."""
-        self._follow()
-        return self._error is not None or (self._batch is not None and self._batch.is_done)
+        """Whether the record was delivered or has failed."""
+        batch, _ = self._locate()
+        return self._error is not None or (batch is not None and batch.is_done)
 
     @property
     def error(self) -> ClientError | None:
-        """Why the record could not be written; None while it is on its way, and when it is written."""
-        self._follow()
-        return self._error or (self._batch.error if self._batch is not None else None)
+        """Why the record failed; None while it is pending and after it was delivered. An error that was read here is not logged."""
+        error = self.peek_error()
+        if error is not None and not self.is_error_retrieved:
+            self.is_error_retrieved = True
+            batch, _ = self._locate()
+            if batch is not None:
+                batch.errors_retrieved += 1
+        return error
+
+    def peek_error(self) -> ClientError | None:
+        """Return `error` without counting it as retrieved by the application."""
+        batch, _ = self._locate()
+        return self._error if batch is None else batch.error
 
     def result(self) -> RecordMetadata:
-        """Where the record lies; it has to be done.
+        """Return where the record is stored.
 
         Raises:
-            ClientError: it could not be written.
+            ClientError: the record failed.
+            Misuse: the record is still pending.
         """
         error = self.error
         if error is not None:
             raise error
-        batch = self._batch
-        assert batch is not None, "the record has no partition yet: await it"
-        assert batch.is_done, "the record is on its way: await it"
-        offset = None if batch.base_offset == UNKNOWN_OFFSET else batch.base_offset + self._index
+        batch, index = self._locate()
+        if batch is None or not batch.is_done:
+            raise Misuse("the record is still pending: await its delivery, or flush the producer")
+        offset = None if batch.base_offset == UNKNOWN_OFFSET else batch.base_offset + index
         timestamp_ms = self._timestamp_ms if batch.log_append_time_ms == NO_TIMESTAMP else batch.log_append_time_ms
         return RecordMetadata(batch.partition.topic, batch.partition.partition, offset, timestamp_ms)
 
     def when_done(self, listener: Callable[[], object]) -> None:
-        """Call `listener`, the only one, once the record is written or given up."""
+        """Call `listener` once the record is delivered or has failed. It runs inside the producer, and must not raise or send."""
         if self.is_done:
             listener()
         elif self._batch is not None:
             self._batch.listeners.append(listener)
+        elif self._listeners is None:
+            self._listeners = [listener]
         else:
-            self._listener = listener
+            self._listeners.append(listener)
+
+    def tell_when_done(self, listener: Callable[[], object]) -> None:
+        """Like `when_done`, for measuring latency: a record that still waits for metadata is not measured, and reports immediately."""
+        if self._batch is None:
+            listener()
+        else:
+            self.when_done(listener)
 
     def __await__(self) -> Generator[Any, None, RecordMetadata]:
-        self._hurry()
-        if self._batch is None and self._error is None:
-            placed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-            self._placed = [*(self._placed or ()), placed]
-            yield from placed
-        batch = self._batch
-        if batch is not None and not batch.is_done:
+        if not self.is_done:
+            self.hurry()
             done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-            batch.listeners.append(partial(settle, done))
+            self.when_done(partial(settle, done))
             yield from done
         return self.result()
 
-    def tell_when_done(self, listener: Callable[[], object]) -> None:
-        """Have `listener` called when the record is written or given up. Unlike `await`, this hurries nothing."""
-        if self.is_done or self._batch is None:
-            # Without a batch the record waits for its topic to be known, which is not measured.
-            listener()
-        else:
-            self._batch.listeners.append(listener)
-
-    def _follow(self) -> None:
-        """Find the record where its batch was split."""
-        while self._batch is not None and self._batch.parts:
-            first, second = self._batch.parts
-            if self._index < first.record_count:
-                self._batch = first
+    def _locate(self) -> tuple[PendingBatch | None, int]:
+        """Return the record's batch and index, following splits. It changes nothing, so that any thread can call it."""
+        batch, index = self._batch, self._index
+        while batch is not None and batch.parts:
+            first, second = batch.parts
+            if index < first.record_count:
+                batch = first
             else:
-                self._batch = second
-                self._index -= first.record_count
+                batch = second
+                index -= first.record_count
+        return batch, index
 
     def place(self, batch: PendingBatch, index: int) -> None:
-        """The record is number `index` of `batch`."""
-        self._batch = batch
+        """The record is now number `index` of `batch`."""
         self._index = index
-        if self._listener is not None:
-            batch.listeners.append(self._listener)
-        if self._placed is not None:
-            self._wake()
+        self._batch = batch
+        if self._listeners is not None:
+            batch.listeners.extend(self._listeners)
+            self._listeners = None
 
     def fail(self, error: ClientError) -> None:
-        """The record never got into a batch."""
+        """The record failed before it was put into a batch."""
         self._error = error
-        if self._listener is not None:
-            self._listener()
-        self._wake()
-
-    def _wake(self) -> None:
-        for placed in self._placed or ():
-            settle(placed)
+        listeners, self._listeners = self._listeners, None
+        for listener in listeners or ():
+            listener()

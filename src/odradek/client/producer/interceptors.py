@@ -22,13 +22,10 @@ class Interceptor(Protocol):
     def on_acknowledgement(self, metadata: RecordMetadata | None, error: ClientError | None) -> None: ...
 
 
-async def tell_acknowledged(interceptors: Sequence[Interceptor], delivery: Delivery) -> None:
-    """Wait until the record is written or given up, and tell them."""
-    metadata, error = None, None
-    try:
-        metadata = await delivery
-    except ClientError as failure:
-        error = failure
+def notify_interceptors(interceptors: Sequence[Interceptor], delivery: Delivery) -> None:
+    """Pass the outcome of a finished delivery to each interceptor."""
+    error = delivery.error
+    metadata = delivery.result() if error is None else None
     for interceptor in interceptors:
         try:
             interceptor.on_acknowledgement(metadata, error)

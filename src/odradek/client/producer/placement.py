@@ -1,6 +1,6 @@
-"""From a record to its partition: by its key, by the user's own rule, or where there is room; and what waits for its topic or partition.
+"""Chooses the partition of each record and appends it to a batch. Records whose topic or partition is not known yet wait here.
 
-It runs for each record, so mypyc compiles it; it also runs as it stands.
+This code runs for every record, so mypyc compiles it. It also runs interpreted.
 """
 
 from __future__ import annotations
@@ -18,17 +18,17 @@ from odradek.base.errors import Misuse
 from odradek.base.identifiers import TopicPartition
 from odradek.client.connection.core.cluster import NO_LEADER, TopicDescription
 from odradek.client.connection.topic_leaders import TopicLeaders
-from odradek.client.errors import ClientError, DeadlinePassed, Refused
+from odradek.client.errors import BrokerError, ClientError, OperationTimedOut
 from odradek.client.producer.core.absent_partitions import why_absent
 from odradek.client.producer.core.accumulator import Accumulator
 from odradek.client.producer.core.batch_intake import PartitionQueue
 from odradek.client.producer.core.line_block import LineBlock
 from odradek.client.producer.core.partitioner import RoundRobin, StickyPartition, partition_of_key
 from odradek.client.producer.core.pending_batch import RECORD_OVERHEAD_MAX, PendingBatch
-from odradek.client.producer.core.record_parts import NO_HEADERS, Headers, as_bytes, headers_of
+from odradek.client.producer.core.record_parts import NO_HEADERS, Headers, as_bytes, headers_of, headers_size_max
 from odradek.client.producer.delivery import Delivery
 from odradek.client.serialization import PairSerializer, Serializer
-from odradek.config.client.producer_settings import MAX_REQUEST_SIZE
+from odradek.config.client.producer_settings import BUFFER_MEMORY, MAX_REQUEST_SIZE
 from odradek.records.record import Header
 
 # The partition of a record: topic, bytes of the key, how many partitions there are. None leaves it to the producer.
@@ -109,6 +109,7 @@ class RecordPlacement:
         "_leaders",
         "_loop",
         "_now_ms",
+        "_on_failure",
         "_pair_serializer",
         "_partitioner",
         "_places",
@@ -121,6 +122,7 @@ class RecordPlacement:
         "_waiting",
         "_wake",
         "bytes_waiting",
+        "size_rejected",
     )
 
     def __init__(
@@ -144,8 +146,12 @@ class RecordPlacement:
         rng: random.Random,
         hurry: Callable[[], None],
         wake: Callable[[], None],
+        on_failure: Callable[[str, Delivery], None],
     ) -> None:
-        """Who waits for a delivery calls `hurry`; `wake` is called when a batch has begun or is full."""
+        """An awaited delivery calls `hurry`. `wake` is called when a batch is new or full, `on_failure` when a waiting record fails."""
+        self._on_failure = on_failure
+        # The size of the last record that did not fit into the buffer.
+        self.size_rejected = 0
         self.bytes_waiting = 0
         self._accumulator = accumulator
         self._intake = accumulator.intake
@@ -178,6 +184,10 @@ class RecordPlacement:
         """Whether records wait for their topic or partition."""
         return bool(self._waiting)
 
+    def waiting_deliveries(self) -> list[Delivery]:
+        """The deliveries of the records that wait for their topic or partition."""
+        return [record.delivery for records in self._waiting.values() for record in records]
+
     def send(
         self, topic: str, key: Any, value: Any, partition: int | None, headers: Headers | None, timestamp_ms: int | None
     ) -> Delivery | None:
@@ -194,8 +204,11 @@ class RecordPlacement:
             changeable = list(named)
             key_bytes, value_bytes = self._pair_serializer(topic, key, value, changeable)
             named = changeable
-        size = self._size_of(key_bytes, value_bytes)
+        size = self._size_of(key_bytes, value_bytes, headers_size_max(named) if named is not NO_HEADERS else 0)
         if self._intake.bytes_held + self.bytes_waiting + size > self._buffer_size:
+            if size > self._buffer_size:
+                raise self._too_large(size, BUFFER_MEMORY.name, self._buffer_size)
+            self.size_rejected = size
             return None
         if timestamp_ms is None:
             timestamp_ms = self._time_ns() // 1_000_000
@@ -215,31 +228,36 @@ class RecordPlacement:
         items: Iterator[Any],
         *,
         are_pairs: bool,
-        headers: Headers | None,
+        are_rows: bool,
         into: set[PendingBatch],
         late: list[Delivery],
     ) -> int:
-        """Place some of the values that come, or pairs of key and value, without a delivery for each: `into` gets their batches.
+        """Append some of the next items without creating a delivery for each, and add their batches to `into`.
 
-        A record whose partition is not known is the last: `late` gets its delivery, to be awaited before the next call.
+        An item is a value, a pair of key and value, or a row of key, value, partition, timestamp and headers. A record whose partition
+        is not known ends the call: `late` gets its delivery, which the caller awaits before the next call.
 
-        How many were placed; none where the topic is not known, nothing more comes, or the buffer is full, which the last may exceed.
+        Returns the number of records. It is 0 if the topic is not known, `items` is exhausted, or the buffer is full. The last record
+        may exceed the buffer.
 
         Raises:
-            Misuse: a record is too large, or cannot be written.
-            ClientError: there can be no such partition.
+            Misuse: a record is too large, or cannot be encoded.
+            ClientError: a partition is negative.
         """
         places = self._places_of(topic)
         if places is None or not self.has_room:
             return 0
         timestamp_ms = self._time_ns() // 1_000_000
-        if isinstance(items, LineBlock) and not (are_pairs or headers or self._has_rules_for_records):
+        if isinstance(items, LineBlock) and not (are_pairs or are_rows or self._has_rules_for_records):
             chooser = places.chooser
             if isinstance(chooser, StickyPartition):
                 count = self._send_lines(places, chooser, items, timestamp_ms, into)
                 self._wake()
                 return count
-        named = headers_of(headers) if headers else NO_HEADERS
+        named: Sequence[Header] = NO_HEADERS
+        headers_size = 0
+        partition: int | None = None
+        now_ms = timestamp_ms
         last: PendingBatch | None = None
         count = 0
         for item in items:
@@ -247,12 +265,17 @@ class RecordPlacement:
             key, value = None, item
             if are_pairs:
                 key, value = item
+            elif are_rows:
+                key, value, partition, given_ms, headers = item
+                timestamp_ms = now_ms if given_ms is None else given_ms
+                named = headers_of(headers) if headers else NO_HEADERS
+                headers_size = headers_size_max(named)
             key_bytes: bytes | None = None
             if key is not None or self._key_serializer is not None:
                 key_bytes = as_bytes(key) if self._key_serializer is None else self._key_serializer(topic, key)
             value_bytes = as_bytes(value) if self._value_serializer is None else self._value_serializer(topic, value)
-            size = self._size_of(key_bytes, value_bytes)
-            index = self._partition_of(topic, places, key_bytes, None, size)
+            size = self._size_of(key_bytes, value_bytes, headers_size)
+            index = self._partition_of(topic, places, key_bytes, partition, size)
             queue = places.queues.get(index)
             if queue is None:
                 if index < 0:
@@ -292,7 +315,7 @@ class RecordPlacement:
             if line is None:
                 break
             try:
-                size = self._size_of(None, line)
+                size = self._size_of(None, line, 0)
             except Misuse:
                 lines.put_back(line)
                 raise
@@ -322,7 +345,7 @@ class RecordPlacement:
                     self._place_waiting(wanted)
             elif (refusal := self.refusal(topic)) is not None:
                 for record in self._take_waiting(wanted):
-                    self._fail(record.delivery, refusal)
+                    self._fail(topic, record.delivery, refusal)
 
     def _place_waiting(self, wanted: TopicPartition) -> None:
         """What these records have waited for is there; some of those that waited for their topic now wait for their partition."""
@@ -338,43 +361,51 @@ class RecordPlacement:
             except Exception as error:  # also what a partitioner of the user raises
                 failure = ClientError(str(error) if isinstance(error, Misuse) else repr(error))
                 failure.__cause__ = error
-                self._fail(one.delivery, failure)
+                self._fail(topic, one.delivery, failure)
 
     def give_up_all(self, error: ClientError) -> None:
         """Nothing more will be sent."""
         for wanted in list(self._waiting):
             for record in self._take_waiting(wanted):
-                self._fail(record.delivery, error)
+                self._fail(wanted.topic, record.delivery, error)
 
-    def refusal(self, topic: str) -> Refused | None:
+    def refusal(self, topic: str) -> BrokerError | None:
         """Why a topic will never be there, if the cluster has said so."""
         code = self._leaders.error_of(topic)
-        return None if code == ErrorCode.NONE or error_entry(code).retriable else Refused(code)
+        return None if code == ErrorCode.NONE or error_entry(code).retriable else BrokerError(code)
 
     def unknown(self, topic: str, wait_s: float | None = None) -> ClientError:
         """Why a topic cannot be written to; its cause is what the cluster has said of the topic."""
         code, error = self._leaders.error_of(topic), self._leaders.last_error
-        refusal = None if code == ErrorCode.NONE else Refused(code)
+        refusal = None if code == ErrorCode.NONE else BrokerError(code)
         within = f"{self._wait_s if wait_s is None else wait_s:g} s"
-        late = DeadlinePassed(
+        late = OperationTimedOut(
             f"the partitions of topic {topic} are not known within {within}: {refusal or error or 'no broker has responded'}"
         )
         late.__cause__ = refusal
         return late
 
-    def _fail(self, delivery: Delivery, error: ClientError) -> None:
+    def _fail(self, topic: str, delivery: Delivery, error: ClientError) -> None:
         self._accumulator.counters.errors += 1
+        self._accumulator.fail_transaction(error)
         delivery.fail(error)
+        self._on_failure(topic, delivery)
 
-    def _size_of(self, key: bytes | None, value: bytes | None) -> int:
-        size = RECORD_OVERHEAD_MAX
+    def _size_of(self, key: bytes | None, value: bytes | None, headers_size: int) -> int:
+        size = RECORD_OVERHEAD_MAX + headers_size
         if key is not None:
             size += len(key)
         if value is not None:
             size += len(value)
         if size > self._record_size_max:
-            raise Misuse(f"the record takes {size} bytes, and {MAX_REQUEST_SIZE.name} is {self._record_size_max}")
+            raise self._too_large(size, MAX_REQUEST_SIZE.name, self._record_size_max)
         return size
+
+    def _too_large(self, size: int, setting_name: str, size_max: int) -> Misuse:
+        """As in the Java producer, an oversized record fails the transaction even if the caller catches the error."""
+        message = f"the record takes {size} bytes, and {setting_name} is {size_max}"
+        self._accumulator.fail_transaction(ClientError(f"the transaction has a record that was not sent: {message}"))
+        return Misuse(message)
 
     def _places_of(self, topic: str) -> TopicPlaces | None:
         places = self._places.get(topic)
@@ -415,7 +446,7 @@ class RecordPlacement:
         queue = places.queues.get(index)
         if queue is None:
             if index < 0:
-                self._fail(delivery, places.no_partition(topic, index))
+                self._fail(topic, delivery, places.no_partition(topic, index))
                 return
             if until_s is None:
                 until_s = self._loop.time() + self._wait_s
@@ -462,7 +493,7 @@ class RecordPlacement:
         while waiting and waiting[0].until_s <= now_s:
             record = waiting.popleft()
             self.bytes_waiting -= record.size
-            self._fail(record.delivery, self._too_late(wanted))
+            self._fail(wanted.topic, record.delivery, self._too_late(wanted))
         if waiting:
             self._loop.call_at(waiting[0].until_s, self._give_up_old, wanted)
         else:
@@ -472,4 +503,4 @@ class RecordPlacement:
         described = None if wanted.partition == ANY_PARTITION else self._leaders.topic(wanted.topic)
         if described is None:
             return self.unknown(wanted.topic)
-        return DeadlinePassed(why_absent(wanted, len(described.partitions), self._wait_s))
+        return OperationTimedOut(why_absent(wanted, len(described.partitions), self._wait_s))

@@ -4,16 +4,19 @@
         written = await producer.send("orders", b'{"order": 1}', key="customer-7")
         print(written.partition, written.offset)
 
-`send` puts a record into a batch and returns at once; await what it returns, or `flush` for all. Records of one partition arrive in the
-order in which they were sent, and once, as long as `enable.idempotence` is on.
+`send` adds a record to a batch and returns immediately. Await its result, or call `flush` to wait for all records. With
+`enable.idempotence` (the default), the records of a partition are written once and in the order in which they were sent.
 """
 
 from __future__ import annotations
 
 import asyncio
+import logging
 import random
 import time
 from collections.abc import Callable, Sequence
+from contextlib import suppress
+from functools import partial
 from types import TracebackType
 from typing import Any, Final, Self, final
 
@@ -24,25 +27,27 @@ from odradek.client.connection.core.address import parse_addresses
 from odradek.client.connection.node_pool import NodePool
 from odradek.client.connection.requester import Requester
 from odradek.client.connection.topic_leaders import TopicLeaders
-from odradek.client.errors import ClientError, NoBrokerReached
+from odradek.client.errors import BufferFull as BufferFull
+from odradek.client.errors import ClientError, NoBrokersAvailable, OperationTimedOut
 from odradek.client.metrics.core.client_metrics import metrics_of_producer
 from odradek.client.metrics.core.statistics import Statistics
 from odradek.client.metrics.optional_tracing import tracing_of
 from odradek.client.metrics.telemetry import Telemetry
 from odradek.client.producer.bulk_sending import BulkSending
 from odradek.client.producer.core.accumulator import Accumulator
+from odradek.client.producer.core.pending_batch import PendingBatch
 from odradek.client.producer.core.record_parts import Headers, as_bytes
 from odradek.client.producer.delivery import Delivery
-from odradek.client.producer.interceptors import Interceptor, tell_acknowledged
+from odradek.client.producer.failure_log import FailureLog
+from odradek.client.producer.interceptors import Interceptor, notify_interceptors
 from odradek.client.producer.limits import limits_of
 from odradek.client.producer.placement import Partitioner, RecordPlacement
-from odradek.client.producer.record_sending import BufferFull as BufferFull
-from odradek.client.producer.record_sending import RecordSending
 from odradek.client.producer.sender import Sender
-from odradek.client.producer.transactional_sending import TransactionalSending
+from odradek.client.producer.transactional_sending import CLEANUP_S, TransactionalSending
 from odradek.client.producer.transactions import ProducerIdentity
 from odradek.client.producer.unfinished_records import UnfinishedRecords
 from odradek.client.runtime.client_tasks import ClientTasks
+from odradek.client.runtime.forks import FORKED, watch_for_fork
 from odradek.client.runtime.loop_time import monotonic_ms
 from odradek.client.serialization import PairSerializer, RecordSerializer, Serializer, pair_serializer
 from odradek.config.client import producer_settings as setting
@@ -57,6 +62,8 @@ from odradek.config.client.common_settings import (
 from odradek.config.client.load import Given, load_client_settings
 from odradek.records.compression import Codec, codec_named
 
+log = logging.getLogger("odradek.client")
+
 ROUND_ROBIN: Final = ("org.apache.kafka.clients.producer.RoundRobinPartitioner", "RoundRobinPartitioner")
 _LEVELS: Final = {
     Codec.GZIP: setting.COMPRESSION_GZIP_LEVEL,
@@ -66,7 +73,7 @@ _LEVELS: Final = {
 
 
 @final
-class Producer(RecordSending, BulkSending, TransactionalSending):
+class Producer(BulkSending, TransactionalSending):
     """Settings have Kafka's names: `Producer("127.0.0.1:9092", {"linger.ms": 20, "compression.type": "zstd"})`.
 
     >>> async with Producer("127.0.0.1:9092", {"linger.ms": 20}) as producer:
@@ -87,7 +94,7 @@ class Producer(RecordSending, BulkSending, TransactionalSending):
         rng: random.Random | None = None,
         time_ns: Callable[[], int] = time.time_ns,
     ) -> None:
-        """Without serializers, keys and values are bytes or text. `time_ns` is the time that records get.
+        """Without serializers, keys and values are bytes or text. `time_ns` is the clock for record timestamps.
 
         Raises:
             SettingError: a setting is unknown or its value not allowed.
@@ -100,7 +107,7 @@ class Producer(RecordSending, BulkSending, TransactionalSending):
         self._block_s = self._settings[setting.MAX_BLOCK_MS] / 1_000
         self._key_serializer: Serializer | None = None
         self._value_serializer: Serializer | None = None
-        # Only for those that look at headers, because the other way costs less.
+        # Used only for serializers that need the headers, because it is slower.
         self._pair_serializer: PairSerializer | None = None
         if isinstance(key_serializer, RecordSerializer) or isinstance(value_serializer, RecordSerializer):
             self._pair_serializer = pair_serializer(key_serializer or _plain, value_serializer or _plain)
@@ -122,19 +129,31 @@ class Producer(RecordSending, BulkSending, TransactionalSending):
         self._accumulator = Accumulator(self._limits)
         self._tasks = ClientTasks(self._give_up)
         self._telemetry: Telemetry | None = None
-        self._is_open = self._sees_each_record = False
+        self._is_open = self._is_closing = self._is_forked = self._sees_each_record = False
 
-    # Its life
+    # Lifecycle
 
     async def start(self) -> Self:
-        """Begin to send; `async with` does it. The cluster need not be there yet.
+        """Start the producer, as `async with` does. Only a transactional producer needs the cluster to be reachable now.
 
         >>> producer = await Producer("127.0.0.1:9092").start()
         >>> await producer.close()
         """
+        if self._is_open or self._is_closing:
+            raise Misuse("a producer can be started only once: create a new one")
         await self._pool.__aenter__()
+        watch_for_fork(self._on_fork)
+        self._loop = asyncio.get_running_loop()
+        clock = self._loop.time
+        self._failure_log = FailureLog()
         requester = Requester(self._pool, request_timeout_s=self._settings[REQUEST_TIMEOUT_MS] / 1_000)
-        self._leaders = TopicLeaders(requester, age_ms_max=self._settings[METADATA_MAX_AGE_MS], may_create=True, on_change=self._on_topics)
+        self._leaders = TopicLeaders(
+            requester,
+            age_ms_max=self._settings[METADATA_MAX_AGE_MS],
+            may_create=True,
+            on_change=self._on_topics,
+            idle_ms_max=self._settings[setting.METADATA_MAX_IDLE_MS],
+        )
         self._placement = RecordPlacement(
             self._accumulator,
             self._leaders,
@@ -149,13 +168,16 @@ class Producer(RecordSending, BulkSending, TransactionalSending):
             value_serializer=self._value_serializer,
             pair_serializer=self._pair_serializer,
             wait_s=self._block_s,
-            now_ms=monotonic_ms,
+            # The blocking producer sends from threads that have no running loop.
+            now_ms=lambda: int(clock() * 1_000),
             time_ns=self._time_ns,
             rng=self._rng,
             hurry=self._hurry,
             wake=self._wake,
+            on_failure=self._on_record_failed,
         )
-        self._unfinished = UnfinishedRecords(self._accumulator, self._placement, self._hurry)
+        self._unfinished = UnfinishedRecords(self._accumulator, self._placement, self._wake)
+        self._accumulator.on_failure = self._on_batch_failed
         codec = codec_named(self._settings[setting.COMPRESSION_TYPE])
         level = _LEVELS.get(codec)
         transactional_id = self._settings[setting.TRANSACTIONAL_ID]
@@ -181,7 +203,7 @@ class Producer(RecordSending, BulkSending, TransactionalSending):
         )
         self._tracing = tracing_of(self._settings[CLIENT_ID] or "odradek-producer")
         self._tasks.begin(self._leaders.run(), "topics")
-        self._tasks.begin(self._sender.run(), "sender")
+        self._tasks.begin(self._sender.run(), "sender").add_done_callback(self._on_sender_done)
         if self._limits.is_idempotent and transactional_id is None:
             self._tasks.begin(self._identity.run(), "producer identity")
         if self._settings[ENABLE_METRICS_PUSH]:
@@ -205,34 +227,60 @@ class Producer(RecordSending, BulkSending, TransactionalSending):
                 raise
         return self
 
-    async def close(self) -> None:
-        """Send what waits, then end.
+    async def close(self, *, timeout_s: float | None = None) -> None:
+        """Flush, abort a transaction that is still open, and disconnect. Records that are pending after `timeout_s` fail and are logged.
+
+        Without `timeout_s`, `max.block.ms` and `delivery.timeout.ms` limit the wait.
 
         >>> await producer.close()
         """
-        if self._is_open:
-            try:
-                await self.flush()
-            finally:
-                await self._end()
+        if not self._is_open or self._is_closing or self._is_forked:
+            return
+        self._is_closing = True
+        self._is_plain = False
+        try:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(timeout_s):
+                    await self._unfinished.flush()
+                    await self._abort_unfinished_transaction()
+        finally:
+            await self._end()
+
+    async def _abort_unfinished_transaction(self) -> None:
+        """Otherwise `read_committed` consumers would have to wait for `transaction.timeout.ms`."""
+        if self._identity.is_in_transaction and self._tasks.failure is None:
+            if self._identity.could_commit:
+                log.warning("the producer was closed with an open transaction, which is aborted")
+            with suppress(ClientError, TimeoutError, Misuse):
+                async with asyncio.timeout(CLEANUP_S):
+                    await self._abort()
 
     async def _end(self) -> None:
         self._is_open = self._is_plain = False
-        await self._tasks.end()
-        self._give_up(ClientError("the producer was closed before the record was sent"))
-        if self._telemetry is not None:
-            await self._telemetry.end()
-        await self._pool.__aexit__(None, None, None)
+        self._is_closing = True
+        self._identity.close()
+        try:
+            await self._tasks.end()
+        finally:
+            self._give_up(ClientError("the producer was closed before the record was acknowledged"))
+            try:
+                # Let callbacks and waiting tasks retrieve their errors.
+                await asyncio.sleep(0)
+                if self._telemetry is not None:
+                    await self._telemetry.end()
+            finally:
+                self._failure_log.write()
+                await self._pool.__aexit__(None, None, None)
 
     async def __aenter__(self) -> Self:
         return await self.start()
 
     async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
-        if error is None:
-            await self.close()
-        else:
-            # Whatever failed shall be seen at once, and not after all records have been tried for minutes.
-            await self._end()
+        await self.close(timeout_s=close_timeout_s(error))
+
+    def _on_fork(self) -> None:
+        self._is_forked = True
+        self._is_plain = False
 
     # Records
 
@@ -251,52 +299,79 @@ class Producer(RecordSending, BulkSending, TransactionalSending):
         if self._tracing is not None and span is not None:
             self._tracing.end_with(span, delivery)
         if self._interceptors:
-            self._tasks.begin(tell_acknowledged(self._interceptors, delivery), "interceptors")
+            delivery.when_done(partial(self._loop.call_soon, notify_interceptors, self._interceptors, delivery))
         return delivery
 
-    def _check_may_send(self) -> None:
-        if not self._is_open:
+    def _check_open(self) -> None:
+        if self._is_forked:
+            raise Misuse(FORKED)
+        if not self._is_open or self._is_closing:
             raise Misuse("the producer is not open: use `async with Producer(...) as producer`")
         self._tasks.check()
+
+    def _check_may_send(self) -> None:
+        self._check_open()
         self._identity.check_may_send()
 
-    async def room(self) -> None:
-        """Wait until half of `buffer.memory` is free.
+    def _fail_transaction(self, error: ClientError) -> None:
+        self._identity.fail(error)
+
+    async def wait_for_buffer_space(self) -> None:
+        """Wait until half of `buffer.memory` is free, and enough for the last record that raised `BufferFull`.
 
         Raises:
-            DeadlinePassed: it is not within `max.block.ms`.
+            OperationTimedOut: the buffer is still full after `max.block.ms`.
 
-        >>> await producer.room()
+        >>> await producer.wait_for_buffer_space()
         """
-        await self._unfinished.until_at_most(self._buffer_size // 2, self._block_s)
+        self._check_open()
+        needed, self._placement.size_rejected = self._placement.size_rejected, 0
+        await self._unfinished.until_at_most(min(self._buffer_size // 2, self._buffer_size - needed), self._block_s)
 
-    async def flush(self) -> None:
-        """Wait until every record that was sent before is written or given up; what was given up is told by its delivery.
+    # The released name.
+    room = wait_for_buffer_space
+
+    async def flush(self, *, timeout_s: float | None = None) -> None:
+        """Send the buffered records without lingering, and wait until they are delivered or have failed.
+
+        It does not wait for records that are sent later, and does not raise for failed records: their deliveries have the error.
+
+        Raises:
+            OperationTimedOut: records are still pending after `timeout_s`. The producer keeps trying to deliver them.
 
         >>> delivery = producer.send("drinks", "tea")
         >>> await producer.flush()
         >>> delivery.is_done
         True
         """
-        await self._unfinished.until_none()
+        if self._is_forked:
+            raise Misuse(FORKED)
+        if not self._is_open:
+            return
+        try:
+            async with asyncio.timeout(timeout_s):
+                await self._unfinished.flush()
+        except TimeoutError:
+            raise OperationTimedOut(f"records are still pending after {timeout_s:g} s") from None
 
     async def partitions(self, topic: str, *, timeout_s: float | None = None) -> int:
-        """How many partitions a topic has.
+        """Return the number of partitions of a topic.
 
-        With `timeout_s`, that is waited instead of `max.block.ms`, and not at all for a cluster that was never reached.
+        `timeout_s` replaces `max.block.ms`, and makes the call fail immediately if the cluster has never been reachable.
 
         Raises:
-            ClientError: the cluster refuses the topic, or it cannot be found out within `max.block.ms`.
+            ClientError: the broker returns an error for the topic, or its metadata does not arrive in time.
 
         >>> await producer.partitions("drinks")
         1
         """
+        self._check_open()
         try:
             async with asyncio.timeout(self._block_s if timeout_s is None else timeout_s):
                 while (described := self._leaders.topic(topic)) is None:
                     if (refusal := self._placement.refusal(topic)) is not None:
                         raise refusal
-                    if timeout_s is not None and isinstance(self._leaders.last_error, NoBrokerReached):
+                    if timeout_s is not None and isinstance(self._leaders.last_error, NoBrokersAvailable):
                         raise self._leaders.last_error
                     await asyncio.sleep(0.01)
         except TimeoutError:
@@ -305,7 +380,7 @@ class Producer(RecordSending, BulkSending, TransactionalSending):
         return len(described.partitions)
 
     def statistics(self) -> Statistics:
-        """What was written so far, and what waits.
+        """Return counters of the delivered, failed and buffered records.
 
         >>> written = await producer.send("drinks", "tea")
         >>> producer.statistics().records
@@ -313,7 +388,23 @@ class Producer(RecordSending, BulkSending, TransactionalSending):
         """
         return self._accumulator.counters.statistics(self._unfinished.size)
 
-    # What happens meanwhile
+    # Callbacks
+
+    def _on_batch_failed(self, batch: PendingBatch) -> None:
+        # The commit reports the failures of a transaction.
+        if not batch.is_transactional:
+            self._failure_log.add_batch(batch)
+
+    def _on_record_failed(self, topic: str, delivery: Delivery) -> None:
+        if not self._identity.is_in_transaction:
+            self._failure_log.add_record(topic, delivery)
+
+    def _on_sender_done(self, task: asyncio.Task[None]) -> None:
+        if task.cancelled() and self._is_open:
+            # `asyncio.run` cancels all remaining tasks when it ends.
+            self._tasks.failure = ClientError("the event loop was shut down before the producer was closed")
+            self._give_up(self._tasks.failure)
+            self._failure_log.write()
 
     def _on_topics(self) -> None:
         self._placement.on_topics()
@@ -330,10 +421,15 @@ class Producer(RecordSending, BulkSending, TransactionalSending):
         self._sender.wake()
 
     def _hurry(self) -> None:
-        """Somebody waits: batches need not linger, unless the user has said for how long."""
+        """A delivery is awaited, so batches need not linger, unless the user has set `linger.ms`."""
         if not self._settings.is_given(setting.LINGER_MS):
             self._accumulator.is_hurried = True
         self._sender.wake()
+
+
+def close_timeout_s(error: BaseException | None) -> float | None:
+    """How long leaving the producer's block may take. An error should surface soon, but `sys.exit` is an ordinary way to end."""
+    return None if error is None or isinstance(error, SystemExit) else CLEANUP_S
 
 
 def _plain(topic: str, data: Any) -> bytes | None:

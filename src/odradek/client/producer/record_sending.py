@@ -1,6 +1,6 @@
-"""How a record gets on its way: the part of `Producer` that runs for each.
+"""The part of `Producer` that runs for every record.
 
-mypyc would make it faster, and take the docstring of `send` away, which users read.
+mypyc would make it faster, but would remove the docstring of `send`, which users read.
 """
 
 from __future__ import annotations
@@ -8,25 +8,21 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from typing import Any
 
-from odradek.client.errors import ClientError
+from odradek.client.errors import BufferFull as BufferFull
 from odradek.client.producer.core.record_parts import Headers
 from odradek.client.producer.delivery import Delivery
 from odradek.client.producer.placement import RecordPlacement
 from odradek.config.client.producer_settings import BUFFER_MEMORY
 
 
-class BufferFull(ClientError):
-    """More waits to be sent than `buffer.memory` allows. Await deliveries, or `Producer.room`, between calls of `send`."""
-
-
 class RecordSending(ABC):
-    """What `Producer` is to those who send one record after the other."""
+    """The `send` method of `Producer`."""
 
     _placement: RecordPlacement
 
     def __init__(self, buffer_size: int) -> None:
         self._buffer_size = buffer_size
-        # Whether a record needs no more than its place: the producer is open, and nobody watches records or holds them up.
+        # Whether the fast path applies: the producer is open, and has no transactions, interceptors or tracing.
         self._is_plain = False
 
     def send(
@@ -39,11 +35,11 @@ class RecordSending(ABC):
         headers: Headers | None = None,
         timestamp_ms: int | None = None,
     ) -> Delivery:
-        """Put a record on its way. A record without a value is a tombstone: it deletes its key from a compacted topic.
+        """Serialize a record, add it to a batch and return without waiting. A record without a value is a tombstone.
 
         Raises:
-            BufferFull: too much waits; await `room` or a delivery first.
-            Misuse: the record is larger than `max.request.size`, or cannot be written.
+            BufferFull: the record was not accepted; await `wait_for_buffer_space` and send it again.
+            Misuse: the record is larger than `max.request.size` or cannot be encoded, or the producer cannot send now.
 
         >>> written = await producer.send("drinks", "tea", key="anna", headers={"cups": "2"})
         >>> written.topic, written.partition
@@ -54,11 +50,11 @@ class RecordSending(ABC):
         else:
             delivery = self._send_watched(topic, key, value, partition, headers, timestamp_ms)
         if delivery is None:
-            raise BufferFull(f"{self._buffer_size} bytes wait to be sent ({BUFFER_MEMORY.name}): await room()")
+            raise BufferFull(f"{self._buffer_size} bytes wait to be sent ({BUFFER_MEMORY.name}): await wait_for_buffer_space()")
         return delivery
 
     @abstractmethod
     def _send_watched(
         self, topic: str, key: Any, value: Any, partition: int | None, headers: Headers | None, timestamp_ms: int | None
     ) -> Delivery | None:
-        """Place the record with everything that may have to be done besides; None where there is no room."""
+        """The slow path, with all checks and hooks. Returns None if the buffer is full."""

@@ -1,35 +1,46 @@
-"""Transactions as the user of a producer opens and ends them; `client.producer.transactions` knows what the cluster has to hear."""
+"""The transaction methods of `Producer`. `client.producer.transactions` holds the state and talks to the coordinators."""
 
 from __future__ import annotations
 
+import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
+from typing import Final
 
+from odradek.base.errors import Misuse
 from odradek.base.identifiers import TopicPartition
 from odradek.client.consumer.core.group_membership import GroupMembership
-from odradek.client.errors import ClientError
+from odradek.client.consumer.core.offsets import OffsetAndMetadata
+from odradek.client.errors import ClientError, Fenced, TransactionAborted
 from odradek.client.producer.placement import RecordPlacement
-from odradek.client.producer.transactions import Fenced, ProducerIdentity
+from odradek.client.producer.transactions import ProducerIdentity
+
+# How long a program that is cancelled or has failed waits for its buffered records, or for an abort.
+CLEANUP_S: Final = 5.0
 
 
 class TransactionalSending(ABC):
-    """What `Producer` is to those who have records count together."""
+    """The transaction methods of `Producer`."""
 
     _identity: ProducerIdentity
     _placement: RecordPlacement
 
     @abstractmethod
     async def flush(self) -> None:
-        """Wait until every record that was sent before is written or given up."""
+        """Wait until every record that was sent before is delivered or has failed."""
+
+    @abstractmethod
+    def _check_open(self) -> None:
+        """Raise if the producer is closed or broken."""
 
     @asynccontextmanager
     async def transaction(self) -> AsyncIterator[None]:
-        """Everything that is sent inside counts together, or not at all if the block fails.
+        """Commit everything that the block sends, or abort it if the block raises or any record fails.
 
         Raises:
-            Fenced: another producer has this `transactional.id` now; this one has to end.
-            ClientError: the transaction was aborted, or got no response to its commit and may count all the same; the next one can begin.
+            Fenced: another producer has this `transactional.id` now. Close this one.
+            ClientError: the transaction was aborted, or its commit got no response and may have succeeded. The next one can begin.
 
         >>> async with Producer("127.0.0.1:9092", {"transactional.id": "till"}) as producer:
         ...     async with producer.transaction():
@@ -39,37 +50,45 @@ class TransactionalSending(ABC):
         try:
             yield
             await self.commit_transaction()
-        except BaseException:
-            await self._take_back()
+        except BaseException as error:
+            await self._abort_after(error)
             raise
+
+    async def _prepare_next(self) -> None:
+        """Retry an abort that failed before."""
+        self._check_open()
+        if self._identity.is_failed:
+            await self.abort_transaction()
 
     async def _begin_next(self) -> None:
-        if self._identity.is_failed:
-            # The cluster could not be told before.
-            await self.abort_transaction()
+        await self._prepare_next()
         self.begin_transaction()
 
-    async def _take_back(self) -> None:
-        """Abort what has failed; an error of that, unless this producer is fenced, counts less than the one before."""
+    async def _abort_after(self, error: BaseException) -> None:
+        """Abort because of `error`. A failure of the abort replaces `error` only if the producer is fenced."""
+        is_interrupted = not isinstance(error, Exception)
         try:
-            await self.abort_transaction()
+            async with asyncio.timeout(CLEANUP_S if is_interrupted else None):
+                await self.abort_transaction()
         except Fenced:
-            raise
-        except ClientError:
-            # It is tried again before the next one begins.
+            if not is_interrupted:
+                raise
+        except (ClientError, TimeoutError, Misuse):
+            # Either the transaction has ended already, or the abort is retried before the next one begins.
             pass
 
     def begin_transaction(self) -> None:
-        """From now on records belong to a transaction.
+        """Begin a transaction.
 
         >>> producer.begin_transaction()
         >>> delivery = producer.send("drinks", "tea")
         >>> await producer.commit_transaction()
         """
+        self._check_open()
         self._identity.begin()
 
     async def commit_transaction(self) -> None:
-        """Write what waits, and make it count.
+        """Flush and commit. If this raises or is cancelled, call `abort_transaction` before the next transaction.
 
         >>> producer.begin_transaction()
         >>> delivery = producer.send("drinks", "tea")
@@ -77,24 +96,33 @@ class TransactionalSending(ABC):
         >>> delivery.is_done
         True
         """
-        await self.flush()
-        await self._identity.end(is_committed=True)
+        self._check_open()
+        await self._identity.end(is_committed=True, prepare=self.flush)
 
     async def abort_transaction(self) -> None:
-        """Take back what was sent.
+        """Abort the transaction. Its unsent records fail with `TransactionAborted`.
 
         >>> producer.begin_transaction()
         >>> delivery = producer.send("drinks", "tea")
         >>> await producer.abort_transaction()
         """
-        # Also what waits for its topic, or it would leave as part of a transaction that nobody ends.
-        self._placement.give_up_all(ClientError("the transaction was aborted"))
-        await self._identity.end(is_committed=False)
+        self._check_open()
+        await self._abort()
 
-    async def send_offsets_to_transaction(self, offsets: Mapping[TopicPartition, int], group: GroupMembership | str) -> None:
-        """Commit the offsets of a group with the transaction: `consumer.positions()` and `consumer.membership`.
+    async def _abort(self) -> None:
+        await self._identity.end(is_committed=False, prepare=self._drop_unplaced)
+
+    async def _drop_unplaced(self) -> None:
+        """Records that wait for metadata would otherwise be sent in the next transaction."""
+        self._placement.give_up_all(TransactionAborted("the transaction was aborted"))
+
+    async def send_offsets_to_transaction(
+        self, offsets: Mapping[TopicPartition, int | OffsetAndMetadata], group: GroupMembership | str
+    ) -> None:
+        """Commit a group's offsets with the transaction, usually `consumer.offsets_to_commit()` and `consumer.membership`.
 
         >>> async with producer.transaction():
         ...     await producer.send_offsets_to_transaction({TopicPartition("orders", 0): 3}, "stock")
         """
+        self._check_open()
         await self._identity.commit_offsets(offsets, GroupMembership(group) if isinstance(group, str) else group)

@@ -1,9 +1,9 @@
-"""The identity of a producer, and its transactions: what has to be arranged with coordinators before batches may leave."""
+"""The producer id and the transaction state of a producer, and the requests to coordinators that maintain them."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from enum import Enum
 from typing import Final, TypeVar, final
 
@@ -13,7 +13,9 @@ from odradek.base.identifiers import TopicPartition
 from odradek.client.connection.core.keyed_call import Call, K
 from odradek.client.connection.requester import Deadline, Requester
 from odradek.client.consumer.core.group_membership import GroupMembership
-from odradek.client.errors import ClientError, Refused
+from odradek.client.consumer.core.offsets import OffsetAndMetadata
+from odradek.client.errors import BrokerError, ClientError, TransactionAborted
+from odradek.client.errors import Fenced as Fenced
 from odradek.client.producer.core.accumulator import Accumulator, Identity
 from odradek.client.producer.core.producer_calls import (
     AnnounceOffsets,
@@ -29,17 +31,12 @@ from odradek.client.runtime.loop_time import monotonic_ms
 Result = TypeVar("Result")
 
 TRANSACTION_FEATURE: Final = "transaction.version"
-# From this level on partitions and offsets join a transaction by being written (KIP-890).
+# From this feature level on, writing to a partition adds it to the transaction (KIP-890).
 IMPLICIT_SINCE: Final = 2
 _CHECK_S: Final = 0.02
-# What says that somebody else has ended the transaction, in another epoch of its name. The last one is what some releases of Apache Kafka
-# say: leaders of partitions (KAFKA-19690), and coordinators that are asked for a commit (KAFKA-20785).
+# These errors mean that the coordinator ended the transaction and bumped the epoch. Some Apache Kafka releases return the last one, from
+# partition leaders (KAFKA-19690) and in response to a commit (KAFKA-20785).
 _ENDED_ELSEWHERE: Final = frozenset({ErrorCode.PRODUCER_FENCED, ErrorCode.INVALID_PRODUCER_EPOCH, ErrorCode.INVALID_TXN_STATE})
-
-
-@final
-class Fenced(ClientError):
-    """Another producer was started with the same `transactional.id`. This one can do nothing any more: end it."""
 
 
 class _State(Enum):
@@ -50,7 +47,7 @@ class _State(Enum):
 
 @final
 class ProducerIdentity:
-    """For plain producers `run` is a task that gets an identity, and a new one when the accumulator needs it."""
+    """Without transactions, `run` is a task that requests a producer id whenever the accumulator needs a new one."""
 
     def __init__(
         self,
@@ -78,26 +75,30 @@ class ProducerIdentity:
         self._has_written = False
         # Whether the coordinator may have committed the open transaction.
         self._is_commit_asked = False
+        # Offset commits and the end of the transaction run one at a time, in the order of their calls.
+        self._one_at_a_time = asyncio.Lock()
+        # How many commits and aborts are running or waiting.
+        self._ending = 0
 
     # Without transactions
 
     async def run(self) -> None:
-        """See to it that there is an identity, until cancelled."""
+        """Request producer ids until cancelled."""
         while True:
             self._sender.identity_wanted.clear()
             if self._accumulator.wants_identity and not self._accumulator.is_anything_unsettled:
                 try:
                     cluster = await self._requester.cluster([], Deadline.after(self._wait_s))
                     if not cluster.brokers:
-                        # All are fenced, as after a pause of their machine.
+                        # All brokers are fenced, for example after their machine was suspended.
                         await asyncio.sleep(_CHECK_S)
                         continue
                     node_id = self._requester.pool.rng.choice(sorted(cluster.brokers))
                     identity = await self._ask(InitPlainProducer(), node_id)
                 except ClientError as error:
-                    if isinstance(error, Refused) and error.code == ErrorCode.CLUSTER_AUTHORIZATION_FAILED:
-                        # The cluster only says that it may not be asked.
-                        self._accumulator.give_up_all(Refused(error.code, "this user may not write to any topic"))
+                    if isinstance(error, BrokerError) and error.code == ErrorCode.CLUSTER_AUTHORIZATION_FAILED:
+                        # The broker's message does not explain the cause.
+                        self._accumulator.give_up_all(BrokerError(error.code, "this user may not write to any topic"))
                     # The records that wait have a time limit of their own.
                     await asyncio.sleep(_CHECK_S * 10)
                     continue
@@ -111,7 +112,7 @@ class ProducerIdentity:
         """Take over the transactional id.
 
         Raises:
-            ClientError: its coordinator refuses, or is not reached in time.
+            ClientError: the coordinator returns an error, or is not reached in time.
         """
         assert self._transactional_id is not None
         identity = await self._ask(InitTransactionalProducer(self._timeout_ms, Identity()), self._transactional_id)
@@ -123,17 +124,29 @@ class ProducerIdentity:
         self._accumulator.take_identity(identity)
 
     @property
+    def is_in_transaction(self) -> bool:
+        """Whether a transaction has begun and has not been committed or aborted."""
+        return self._state is not _State.READY
+
+    @property
     def is_failed(self) -> bool:
-        """Whether a transaction has failed, and has not been aborted yet."""
+        """Whether a transaction has failed and has not been aborted yet."""
         return self._state is _State.FAILED
 
+    @property
+    def could_commit(self) -> bool:
+        """Whether a transaction is open, has no error, and is not ending."""
+        return self._state is _State.OPEN and not self._ending and self._fenced is None and self._accumulator.transaction_error is None
+
     def check_may_send(self) -> None:
-        """Raises Misuse outside a transaction of a transactional producer, and what has gone wrong inside one."""
+        """Raise Misuse if a transactional producer has no open transaction, and the error of a transaction that has failed."""
         if self._transactional_id is None:
             return
         self._raise_failure()
         if self._state is not _State.OPEN:
             raise Misuse("this producer has a transactional.id, and no transaction is open: use `async with producer.transaction()`")
+        if self._ending:
+            raise Misuse("the transaction is being committed or aborted: wait for that to finish, and begin a new one")
 
     def begin(self) -> None:
         if self._transactional_id is None:
@@ -146,69 +159,122 @@ class ProducerIdentity:
         self._began_ms = monotonic_ms()
         self._accumulator.intake.is_transactional = True
 
-    async def commit_offsets(self, offsets: Mapping[TopicPartition, int], member: GroupMembership) -> None:
+    def fail(self, error: ClientError) -> None:
+        """Prevent the open transaction, if there is one, from committing."""
+        if self.is_in_transaction:
+            self._accumulator.fail_transaction(error)
+            self._sender.wake()
+
+    async def commit_offsets(self, offsets: Mapping[TopicPartition, int | OffsetAndMetadata], member: GroupMembership) -> None:
+        if self._transactional_id is None:
+            raise Misuse("transactions need the setting transactional.id")
         self.check_may_send()
-        assert self._transactional_id is not None
+        # Checked first: a member that lost its partitions has no offsets, and its records must not be committed without them.
+        if member.is_lost:
+            raise self._noted(TransactionAborted(f"the consumer lost its partitions in group {member.group_id}: abort the transaction"))
+        if not offsets:
+            return
         identity = self._accumulator.identity
         try:
-            if not self._is_newer:
-                await self._ask(AnnounceOffsets(identity, member.group_id), self._transactional_id)
-            # The coordinator may have the transaction open from here on, also where the group refuses the offsets.
-            self._has_written = True
             call = CommitInTransaction(identity, self._transactional_id, member, offsets, is_newer=self._is_newer)
-            await self._ask(call, member.group_id)
+            async with self._one_at_a_time:
+                if not self._is_newer:
+                    await self._ask(AnnounceOffsets(identity, member.group_id), self._transactional_id)
+                # The coordinator may have the transaction open from here on, even if the group rejects the offsets.
+                self._has_written = True
+                await self._ask(call, member.group_id)
         except ClientError as error:
             raise self._noted(error) from error
+        except BaseException:
+            # The request may still arrive. A new epoch keeps it out of the next transaction.
+            self._accumulator.needs_new_epoch = True
+            self.fail(TransactionAborted("sending offsets was interrupted: abort the transaction"))
+            raise
 
-    async def end(self, *, is_committed: bool) -> None:
+    async def end(self, *, is_committed: bool, prepare: Callable[[], Awaitable[None]] | None = None) -> None:
+        """Commit or abort. `prepare` flushes or drops the buffered records; it runs when no more can be sent."""
         if self._state is _State.READY:
             raise Misuse("no transaction is open")
         if is_committed:
-            self._raise_failure()
+            self.check_may_send()
+        self._ending += 1
+        try:
+            async with self._one_at_a_time:
+                if not self.is_in_transaction:
+                    raise Misuse("the transaction was ended by another call")
+                if is_committed:
+                    self._raise_failure()
+                if prepare is not None:
+                    await prepare()
+                await self._end(is_committed=is_committed)
+        except (ClientError, Misuse):
+            raise
+        except BaseException:
+            # A commit may or may not have reached the coordinator. Only an abort finds a safe way to continue.
+            self._noted(ClientError(f"the {'commit' if is_committed else 'abort'} was interrupted: abort the transaction"))
+            raise
+        finally:
+            self._ending -= 1
+
+    async def _end(self, *, is_committed: bool) -> None:
         assert self._transactional_id is not None
-        if not is_committed:
+        if is_committed:
+            self._raise_failure()
+        else:
             await self._drop_records()
         try:
             if self._fenced is not None:
                 raise self._fenced
             if self._is_commit_asked or self._is_unknown:
-                # Whether it was committed nobody knows, and an abort could contradict that. The coordinator brings it to its end before
-                # it gives out another epoch. Nor can a producer id end anything that it does not know any more.
+                # An abort could contradict a commit whose outcome is unknown, and an unknown producer id cannot end anything. In both
+                # cases the coordinator completes the transaction before it returns a new epoch.
                 self._accumulator.needs_new_epoch = True
             elif self._has_written or self._announced or self._accumulator.has_sent:
                 self._is_commit_asked = is_committed
                 call = EndTransaction(self._accumulator.identity, is_committed=is_committed, is_newer=self._is_newer)
                 identity = await self._ask(call, self._transactional_id)
-                self._is_commit_asked = False
+                # If the next request fails, a later abort must not end the transaction again.
+                self._forget_writes()
                 if identity != self._accumulator.identity:
                     self._accumulator.take_identity(identity)
             if self._accumulator.needs_new_epoch:
                 call_again = InitTransactionalProducer(self._timeout_ms, self._accumulator.identity)
                 self._accumulator.take_identity(await self._ask(call_again, self._transactional_id))
         except ClientError as error:
-            # Who cannot abort either cannot go on.
+            # A producer that cannot abort cannot continue.
             raise self._noted(self._explained(error, is_final=not is_committed)) from error
         self._state = _State.READY
         self._failure = self._accumulator.transaction_error = None
+        self._forget_writes()
+
+    def _forget_writes(self) -> None:
         self._has_written = self._accumulator.has_sent = self._is_commit_asked = False
         self._announced.clear()
+
+    def close(self) -> None:
+        """Cancel the request that adds partitions, if one is running."""
+        if self._announcing is not None:
+            self._announcing.cancel()
 
     @property
     def _is_unknown(self) -> bool:
         """Whether the transactional id has another producer id now: it was forgotten, or its epochs were used up (KIP-360)."""
-        return isinstance(self._failure, Refused) and self._failure.code == ErrorCode.INVALID_PRODUCER_ID_MAPPING
+        return isinstance(self._failure, BrokerError) and self._failure.code == ErrorCode.INVALID_PRODUCER_ID_MAPPING
 
     async def _drop_records(self) -> None:
-        """Records of an aborted transaction need not be sent; those on their way are waited for, as they may arrive after its end."""
-        self._accumulator.drop_waiting(ClientError("the transaction was aborted"))
-        while self._accumulator.is_anything_in_flight:
+        """Drop the unsent records. Wait for requests in flight, which could otherwise arrive after the abort."""
+        aborted = TransactionAborted("the transaction was aborted")
+        self._accumulator.drop_waiting(aborted)
+        # This also stops the sender from retrying batches.
+        self._accumulator.fail_transaction(aborted)
+        while self._accumulator.is_anything_in_flight or self._announcing is not None:
             await asyncio.sleep(_CHECK_S / 10)
-            self._accumulator.drop_waiting(ClientError("the transaction was aborted"))
+            self._accumulator.drop_waiting(aborted)
 
     def _allowed(self, partitions: Collection[TopicPartition]) -> Collection[TopicPartition]:
-        """Those to which the transaction may write; the others are announced first, where that is needed."""
+        """Return the partitions that the transaction may write to, and start adding the others if the protocol requires it."""
         if self._accumulator.transaction_error is not None:
-            # Nothing of it counts any more, and what has no number yet would wait for an epoch that only the next transaction gets.
+            # The transaction cannot commit, and batches without a sequence would wait for the epoch of the next transaction.
             self._accumulator.drop_waiting(self._accumulator.transaction_error)
             return ()
         if self._is_newer:
@@ -230,7 +296,7 @@ class ProducerIdentity:
             self._sender.wake()
 
     def _noted(self, error: ClientError) -> ClientError:
-        """`error` as the user sees it, and as it holds for the rest of the transaction."""
+        """Translate `error` for the user, and remember it for the rest of the transaction."""
         error = self._explained(error)
         if isinstance(error, Fenced):
             self._fenced = error
@@ -240,20 +306,20 @@ class ProducerIdentity:
         return error
 
     def _explained(self, error: ClientError, *, is_final: bool = False) -> ClientError:
-        """`error` in the terms of this transaction."""
-        if isinstance(error, Refused) and error.code in _ENDED_ELSEWHERE:
+        """Translate the error codes that mean that the coordinator ended the transaction."""
+        if isinstance(error, BrokerError) and error.code in _ENDED_ELSEWHERE:
             return self._ended_elsewhere(is_final=is_final)
         return error
 
     def _ended_elsewhere(self, *, is_final: bool = False) -> ClientError:
-        """The cluster has ended the transaction: as another producer has come, or because it was open for too long.
+        """The coordinator ended the transaction, because another producer took over or the transaction timed out.
 
-        In the latter case a newer cluster lets the producer abort it and go on (KIP-890), an older one does not: that `is_final`.
+        After a timeout, newer brokers let the producer abort and continue (KIP-890). Older brokers do not, which `is_final` indicates.
         """
         is_late = monotonic_ms() - self._began_ms >= self._timeout_ms
         late = f"the transaction took longer than {self._timeout_ms} ms (transaction.timeout.ms)"
         if is_late and not is_final:
-            return ClientError(f"{late}, and was aborted")
+            return TransactionAborted(f"{late}, and was aborted")
         cause = f"another producer has transactional.id {self._transactional_id!r} now"
         return Fenced(f"{cause}{', or ' + late if is_late else ''}: this one has to end")
 

@@ -30,6 +30,13 @@ MAX_IN_FLIGHT = integer(
     "max.in.flight.requests.per.connection", 5, "How many requests may be on their way to one broker.", importance=LOW, minimum=1
 )
 MAX_REQUEST_SIZE = integer("max.request.size", 1_048_576, "How many bytes a record, or a request, may have.", minimum=0)
+METADATA_MAX_IDLE_MS = long(
+    "metadata.max.idle.ms",
+    300_000,
+    "How long the producer keeps refreshing the metadata of a topic that it no longer sends to.",
+    importance=LOW,
+    minimum=5_000,
+)
 ADAPTIVE_PARTITIONING = boolean(
     "partitioner.adaptive.partitioning.enable", True, "Records without a key go less often to brokers that are behind.", importance=LOW
 )
@@ -66,7 +73,7 @@ PRODUCER_SETTINGS: dict[str, Setting[object]] = {
         TRANSACTIONAL_ID,
         class_name("key.serializer", None, "A Java class; pass `key_serializer` instead.", importance=HIGH, effect=REFUSED),
         class_name("value.serializer", None, "A Java class; pass `value_serializer` instead.", importance=HIGH, effect=REFUSED),
-        long("metadata.max.idle.ms", 300_000, "Topics are asked about while they are in use.", importance=LOW, effect=INERT),
+        METADATA_MAX_IDLE_MS,
         long(
             "partitioner.availability.timeout.ms", 0, "Brokers that take nothing are avoided after this long.", importance=LOW, effect=INERT
         ),

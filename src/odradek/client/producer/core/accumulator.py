@@ -17,7 +17,7 @@ from typing import Final, final
 from odradek.base.error_codes import ErrorCode, error_entry
 from odradek.base.identifiers import NO_PRODUCER_ID, TopicPartition
 from odradek.base.quick_dataclass import dataclass
-from odradek.client.errors import ClientError, DeadlinePassed, Refused
+from odradek.client.errors import BrokerError, ClientError, OperationTimedOut
 from odradek.client.metrics.core.statistics import Counters
 from odradek.client.producer.core.batch_intake import SEQUENCES, BatchIntake, PartitionQueue
 from odradek.client.producer.core.pending_batch import UNKNOWN_OFFSET, PendingBatch
@@ -68,15 +68,19 @@ class Accumulator:
         self.counters = Counters()
         # Called whenever a batch is done, in whichever way.
         self.on_end: Callable[[], object] = lambda: None
+        # Called for every batch that fails.
+        self.on_failure: Callable[[PendingBatch], object] = lambda batch: None
         self.identity = Identity()
         # A gap in the sequence numbers that only a new epoch closes.
         self.needs_new_epoch = False
         self.is_hurried = False
+        # How many callers wait for a flush or for buffer space. Batches do not linger meanwhile.
+        self.flushes = 0
         # Of transactions: whether the open one has sent any, and why it cannot be committed any more.
         self.has_sent = False
         self.transaction_error: ClientError | None = None
         # What the refusal of a batch means for the user, which depends on the transaction.
-        self.explained: Callable[[Refused], ClientError] = lambda refusal: refusal
+        self.explained: Callable[[BrokerError], ClientError] = lambda refusal: refusal
 
     @property
     def bytes_held(self) -> int:
@@ -100,6 +104,10 @@ class Accumulator:
     def is_anything_unsettled(self) -> bool:
         """Whether a batch has a number and may have arrived with it: a new identity would have it written twice."""
         return any(queue.in_flight or queue.first_sequence() != NO_SEQUENCE for queue in self._queues.values())
+
+    def unfinished_batches(self) -> list[PendingBatch]:
+        """The batches that are in flight or waiting, oldest first within each partition."""
+        return [batch for queue in self._queues.values() for batch in (*queue.in_flight, *queue.waiting)]
 
     def queue_size(self, partition: TopicPartition) -> int:
         """How many batches of a partition are not done."""
@@ -127,7 +135,7 @@ class Accumulator:
         first = queue.waiting[0]
         if first.attempts:
             return first.retry_at_ms
-        is_due = self.is_hurried or len(queue.waiting) > 1 or first.size >= queue.batch_size
+        is_due = self.is_hurried or self.flushes > 0 or len(queue.waiting) > 1 or first.size >= queue.batch_size
         return 0 if is_due else first.created_ms + self._limits.linger_ms
 
     def drain(self, partitions: Iterable[TopicPartition], now_ms: int) -> list[PendingBatch]:
@@ -202,24 +210,24 @@ class Accumulator:
             # Where one before it failed, the gap is no more than that. Otherwise leader and producer disagree for good.
             is_first = batch.base_sequence == queue.first_sequence()
             self.needs_new_epoch = self.needs_new_epoch or is_first
-            self.again(batch, now_ms, backoff_ms, Refused(code, message))
+            self.again(batch, now_ms, backoff_ms, BrokerError(code, message))
             if is_first:
                 # The leader does not have it, so it can be numbered anew.
                 batch.base_sequence = NO_SEQUENCE
         elif code in _TOO_LARGE and batch.record_count > 1:
             self._split(batch)
         elif error_entry(code).retriable:
-            self.again(batch, now_ms, backoff_ms, Refused(code, message))
+            self.again(batch, now_ms, backoff_ms, BrokerError(code, message))
         else:
-            self.give_up(batch, self.explained(Refused(code, message)), is_settled=True)
+            self.give_up(batch, self.explained(BrokerError(code, message)), is_settled=True)
 
     def again(self, batch: PendingBatch, now_ms: int, backoff_ms: int, error: ClientError) -> None:
         """It may not have arrived: back to its place in the queue, unless it has been tried for long enough."""
         if batch.attempts > self._limits.attempts:
-            self.give_up(batch, error, is_settled=isinstance(error, Refused))
+            self.give_up(batch, error, is_settled=isinstance(error, BrokerError))
             return
         if now_ms - batch.created_ms >= self._limits.delivery_timeout_ms:
-            self.give_up(batch, self._too_late(error), is_settled=isinstance(error, Refused))
+            self.give_up(batch, self._too_late(error), is_settled=isinstance(error, BrokerError))
             return
         self._leave_flight(batch)
         self.counters.retries += 1
@@ -260,7 +268,7 @@ class Accumulator:
                 self._done(batch)
                 # It may have arrived, and those behind it have numbers that follow its own.
                 self.needs_new_epoch = self.needs_new_epoch or batch.base_sequence != NO_SEQUENCE
-                self._miss(batch, self._too_late(batch.last_error))
+                self._fail(batch, self._too_late(batch.last_error))
 
     def drop_waiting(self, error: ClientError) -> None:
         """The transaction is aborted, and takes with it what has not been sent."""
@@ -293,7 +301,7 @@ class Accumulator:
 
     def _too_late(self, error: ClientError | None) -> ClientError:
         seconds = self._limits.delivery_timeout_ms / 1_000
-        return DeadlinePassed(
+        return OperationTimedOut(
             f"not delivered within {seconds:g} s (delivery.timeout.ms)" + (f"; the last error was {error}" if error else "")
         )
 
@@ -308,22 +316,24 @@ class Accumulator:
             else:
                 self.needs_new_epoch = True
         self._done(batch)
-        self._miss(batch, error)
+        self._fail(batch, error)
 
     def _leave_flight(self, batch: PendingBatch) -> None:
         queue = self._queues[batch.partition]
         if batch in queue.in_flight:
             queue.in_flight.remove(batch)
 
-    def _miss(self, batch: PendingBatch, error: ClientError) -> None:
-        """A transaction without these records must not count."""
-        if batch.is_transactional:
+    def fail_transaction(self, error: ClientError) -> None:
+        """A record failed, so the open transaction must not commit. Does nothing for a producer without transactions."""
+        if self.intake.is_transactional:
             self.transaction_error = self.transaction_error or error
-        self._fail(batch, error)
 
     def _fail(self, batch: PendingBatch, error: ClientError) -> None:
+        if batch.is_transactional:
+            self.transaction_error = self.transaction_error or error
         self.counters.errors += batch.record_count
         batch.fail(error)
+        self.on_failure(batch)
 
     def _done(self, batch: PendingBatch) -> None:
         self.intake.bytes_held -= batch.size

@@ -89,7 +89,12 @@ class BatchIntake:
             batch = queue.waiting[-1]
             before = batch.size
             if batch.attempts == 0 and before + size <= queue.batch_size:
-                index = batch.append(key, value, timestamp_ms, headers)
+                try:
+                    index = batch.append(key, value, timestamp_ms, headers)
+                except BaseException:
+                    batch.discard_partial_record()
+                    self.bytes_held += batch.size - before
+                    raise
                 self.bytes_held += batch.size - before
                 return batch, index
         batch = PendingBatch(queue.partition, now_ms())

@@ -45,6 +45,7 @@ class PendingBatch:
         "base_timestamp",
         "created_ms",
         "error",
+        "errors_retrieved",
         "is_done",
         "is_transactional",
         "last_error",
@@ -83,6 +84,8 @@ class PendingBatch:
         # Why it was given up, and why it had to be tried again.
         self.error: ClientError | None = None
         self.last_error: ClientError | None = None
+        # How many of its records the application knows to have failed.
+        self.errors_retrieved = 0
         self.parts: tuple[PendingBatch, ...] = ()
         self.listeners: list[Callable[[], object]] = []
 
@@ -160,6 +163,19 @@ class PendingBatch:
         if index > first_index and timestamp_ms > self.max_timestamp:
             self.max_timestamp = timestamp_ms
         return index - first_index
+
+    def discard_partial_record(self) -> None:
+        """Remove what an interrupted `append` has written. In interpreted code, KeyboardInterrupt can be raised between any two writes."""
+        self._pieces = [b"".join([*self._pieces, self._body.getvalue()])[: self.size - HEADER_SIZE]]
+        self._body.truncate(0)
+
+    def retrieve_error(self) -> ClientError | None:
+        """Return `error`, and count it as retrieved for all records of the batch."""
+        if self.error is not None:
+            self.errors_retrieved = self.record_count
+            for part in self.parts:
+                part.retrieve_error()
+        return self.error
 
     def _close_piece(self) -> None:
         self._pieces.append(self._body.getvalue())

@@ -11,9 +11,11 @@ from typing import Final, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import TopicPartition
+from odradek.client.connection.core.cluster import NO_LEADER_EPOCH
 from odradek.client.connection.core.keyed_call import AT_COORDINATOR, ApiResult, Ask, Lookup
 from odradek.client.connection.core.lookups import CoordinatorKind, CoordinatorLookup, each_broker
 from odradek.client.consumer.core.group_membership import GroupMembership
+from odradek.client.consumer.core.offsets import OffsetAndMetadata, as_offset
 from odradek.client.producer.core.accumulator import Identity
 from odradek.protocol.message import Message
 from odradek.protocol.messages.add_offsets_to_txn import AddOffsetsToTxnRequest, AddOffsetsToTxnResponse
@@ -190,13 +192,19 @@ class CommitInTransaction:
     """Offsets of a group that count when the transaction does; asked of the group's coordinator, by group id."""
 
     def __init__(
-        self, identity: Identity, transactional_id: str, member: GroupMembership, offsets: Mapping[TopicPartition, int], *, is_newer: bool
+        self,
+        identity: Identity,
+        transactional_id: str,
+        member: GroupMembership,
+        offsets: Mapping[TopicPartition, int | OffsetAndMetadata],
+        *,
+        is_newer: bool,
     ) -> None:
         self.lookup = CoordinatorLookup(CoordinatorKind.GROUP)
         self._identity = identity
         self._transactional_id = transactional_id
         self._member = member
-        self._offsets = dict(sorted(offsets.items()))
+        self._offsets = {partition: as_offset(offsets[partition]) for partition in sorted(offsets)}
         self._is_newer = is_newer
 
     def asks(self, keys: Collection[str]) -> Iterator[Ask[str]]:
@@ -204,7 +212,12 @@ class CommitInTransaction:
             TxnOffsetCommitRequestTopic(
                 name=name,
                 partitions=[
-                    TxnOffsetCommitRequestPartition(partition_index=partition.partition, committed_offset=offset)
+                    TxnOffsetCommitRequestPartition(
+                        partition_index=partition.partition,
+                        committed_offset=offset.offset,
+                        committed_metadata=offset.metadata,
+                        committed_leader_epoch=NO_LEADER_EPOCH if offset.leader_epoch is None else offset.leader_epoch,
+                    )
                     for partition, offset in offsets
                 ],
             )

@@ -19,6 +19,8 @@ NO_HEADERS: Final[tuple[Header, ...]] = ()
 _SHIFTED_MASK: Final[i64] = (1 << 57) - 1
 # The size -1, which stands for null.
 _NULL: Final[u8] = 1
+# The lengths of a header's name and value.
+_HEADER_OVERHEAD_MAX: Final = 10
 
 
 def as_bytes(data: Any) -> bytes | None:
@@ -67,6 +69,14 @@ def encode_headers(headers: Sequence[Header]) -> bytes:
             raise Misuse(f"the header key {name!r} cannot be encoded") from error
         write_part(out, value)
     return out.getvalue()
+
+
+def headers_size_max(headers: Sequence[Header]) -> int:
+    """An upper bound of the bytes that the headers add to a record."""
+    size = 0
+    for name, value in headers:
+        size += _HEADER_OVERHEAD_MAX + (len(name) if name.isascii() else 4 * len(name)) + (0 if value is None else len(value))
+    return size
 
 
 def part_size(data: bytes | None) -> i64:

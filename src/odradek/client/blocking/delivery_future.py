@@ -1,0 +1,75 @@
+"""The result of the blocking `send`: a `concurrent.futures.Future` that costs almost nothing until it is used."""
+
+from __future__ import annotations
+
+import threading
+from concurrent.futures import Future
+from typing import Any, Final, final
+
+from odradek.base.errors import Misuse
+from odradek.client.blocking.loop_thread import LoopThread
+from odradek.client.producer.delivery import Delivery, RecordMetadata
+
+# Not the lock of the loop: `concurrent.futures.wait` holds the locks of some futures while it touches the next one.
+_INITIALIZING: Final = threading.RLock()
+
+
+@final
+class DeliveryFuture(Future[RecordMetadata]):
+    """Created without `__init__`, which costs more than sending a record. The first use of a missing attribute initializes it.
+
+    An accepted record cannot be cancelled. Callbacks run in the client's thread, where they can send but must not wait.
+    """
+
+    __slots__ = ("delivery", "thread")
+
+    delivery: Delivery
+    thread: LoopThread
+
+    def __getattr__(self, name: str) -> Any:
+        with _INITIALIZING:
+            if not vars(self):
+                # Other threads must see all attributes or none.
+                ready: Future[RecordMetadata] = Future()
+                ready.set_running_or_notify_cancel()
+                if self.delivery.is_done:
+                    _complete(ready, self.delivery)
+                is_pending = not ready.done()
+                vars(self).update(vars(ready))
+                if is_pending:
+                    self.thread.post(self._watch)
+        return object.__getattribute__(self, name)
+
+    def result(self, timeout: float | None = None) -> RecordMetadata:
+        """Wait for the acknowledgement, and return where the record is stored."""
+        self.exception(timeout)
+        return super().result()
+
+    def exception(self, timeout: float | None = None) -> BaseException | None:
+        """Wait until the record is delivered or has failed, and return its error."""
+        if not self.delivery.is_done and timeout != 0:
+            if self.thread.is_current:
+                raise Misuse("a callback cannot wait for another record, because it runs in the thread that delivers records")
+            self.thread.check_not_forked()
+            self.thread.post(self.delivery.hurry)
+        elif self.thread.is_current and not self.done() and self.delivery.is_done:
+            # Its completion is queued after the callback that is running.
+            _complete(self, self.delivery)
+        super().exception(timeout)
+        return self.delivery.error
+
+    def _watch(self) -> None:
+        if self.delivery.is_done:
+            _complete(self, self.delivery)
+        else:
+            # Deferred, so that a callback that sends does not change the producer's queues while the producer iterates over them.
+            self.delivery.when_done(lambda: self.thread.loop.call_soon(_complete, self, self.delivery))
+
+
+def _complete(future: Future[RecordMetadata], delivery: Delivery) -> None:
+    if future.done():
+        return
+    if (error := delivery.peek_error()) is not None:
+        future.set_exception(error)
+    else:
+        future.set_result(delivery.result())
