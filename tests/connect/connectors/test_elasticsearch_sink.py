@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 from datetime import UTC, date, datetime, time
 from decimal import Decimal
@@ -17,7 +18,9 @@ from odradek.connect.data import logical_types as logical
 from odradek.connect.data.record import ConnectHeader, ConnectRecord
 from odradek.connect.data.schema import INT32, INT64, STRING, map_of, replace_schema, struct_of
 from odradek.connect.plugin.harness import SinkRun, try_sink
+from odradek.connect.plugin.settings import settings_from
 from tests.connect.scripted_http import Answer, Asked, ScriptedServer
+from tests.support.certificates import Authority
 
 VERSION = {"version": {"distribution": "opensearch", "number": "2.19.6"}}
 PLAIN = {"key.ignore": "true", "schema.ignore": "true", "retry.backoff.ms": "1"}
@@ -203,3 +206,31 @@ def test_document_with_a_schema_gives_the_index_its_types() -> None:
 @pytest.mark.parametrize(("topic", "name"), [("Orders", "orders"), ("_x", "x"), (".", "dot"), ("a" * 300, "a" * 255)])
 def test_index_has_the_name_of_the_topic_within_its_limits(topic: str, name: str) -> None:
     assert index_name(topic) == name
+
+
+def test_document_that_fails_the_whole_request_is_reported_and_the_others_are_indexed() -> None:
+    indexed = []
+
+    def answer(asked: Asked) -> Answer:
+        if b"x" * 513 in asked.body:
+            return Answer(400, {"error": {"type": "action_request_validation_exception", "reason": "id is too long"}})
+        indexed.extend(json.loads(line)["index"]["_id"] for line in asked.body.splitlines()[::2])
+        return cluster(asked)
+
+    records = [record({"n": offset}, key, offset) for offset, key in enumerate(("a", "x" * 600, "c"))]
+    run, _ = index({}, *records, server=ScriptedServer(answer))
+    assert ([one.offset for one, _ in run.reported], indexed) == ([1], ["a", "c"])
+
+
+@pytest.mark.parametrize("name", ["tls.ca.file", "elastic.https.ssl.truststore.location"])
+def test_private_ca_is_trusted_in_validation_and_in_the_task(name, tmp_path) -> None:
+    def problems(config):
+        return asyncio.run(ElasticsearchSink.validate(settings_from(ElasticsearchSink.settings_class, config)))
+
+    authority = Authority()
+    with ScriptedServer(cluster, certificate=authority.issue().write(tmp_path / "server.pem")) as server:
+        config = {"connection.url": server.url, **PLAIN}
+        assert "CERTIFICATE_VERIFY_FAILED" in problems(config)["connection.url"]
+        config[name] = authority.write(tmp_path / "ca.pem")
+        assert (problems(config), try_sink(ElasticsearchSink, config, [record({"a": 1})]).reported) == ({}, [])
+    assert "plaintext" in problems({"connection.url": "http://127.0.0.1:1", "tls.mode": "require"})["tls.mode"]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import logging
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
@@ -12,7 +13,7 @@ from odradek.base.errors import OdradekError
 from odradek.connect.connectors.http_server import ServerUnreachable
 from odradek.connect.connectors.http_sink import HttpSink, HttpSinkSettings
 from odradek.connect.connectors.http_source import HttpSource, HttpSourceSettings, pointed_at
-from odradek.connect.plugin.harness import try_sink, try_source
+from odradek.connect.plugin.harness import SourceRun, try_sink, try_source
 from odradek.connect.plugin.settings import settings_from
 from tests.connect.scripted_http import Answer, Asked, ScriptedServer
 
@@ -100,3 +101,57 @@ def test_requests_that_do_not_say_how_far_was_read_are_refused_when_each_record_
 def test_pointer_leads_into_json() -> None:
     content = json.loads('{"a/b": [{"~": 1}]}')
     assert [pointed_at(content, one) for one in ("/a~1b/0/~0", "/a~1b/1", "/x/y", "", "/")] == [1, None, None, content, content]
+
+
+def test_source_reads_a_newest_first_list_once_and_does_not_repeat_the_request_immediately() -> None:
+    items = [{"id": 3}, {"id": 2}, {"id": 1}]
+
+    async def poll_twice(config, offsets):
+        run = SourceRun(config, offsets)
+        source = HttpSource(settings_from(HttpSourceSettings, config), run)
+        await source.open()
+        run.records += [*await source.poll(), *await source.poll()]
+        await source.close()
+        return run
+
+    with ScriptedServer(lambda asked: Answer(200, items)) as server:
+        config = {"http.request.url": server.url, "kafka.topic": "t", "http.response.record.offset.pointer": "id=/id"}
+        first = asyncio.run(poll_twice(config, ()))
+        items.insert(0, {"id": 4})
+        second = asyncio.run(poll_twice(config, first.next_offsets))
+
+    assert ([one.value["id"] for one in first.records + second.records], len(server.asked)) == ([1, 2, 3, 4], 2)
+
+
+def test_source_follows_redirects_only_within_the_origin() -> None:
+    with ScriptedServer() as other, ScriptedServer(lambda asked: Answer(200, [1])) as server:
+        config = {"http.request.url": server.url, "kafka.topic": "t", "http.request.headers": "X-Key:secret"}
+        server.faults += [Answer(301, b"", {"Location": "/list"})]
+        assert [one.value for one in try_source(HttpSource, config, count=1).records] == [1]
+        server.faults += [Answer(302, b"", {"Location": other.url})]
+        with pytest.raises(OdradekError, match="another origin"):
+            try_source(HttpSource, config, count=1)
+        assert other.asked == []
+
+
+def test_password_in_a_url_is_sent_but_never_logged_or_stored(caplog) -> None:
+    caplog.set_level(logging.INFO)
+    with ScriptedServer(lambda asked: Answer(404), faults=[Answer(200, [{"id": 8}])]) as server:
+        url = server.url.replace("//", "//me:sesame@")
+        config = {
+            "http.request.url": url, "kafka.topic": "t", "http.request.params": "after=${offset.id}",
+            "http.response.record.offset.pointer": "id=/id",
+        }  # fmt: skip
+        (record,) = try_source(HttpSource, config, count=1, offsets=[({"url": url}, {"id": 7})]).records
+        with pytest.raises(OdradekError) as of_source:
+            try_source(HttpSource, {**config, "http.offset.initial": "id=0"}, count=1)
+        with pytest.raises(OdradekError) as of_sink:
+            try_sink(HttpSink, {"http.url": url}, [1])
+
+    assert (server.asked[0].path, server.asked[0].headers["authorization"]) == ("/?after=7", "Basic bWU6c2VzYW1l")
+    assert "sesame" not in f"{caplog.text} {of_source.value} {of_sink.value} {record.source_partition}"
+
+
+def test_source_rejects_a_template_that_it_cannot_evaluate() -> None:
+    config = {"http.request.url": "http://127.0.0.1", "kafka.topic": "t", "http.request.params": "since=${offset.timestamp?long}"}
+    assert asyncio.run(HttpSource.validate(settings_from(HttpSourceSettings, config))).keys() == {"http.request.params"}

@@ -7,6 +7,7 @@ import gzip
 import io
 import json
 from collections.abc import Mapping
+from decimal import Decimal
 from pathlib import Path
 from typing import Any
 
@@ -18,10 +19,14 @@ from odradek.base.identifiers import TopicPartition
 from odradek.broker.tiering.stores.object_bucket import ObjectBucket
 from odradek.connect.connectors.s3.settings import S3Settings
 from odradek.connect.connectors.s3.sink import S3Sink
-from odradek.connect.data.record import ConnectRecord
-from odradek.connect.data.schema import INT64, STRING, struct_of
+from odradek.connect.data.logical_types import decimal_schema
+from odradek.connect.data.record import ConnectHeader, ConnectRecord
+from odradek.connect.data.schema import INT32, INT64, STRING, map_of, struct_of
 from odradek.connect.plugin.harness import SinkRun, try_sink
 from odradek.connect.plugin.settings import settings_from
+from tests.connect.scripted_http import Answer, ScriptedServer
+from tests.connect.worker_server import WorkerServer, until
+from tests.support.certificates import Authority
 from tests.system.integration.test_s3_store import options as options
 
 HOUR_MS = 3_600_000
@@ -119,3 +124,55 @@ def test_bucket_of_another_cloud_is_named_in_one_place() -> None:
     settings = settings_from(S3Settings, {"s3.bucket.name": "archive", "flush.size": "2", "store.url": "gs://archive"})
 
     assert asyncio.run(S3Sink.validate(settings)) == {"store.url": "the bucket stands in s3.bucket.name, and store.url is only gs://"}
+
+
+def test_parquet_files_have_the_schema_of_their_records(tmp_path: Path) -> None:
+    schema = struct_of({"id": INT32, "note": STRING.as_optional(), "price": decimal_schema(2), "labels": map_of(STRING, STRING)})
+    rows = [
+        {"id": 1, "note": None, "price": Decimal("1.50"), "labels": {}},
+        {"id": 2, "note": "late", "price": Decimal("12345.67"), "labels": {"a": "b"}},
+    ]
+    sink(tmp_path, [record(n, row, value_schema=schema) for n, row in enumerate(rows)], format_class="ParquetFormat", flush_size="1")
+
+    first, second = (parquet.read_table(io.BytesIO(content)) for content in objects(tmp_path).values())
+    assert first.schema == second.schema
+    assert [str(one) for one in first.schema.types[:3]] == ["int32", "string", "decimal128(38, 2)"]
+    assert second.to_pylist() == [{**rows[1], "labels": [("a", "b")]}]
+
+
+def test_keys_and_headers_are_stored_alongside_the_values(tmp_path: Path) -> None:
+    records = [record(0, key="a", headers=[ConnectHeader("n", 1)]), record(1), record(2, key="c")]
+    run = sink(tmp_path, records, store_kafka_keys="true", store_kafka_headers="true", headers_format_class="JsonFormat")
+
+    found = {path.rpartition("+0000000000")[2]: content for path, content in objects(tmp_path).items()}
+    assert [one.offset for one, _ in run.reported] == [1]
+    assert list(fastavro.reader(io.BytesIO(found.pop(".keys.avro")))) == ["a", "c"]
+    assert found == {".json": b'{"n":0}\n{"n":2}\n', ".headers.json": b'[{"key":"n","value":"1"}]\n[]\n'}
+
+
+def test_objects_are_encrypted_with_the_kms_key_over_tls_with_a_private_ca(tmp_path: Path) -> None:
+    authority = Authority()
+    certificate = authority.issue().write(tmp_path / "server.pem")
+    with ScriptedServer(lambda asked: Answer(200, b"", {"ETag": '"1"'}), certificate=certificate) as server:
+        config = {
+            "s3.bucket.name": "archive", "store.url": server.url, "flush.size": "1", "aws.access.key.id": "a", "aws.secret.access.key": "b",
+            "s3.sse.kms.key.id": "my-key", "tls.ca.file": authority.write(tmp_path / "ca.pem"),
+        }  # fmt: skip
+        try_sink(S3Sink, config, [record(0)])
+
+    headers = server.asked[0].headers
+    assert (headers["x-amz-server-side-encryption"], headers["x-amz-server-side-encryption-aws-kms-key-id"]) == ("aws:kms", "my-key")
+    assert asyncio.run(S3Sink.validate(settings_from(S3Settings, {**config, "store.url": "gs://"}))).keys() == {"s3.ssea.name", "tls.mode"}
+
+
+def test_scheduled_rotation_does_not_wait_for_the_offset_flush(broker, tmp_path: Path) -> None:
+    (tmp_path / "in.txt").write_text("line\n")
+    archive = {
+        "connector.class": "s3-sink", "topics": "rotated", "store.url": f"file://{tmp_path}", "s3.bucket.name": "bucket",
+        "flush.size": "1000", "rotate.schedule.interval.ms": "200", "value.converter": "StringConverter",
+    }  # fmt: skip
+    with WorkerServer(broker.bootstrap, {"offset.flush.interval.ms": "600000"}) as worker:
+        worker("PUT /connectors/in/config", {"connector.class": "file-source", "file": str(tmp_path / "in.txt"), "topic": "rotated"})
+        until(lambda: worker("GET /connectors/in/topics")[1]["in"]["topics"])
+        worker("PUT /connectors/archive/config", archive)
+        assert until(lambda: list(tmp_path.glob("bucket/**/*.json")))

@@ -1,7 +1,7 @@
 """Writes topics into tables of ClickHouse, with the configuration of `com.clickhouse.kafka.connect.ClickHouseSinkConnector`.
 
-Rows go as JSON by HTTP, and the table says what their fields are. Each request has a token made of its offsets, by which replicated tables
-leave out what they have already.
+Rows are sent as JSON over HTTP, and the table's column types apply. Delivery is at least once. An insert has a deduplication token made of
+its offsets, so a replicated table drops a retried insert, but batches can have other boundaries after a crash.
 """
 
 from __future__ import annotations
@@ -13,18 +13,20 @@ from typing import ClassVar, final
 from urllib.parse import urlencode
 
 from odradek.base.errors import OdradekError
-from odradek.connect.connectors.http_server import BUSY, HttpServer, Patience, ServerUnreachable, tls_of
+from odradek.connect.connectors.http_server import BUSY, HttpServer, Patience, ServerUnreachable, tls_of, tls_problems, tls_stores
+from odradek.connect.connectors.tls import TlsSettings
 from odradek.connect.converters.json_text import json_bytes
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.record import ConnectRecord
+from odradek.connect.plugin.compatibility import Unsupported, each
 from odradek.connect.plugin.connector import SinkConnector
 from odradek.connect.plugin.errors import ConnectError, RetriableError
 from odradek.connect.plugin.settings import Password, setting
 
 
 @dataclass(frozen=True, kw_only=True)
-class ClickHouseSettings:
-    """`ssl.*` are those of Kafka's clients for TLS."""
+class ClickHouseSettings(TlsSettings):
+    """The implemented settings."""
 
     hostname: str = setting("The server.")
     port: int = setting("Its port for HTTP.", default=8443, minimum=1, maximum=65_535)
@@ -40,6 +42,12 @@ class ClickHouseSettings:
     )
     timeoutSeconds: int = setting("How long a response may take.", name="timeoutSeconds", default=30, minimum=1)
     retryCount: int = setting("How often a request is sent again.", name="retryCount", default=3, minimum=0)
+    stores: Mapping[str, str] = tls_stores("")
+
+    @property
+    def url(self) -> str:
+        """The server's HTTP interface."""
+        return f"{'https' if self.ssl else 'http'}://{self.hostname}:{self.port}"
 
 
 class RefusedRows(OdradekError):
@@ -52,22 +60,43 @@ class ClickHouseSink(SinkConnector[ClickHouseSettings]):
 
     aliases = ("com.clickhouse.kafka.connect.ClickHouseSinkConnector",)
     ignored_settings: ClassVar[Mapping[str, str]] = {
-        "exactlyOnce": "replicated tables leave out what comes twice by themselves",
-        "keeperOnCluster": "nothing is kept in ClickHouse beside the rows",
-        "tableRefreshInterval": "the server knows its tables",
-        "bypassRowBinary": "rows always go as JSON",
-        "dateTimeFormats": "moments go in ISO 8601",
+        **each("keeperOnCluster zkPath zkDatabase tolerateStateMismatch clusterName", "the connector keeps no state in ClickHouse"),
+        **each("tableRefreshInterval bypassSchemaValidation bypassFieldCleanup", "the server checks each row against its table"),
+        **each("bypassRowBinary client_version", "rows are always sent as JSON over HTTP"),
+        "dateTimeFormats": "the server parses timestamps with date_time_input_format=best_effort",
+        **each("bufferCount bufferFlushTime ignorePartitionsWhenBatching", "each poll is inserted immediately, by partition"),
+        "clickhouseClientInsertTimeoutMs": "timeoutSeconds applies",
+        "reportInsertedOffsets": "offsets are always committed after their rows are inserted",
+        **each("dbTopicSplitChar insertFormat auto.evolve.* proxyHost proxyPort", "it configures a feature that is not supported"),
     }
+    unsupported_settings: ClassVar[Mapping[str, Unsupported]] = {
+        "exactlyOnce": Unsupported("rows can be repeated after a crash; a ReplacingMergeTree table removes them", ("false",)),
+        "suppressTableExistenceException": Unsupported("a missing table always fails the task", ("false",)),
+        "customInsertFormat": Unsupported("values must be structs or JSON objects", ("false",)),
+        "enableDbTopicSplit": Unsupported("all tables are in one database", ("false",)),
+        "debeziumCDCEnabled": Unsupported("use the ExtractNewRecordState transformation", ("false",)),
+        "auto.evolve": Unsupported("the connector does not alter tables", ("false",)),
+        "proxyType": Unsupported("proxies are not implemented", ("IGNORE", "DIRECT")),
+        "jdbcConnectionProperties": Unsupported(
+            "use ssl, tls.* and clickhouseSettings", ("?ssl=true", "?sslmode=STRICT", "?ssl=true&sslmode=strict")
+        ),
+        "ssl_socket_sni": Unsupported("the server name is always hostname"),
+    }
+
+    @classmethod
+    async def validate(cls, settings: ClickHouseSettings) -> Mapping[str, str]:
+        """Check the TLS settings."""
+        return tls_problems(settings, settings.stores, [settings.url])
 
     async def open(self) -> None:
         """Prepare the requests."""
         settings = self.settings
         self._tables = _pairs(settings.topic2TableMap)
         self._server = HttpServer(
-            [f"{'https' if settings.ssl else 'http'}://{settings.hostname}:{settings.port}"],
+            [settings.url],
             patience=Patience(read_s=settings.timeoutSeconds, retries=settings.retryCount),
             headers={"X-ClickHouse-User": settings.username, "X-ClickHouse-Key": str.__str__(settings.password or "")},
-            tls=tls_of(self.context.config, "") if settings.ssl else None,
+            tls=tls_of(settings, settings.stores, [settings.url]),
             busy=BUSY | {500},
         )
 

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import base64
 import json
+import ssl
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final, final
 from urllib.parse import quote, urlencode, urlsplit
 
-from odradek.connect.connectors.http_server import HttpServer, Patience
+from odradek.connect.connectors.http_server import HttpServer, Patience, shown_url
 from odradek.connect.plugin.errors import ConnectError
 
 # A token is renewed this long before its end, since requests take time.
@@ -35,10 +36,10 @@ class TokenRequest:
 class ClientToken:
     """One for each task."""
 
-    def __init__(self, request: TokenRequest, *, now_s: Callable[[], float] = time.monotonic) -> None:
+    def __init__(self, request: TokenRequest, *, tls: ssl.SSLContext | None = None, now_s: Callable[[], float] = time.monotonic) -> None:
         parts = urlsplit(request.url)
         self._path = parts.path + (f"?{parts.query}" if parts.query else "")
-        self._server = HttpServer([f"{parts.scheme}://{parts.netloc}"], patience=Patience(retries=3))
+        self._server = HttpServer([f"{parts.scheme}://{parts.netloc}"], patience=Patience(retries=3), tls=tls)
         self._request = request
         self._now_s = now_s
         self._token = ""
@@ -74,5 +75,5 @@ class ClientToken:
             lifetime_s = float(content.get("expires_in") or LIFETIME_S)
         except (ValueError, KeyError, TypeError):
             # What it says may hold the secret; its status is enough.
-            raise ConnectError(f"{request.url} gave no {request.token_property}: HTTP status {response.status}") from None
+            raise ConnectError(f"{shown_url(request.url)} returned no {request.token_property}: HTTP status {response.status}") from None
         self._until_s = self._now_s() + max(lifetime_s - EARLY_S, lifetime_s / 2)

@@ -8,15 +8,19 @@ from __future__ import annotations
 
 import asyncio
 import random
+import re
 import ssl
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Final, final
+from typing import Any, Final, final
+from urllib.parse import unquote, urlsplit
 
-from odradek.base.errors import Misuse, OdradekError
+from odradek.base.errors import Misuse, OdradekError, SettingError
 from odradek.client.connection.secure_connector import tls_context
 from odradek.config.client.load import load_client_settings
 from odradek.config.client.security_settings import SECURITY_SETTINGS
+from odradek.connect.connectors.tls import Tls, TlsSettings
+from odradek.connect.plugin.settings import setting_family
 
 try:
     import httpx
@@ -29,6 +33,7 @@ RETRY_AFTER_S_MAX: Final = 60.0
 PAUSE_S_MAX: Final = 60.0
 # A page of a proxy may be long; its beginning says which one it was.
 SHOWN_MAX: Final = 300
+REDIRECTS_MAX: Final = 5
 _TLS_SETTINGS: Final = {row.name: row for row in SECURITY_SETTINGS if row.name.startswith("ssl.")}
 
 
@@ -61,14 +66,46 @@ class Patience:
     pause_s: float = 0.1
 
 
-def tls_of(config: Mapping[str, str], prefix: str) -> ssl.SSLContext:
-    """The settings of Kafka's clients for TLS, with a prefix.
+def shown_url(url: str) -> str:
+    """A URL without its credentials and its query, for messages."""
+    return without_credentials(url).partition("?")[0]
+
+
+def without_credentials(url: str) -> str:
+    """A URL without `user:password@`."""
+    return re.sub(r"(?<=//)[^/?#]*@|^[^/?#]*@", "", url, count=1)
+
+
+def tls_stores(prefix: str) -> Any:
+    """The settings field for a Java connector's trust store and key store."""
+    return setting_family("The `ssl.*` settings of Kafka's clients, with PEM stores; an alternative to `tls.*`.", name=f"{prefix}ssl.*")
+
+
+def tls_of(settings: TlsSettings, stores: Mapping[str, str], addresses: Sequence[str]) -> ssl.SSLContext | None:
+    """The context for `https` addresses, from `tls.*` or from the settings of `tls_stores`; None if there is no such address.
 
     Raises:
-        SettingError, Misuse: one is wrong.
+        SettingError, Misuse: a setting is invalid, or it contradicts the scheme of an address.
     """
-    given = {name.removeprefix(prefix): text for name, text in config.items() if name.startswith(f"{prefix}ssl.")}
-    return tls_context(load_client_settings(_TLS_SETTINGS, given))
+    is_encrypted = [address.startswith("https") for address in addresses]
+    if not settings.has_tls_settings:
+        given = {name[name.index("ssl.") :]: text for name, text in stores.items()}
+        return tls_context(load_client_settings(_TLS_SETTINGS, given)) if any(is_encrypted) else None
+    if stores:
+        raise SettingError(f"use either the tls.* settings or {', '.join(stores)}, not both")
+    tls = settings.tls_over(Tls(mode="verify-full" if any(is_encrypted) else "disable"))
+    for one in is_encrypted:
+        tls.check_scheme(is_encrypted=one)
+    return tls.context() if any(is_encrypted) else None
+
+
+def tls_problems(settings: TlsSettings, stores: Mapping[str, str], addresses: Sequence[str]) -> dict[str, str]:
+    """The error of `tls_of` for a connector's `validate`."""
+    try:
+        tls_of(settings, stores, addresses)
+    except (SettingError, Misuse) as error:
+        return {next(iter(stores), "tls.mode"): str(error)}
+    return {}
 
 
 @final
@@ -85,23 +122,26 @@ class HttpServer:
         tls: ssl.SSLContext | None = None,
         proxy: str | None = None,
         busy: frozenset[int] = BUSY,
+        follows_redirects: bool = False,
         rng: random.Random | None = None,
     ) -> None:
         """Raises Misuse when there is no address, or something else in its place, or no library for HTTP."""
         if httpx is None:
-            raise Misuse("connectors that speak HTTP need httpx: pip install 'odradek[connect]'")
+            raise Misuse("connectors that speak HTTP need httpx: install Odradek's `connect` extra")
         if not addresses:
             raise Misuse("there is no address")
         for address in addresses:
             if not address.startswith(("http://", "https://")):
-                raise Misuse(f"{address!r} is no address: write it as http://127.0.0.1:9200")
-        self._addresses = [address.rstrip("/") for address in addresses]
+                raise Misuse(f"{shown_url(address)!r} is not an HTTP URL, such as http://127.0.0.1:9200")
+        # Credentials move from the URL to a header, because URLs appear in errors and in the HTTP library's log.
+        self._logins = {without_credentials(address).rstrip("/"): _login_in(address) or login for address in addresses}
+        self._addresses = list(self._logins)
+        self._follows_redirects = follows_redirects
         self._patience = patience
         self._busy = busy
         self._rng = rng or random.Random()
         self._client = httpx.AsyncClient(
             headers=dict(headers or {}),
-            auth=login,
             timeout=httpx.Timeout(patience.read_s, connect=patience.connect_s),
             # Loading the certificates of the world takes longer than starting a task.
             verify=(tls or True) if any(one.startswith("https") for one in addresses) else False,
@@ -135,7 +175,7 @@ class HttpServer:
             wanted_s = 0.0
             for address in list(self._addresses):
                 try:
-                    found = await self._client.request(method, address + path, content=body, headers=dict(headers or {}))
+                    found = await self._request(method, address, path, body, headers or {})
                 except (httpx.HTTPError, httpx.InvalidURL, OSError) as error:
                     told = f"{address}: {str(error) or type(error).__name__}"
                     self._addresses.append(self._addresses.pop(0))
@@ -149,9 +189,25 @@ class HttpServer:
                 await asyncio.sleep(max(wanted_s, self.pause_s(attempt)))
         raise ServerUnreachable(f"{told}; tried {retries + 1} times")
 
+    async def _request(self, method: str, address: str, path: str, body: bytes | None, headers: Mapping[str, str]) -> httpx.Response:
+        """Redirects are only followed within the origin, because the configured headers may contain secrets."""
+        login = self._logins[address]
+        found = await self._client.request(method, address + path, content=body, headers=dict(headers), auth=login)
+        for _ in range(REDIRECTS_MAX if self._follows_redirects else 0):
+            request = found.next_request
+            if request is None or (request.url.scheme, request.url.netloc) != (found.url.scheme, found.url.netloc):
+                break
+            found = await self._client.send(request, auth=login)
+        return found
+
     def pause_s(self, attempt: int) -> float:
         """Before the next attempt: random, and twice as long at most each time."""
         return self._rng.uniform(0.5, 1) * min(self._patience.pause_s * 2.0 ** min(attempt, 30), PAUSE_S_MAX)
+
+
+def _login_in(address: str) -> tuple[str, str] | None:
+    parts = urlsplit(address)
+    return None if parts.username is None else (unquote(parts.username), unquote(parts.password or ""))
 
 
 def _retry_after_s(response: Response) -> float:

@@ -6,6 +6,7 @@ sent again.
 
 from __future__ import annotations
 
+import ssl
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import ClassVar, Final, final
@@ -14,10 +15,12 @@ from urllib.parse import urlsplit
 from odradek.base.errors import OdradekError, SettingError
 from odradek.config.setting import Importance
 from odradek.connect.connectors.http_login import ClientToken, TokenRequest
-from odradek.connect.connectors.http_server import BUSY, HttpServer, Patience, Response, tls_of
+from odradek.connect.connectors.http_server import BUSY, HttpServer, Patience, Response, shown_url, tls_of, tls_problems, tls_stores
+from odradek.connect.connectors.tls import TlsSettings
 from odradek.connect.converters.json_text import json_bytes
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.record import ConnectRecord
+from odradek.connect.plugin.compatibility import Unsupported
 from odradek.connect.plugin.connector import SinkConnector
 from odradek.connect.plugin.errors import ConnectError
 from odradek.connect.plugin.settings import Password, setting
@@ -27,8 +30,8 @@ _FAILED: Final = BUSY | {408, 500}
 
 
 @dataclass(frozen=True, kw_only=True)
-class HttpSinkSettings:
-    """`http.ssl.*` are those of Kafka's clients for TLS."""
+class HttpSinkSettings(TlsSettings):
+    """The implemented settings."""
 
     http_url: str = setting("Where to post.")
     http_authorization_type: str = setting("How this client is known to the server.", default="none", one_of=("none", "static", "oauth2"))
@@ -51,6 +54,7 @@ class HttpSinkSettings:
     )
     oauth2_client_scope: str | None = setting("What the token shall be for.", default=None, importance=LOW)
     oauth2_response_token_property: str = setting("Where the token stands in the response.", default="access_token", importance=LOW)
+    stores: Mapping[str, str] = tls_stores("http.")
 
 
 class RefusedRequest(OdradekError):
@@ -64,7 +68,17 @@ class HttpSink(SinkConnector[HttpSinkSettings]):
     aliases = ("io.aiven.kafka.connect.http.HttpSinkConnector",)
     ignored_settings: ClassVar[Mapping[str, str]] = {
         "kafka.retry.backoff.ms": "see retry.backoff.ms",
-        "batch.buffering.enabled": "a call's records go at once",
+        "batch.buffering.enabled": "records are sent as they arrive",
+        "decimal.format": "decimals are always JSON numbers",
+        "oauth2.token.renew.on.status.codes": "the token is renewed on status 401",
+    }
+    unsupported_settings: ClassVar[Mapping[str, Unsupported]] = {
+        "http.proxy.*": Unsupported("proxies are not implemented"),
+        "http.ssl.trust.all.certs": Unsupported("use tls.mode=require", ("false",)),
+        "oauth2.grant.type": Unsupported("the token request is fixed", ("client_credentials",)),
+        "oauth2.request.grant.type.property": Unsupported("the token request is fixed", ("grant_type",)),
+        "oauth2.request.client.id.property": Unsupported("the token request is fixed", ("client_id",)),
+        "oauth2.request.client.secret.property": Unsupported("the token request is fixed", ("client_secret",)),
     }
 
     @classmethod
@@ -81,13 +95,14 @@ class HttpSink(SinkConnector[HttpSinkSettings]):
         kind = settings.http_authorization_type.lower()
         problems = {name: f"http.authorization.type={kind} needs it" for name, one in needed.get(kind, {}).items() if not one}
         if urlsplit(settings.http_url).scheme not in ("http", "https"):
-            problems["http.url"] = f"{settings.http_url} is no address: write it as https://example.org/path"
-        return problems
+            problems["http.url"] = f"{shown_url(settings.http_url)} is not an HTTP URL, such as https://example.org/path"
+        return problems | tls_problems(settings, settings.stores, [settings.http_url])
 
     async def open(self) -> None:
         """Prepare the requests."""
         settings, parts = self.settings, urlsplit(self.settings.http_url)
         self._path = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
+        tls = tls_of(settings, settings.stores, [settings.http_url])
         self._token = token_of(settings) if settings.http_authorization_type.lower() == "oauth2" else None
         headers = {"Content-Type": settings.http_headers_content_type or "application/json", **pairs_of(settings.http_headers_additional)}
         if settings.http_authorization_type.lower() == "static":
@@ -96,7 +111,7 @@ class HttpSink(SinkConnector[HttpSinkSettings]):
             [f"{parts.scheme}://{parts.netloc}"],
             patience=Patience(read_s=settings.http_timeout, retries=settings.max_retries, pause_s=settings.retry_backoff_ms / 1_000),
             headers=headers,
-            tls=tls_of(self.context.config, "http.") if parts.scheme == "https" else None,
+            tls=tls,
             busy=_FAILED,
         )
 
@@ -118,7 +133,8 @@ class HttpSink(SinkConnector[HttpSinkSettings]):
         for batch in self._batches(present):
             response = await self._post(self._body(batch))
             if response.status >= 300:
-                error = RefusedRequest(f"{self.settings.http_url} does not take this: HTTP status {response.status} {response.shown}")
+                url = shown_url(self.settings.http_url)
+                error = RefusedRequest(f"{url} rejected the request: HTTP status {response.status} {response.shown}")
                 if response.status in (401, 403, 404, 405):
                     raise ConnectError(str(error))  # no record would fare better
                 for record in batch:
@@ -156,7 +172,7 @@ def pairs_of(texts: Sequence[str]) -> dict[str, str]:
     """Headers written as `name:value`; raises SettingError."""
     pairs = [[part.strip() for part in text.split(":", 1)] for text in texts]
     if any(len(pair) != 2 or not pair[0] for pair in pairs):
-        raise SettingError(f"headers are written as name:value,name:value, not as {','.join(texts)}")
+        raise SettingError("headers must have the format name:value,name:value")
     return dict(pairs)
 
 
@@ -170,4 +186,9 @@ def token_of(settings: HttpSinkSettings) -> ClientToken:
         is_in_header=settings.oauth2_client_authorization_mode.upper() == "HEADER",
         token_property=settings.oauth2_response_token_property,
     )
-    return ClientToken(request)
+    # The token endpoint is often another server with a public certificate, so it trusts the system's CAs as well.
+    tls = None
+    if settings.tls_ca_file:
+        tls = ssl.create_default_context()
+        tls.load_verify_locations(settings.tls_ca_file)
+    return ClientToken(request, tls=tls)

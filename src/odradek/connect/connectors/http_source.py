@@ -1,4 +1,4 @@
-"""Asks a server again and again for what is new, with the configuration of `com.github.castorm.kafka.connect.http.HttpSourceConnector`.
+"""Polls an HTTP server for new records, with the configuration of `com.github.castorm.kafka.connect.http.HttpSourceConnector`.
 
     http.request.url=https://example.org/orders
     http.request.params=after=${offset.id}
@@ -6,8 +6,8 @@
     http.response.list.pointer=/items
     http.response.record.offset.pointer=id=/id
 
-Each record of a response says how far was read: its values stand in the next request, wherever `${offset.NAME}` is. A record that has come
-before, because the server counts the last one in, is passed over.
+Each record of a response has an offset, whose values replace `${offset.NAME}` in the next request. If a response contains the record at
+the current offset, that record is skipped, and so are those before it when the order of the response is known.
 """
 
 from __future__ import annotations
@@ -17,26 +17,43 @@ import re
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from typing import Any, ClassVar, Final, final
 from urllib.parse import quote, urlsplit
 
 from odradek.base.errors import SettingError
 from odradek.connect.connectors.exactness import ExactSourceSettings
-from odradek.connect.connectors.http_server import BUSY, HttpServer, Patience, ServerUnreachable, tls_of
+from odradek.connect.connectors.http_server import (
+    BUSY,
+    HttpServer,
+    Patience,
+    ServerUnreachable,
+    shown_url,
+    tls_of,
+    tls_problems,
+    tls_stores,
+    without_credentials,
+)
 from odradek.connect.connectors.http_sink import pairs_of
+from odradek.connect.connectors.tls import TlsSettings
 from odradek.connect.converters.json_text import parsed_json
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.record import ConnectRecord
+from odradek.connect.plugin.compatibility import Unsupported, each
 from odradek.connect.plugin.connector import SourceConnector
 from odradek.connect.plugin.errors import ConnectError, RetriableError
 from odradek.connect.plugin.settings import Password, setting
 
 _OFFSET: Final = re.compile(r"\$\{offset\.(\w+)\}")
 PAUSE_S_MAX: Final = 0.5
+_PACKAGE: Final = "com.github.castorm.kafka.connect.http."
+_OFFSET_FILTER: Final = "OffsetRecordFilterFactory"
+_TIMESTAMP_FILTER: Final = "OffsetTimestampRecordFilterFactory"
+_NO_FILTER: Final = "PassthroughRecordFilterFactory"
 
 
 @dataclass(frozen=True, kw_only=True)
-class HttpSourceSettings(ExactSourceSettings):
+class HttpSourceSettings(ExactSourceSettings, TlsSettings):
     """Pointers are those of JSON (RFC 6901): `/items/0`."""
 
     http_request_url: str = setting("What to ask for.")
@@ -56,6 +73,18 @@ class HttpSourceSettings(ExactSourceSettings):
         "Where the parts of the offset stand in a record, as name=/pointer.", default=()
     )
     http_timer_interval_millis: int = setting("How often to ask.", default=60_000, minimum=0)
+    http_timer_catchup_interval_millis: int = setting(
+        "The delay after a response that has advanced the offset in the request. The Java connector defaults to 30 s.", default=0, minimum=0
+    )
+    http_response_list_order_direction: str = setting(
+        "Whether the oldest (ASC) or the newest (DESC) record comes first. IMPLICIT compares the `timestamp` offsets, or numeric ones.",
+        default="IMPLICIT", one_of=("ASC", "DESC", "IMPLICIT"),
+    )  # fmt: skip
+    http_record_filter_factory: str = setting(
+        f"Which records to skip: those up to the offset, those not after its `timestamp` ({_TIMESTAMP_FILTER}), or none ({_NO_FILTER}).",
+        default=_OFFSET_FILTER,
+    )
+    stores: Mapping[str, str] = tls_stores("http.")
     http_client_read_timeout_millis: int = setting("How long a response may take.", default=30_000, minimum=1)
 
 
@@ -65,8 +94,33 @@ class HttpSource(SourceConnector[HttpSourceSettings]):
 
     aliases = ("com.github.castorm.kafka.connect.http.HttpSourceConnector",)
     ignored_settings: ClassVar[Mapping[str, str]] = {
-        "http.timer.catchup.interval.millis": "after a response with records, the next request goes at once",
-        "http.client.connection.timeout.millis": "see http.client.read.timeout.millis",
+        **each(
+            "http.client.connection.timeout.millis http.client.ttl.millis http.client.max-idle", "the connection pool is not configurable"
+        ),
+        "http.response.record.timestamp.*": "records get the time at which they are written, and offsets are used as the server sent them",
+    }
+    unsupported_settings: ClassVar[Mapping[str, Unsupported]] = {
+        **{
+            name: Unsupported("it names a Java class", (_PACKAGE + default,))
+            for name, default in (
+                ("http.timer", "timer.AdaptableIntervalTimer"),
+                ("http.client", "client.okhttp.OkHttpClient"),
+                ("http.auth", "auth.ConfigurableHttpAuthenticator"),
+                ("http.request.factory", "request.template.TemplateHttpRequestFactory"),
+                ("http.request.template.factory", "request.template.freemarker.BackwardsCompatibleFreeMarkerTemplateFactory"),
+                ("http.response.parser", "response.PolicyHttpResponseParser"),
+                ("http.response.policy", "response.StatusCodeHttpResponsePolicy"),
+                ("http.response.policy.parser", "response.KvHttpResponseParser"),
+                ("http.response.record.parser", "response.jackson.JacksonKvRecordHttpResponseParser"),
+                ("http.record.sorter", "record.OrderDirectionSourceRecordSorter"),
+            )
+        },
+        "http.response.record.mapper": Unsupported("the value is always the record's JSON"),
+        "http.response.policy.codes.process": Unsupported("any status above 299 fails the task", ("200..299",)),
+        "http.response.policy.codes.skip": Unsupported("any status above 299 fails the task"),
+        "http.client.proxy.*": Unsupported("proxies are not implemented"),
+        "http.client.keystore*": Unsupported("use tls.certificate.file"),
+        "http.throttler.*": Unsupported("it was renamed to http.timer.*"),
     }
     # Where each record says how far was read, and the next request asks for what is behind that.
     goes_on_exactly = True
@@ -84,8 +138,18 @@ class HttpSource(SourceConnector[HttpSourceSettings]):
             except SettingError as error:
                 problems[name] = str(error)
         if urlsplit(settings.http_request_url).scheme not in ("http", "https"):
-            problems["http.request.url"] = f"{settings.http_request_url} is no address: write it as https://example.org/path"
+            problems["http.request.url"] = f"{shown_url(settings.http_request_url)} is not an HTTP URL, such as https://example.org/path"
+        problems |= tls_problems(settings, settings.stores, [settings.http_request_url])
         request = (settings.http_request_url, settings.http_request_params, settings.http_request_body)
+        templates = dict(zip(("url", "params", "body"), (_OFFSET.sub("", text) for text in request), strict=True))
+        for name, rest in {**templates, "headers": ",".join(settings.http_request_headers)}.items():
+            if "${" in rest or "<#" in rest:
+                problems[f"http.request.{name}"] = (
+                    f"http.request.{name} has an unsupported template: only ${{offset.NAME}} in the URL, parameters and body is replaced"
+                )
+        filter_name = settings.http_record_filter_factory.rpartition(".")[2]
+        if filter_name not in (_OFFSET_FILTER, _TIMESTAMP_FILTER, _NO_FILTER):
+            problems["http.record.filter.factory"] = f"the filters are {_OFFSET_FILTER}, {_TIMESTAMP_FILTER} and {_NO_FILTER}"
         if settings.has_to_be_exact and not (settings.http_response_record_offset_pointer and any(map(_OFFSET.search, request))):
             problems.setdefault(
                 "http.response.record.offset.pointer",
@@ -97,12 +161,13 @@ class HttpSource(SourceConnector[HttpSourceSettings]):
     async def open(self) -> None:
         """Go on where the last run has ended."""
         settings, parts = self.settings, urlsplit(self.settings.http_request_url)
-        self._partition = {"url": settings.http_request_url}
+        self._partition = {"url": without_credentials(settings.http_request_url)}
         self._path = parts.path or "/"
         self._query = "&".join(one for one in (parts.query, settings.http_request_params) if one)
         self._pointers = _named("http.response.record.offset.pointer", settings.http_response_record_offset_pointer)
         self._offset: dict[str, Any] = {**_named("http.offset.initial", settings.http_offset_initial)}
-        self._offset |= await self.context.offset(self._partition) or {}
+        # Earlier releases stored the offset under the URL with its credentials.
+        self._offset |= await self.context.offset(self._partition) or await self.context.offset({"url": settings.http_request_url}) or {}
         self._due_s = 0.0
         login = (
             (settings.http_auth_user or "", str(settings.http_auth_password or "")) if settings.http_auth_type.lower() == "basic" else None
@@ -112,7 +177,8 @@ class HttpSource(SourceConnector[HttpSourceSettings]):
             patience=Patience(read_s=settings.http_client_read_timeout_millis / 1_000),
             headers={"Accept": "application/json", **pairs_of(settings.http_request_headers)},
             login=login,
-            tls=tls_of(self.context.config, "http.") if parts.scheme == "https" else None,
+            tls=tls_of(settings, settings.stores, [settings.http_request_url]),
+            follows_redirects=True,
             busy=BUSY | {500},
         )
 
@@ -127,25 +193,33 @@ class HttpSource(SourceConnector[HttpSourceSettings]):
         if wait_s > 0:
             await asyncio.sleep(min(wait_s, PAUSE_S_MAX))
             return []
-        records = self._records(await self._ask())
-        if not records or not self._pointers:
-            self._due_s = time.monotonic() + self.settings.http_timer_interval_millis / 1_000
+        request = self._request()
+        records = self._records(await self._ask(*request))
+        # Repeating the same request immediately would only flood the server.
+        is_catching_up = self._request() != request
+        delay_ms = self.settings.http_timer_catchup_interval_millis if is_catching_up else self.settings.http_timer_interval_millis
+        self._due_s = time.monotonic() + delay_ms / 1_000
         return records
 
-    async def _ask(self) -> Any:
-        query = _OFFSET.sub(lambda part: quote(self._part(part), safe=""), self._query)
-        body = _OFFSET.sub(self._part, self.settings.http_request_body)
-        path = _OFFSET.sub(lambda part: quote(self._part(part), safe=""), self._path) + (f"?{query}" if query else "")
+    def _request(self) -> tuple[str, str]:
+        """The path with the query, and the body, at the current offset."""
+        path, query = (_OFFSET.sub(lambda part: quote(self._part(part), safe=""), text) for text in (self._path, self._query))
+        return path + (f"?{query}" if query else ""), _OFFSET.sub(self._part, self.settings.http_request_body)
+
+    async def _ask(self, path: str, body: str) -> Any:
+        url = shown_url(self.settings.http_request_url)
         try:
             response = await self._server.ask(self.settings.http_request_method.upper(), path, body.encode() or None)
         except ServerUnreachable as error:
             raise RetriableError(str(error)) from error
+        if response.status in range(300, 400) and (location := response.headers.get("location")):
+            raise ConnectError(f"{url} redirects to {shown_url(location)}, which is another origin or a loop: update http.request.url")
         if response.status >= 300:
-            raise ConnectError(f"{self.settings.http_request_url} answers HTTP status {response.status} {response.shown}")
+            raise ConnectError(f"{url} returned HTTP status {response.status} {response.shown}")
         try:
             return parsed_json(response.content) if response.content.strip() else []
         except DataError as error:
-            raise ConnectError(f"{self.settings.http_request_url}: {error}") from error
+            raise ConnectError(f"{url}: {error}") from error
 
     def _part(self, found: re.Match[str]) -> str:
         if found[1] not in self._offset:
@@ -154,11 +228,9 @@ class HttpSource(SourceConnector[HttpSourceSettings]):
 
     def _records(self, content: Any) -> list[ConnectRecord]:
         found = pointed_at(content, self.settings.http_response_list_pointer)
-        before, records = dict(self._offset), []
-        for one in found if isinstance(found, list) else [] if found is None else [found]:
-            offset = {name: pointed_at(one, pointer) for name, pointer in self._pointers.items()}
-            if offset and {name: str(value) for name, value in offset.items()} == {name: str(before.get(name)) for name in offset}:
-                continue  # the last one of the time before
+        items = found if isinstance(found, list) else [] if found is None else [found]
+        records = []
+        for one, offset in self._new([(one, {name: pointed_at(one, path) for name, path in self._pointers.items()}) for one in items]):
             self._offset |= offset
             key = self.settings.http_response_record_key_pointer
             records.append(
@@ -171,6 +243,36 @@ class HttpSource(SourceConnector[HttpSourceSettings]):
                 )
             )
         return records
+
+    def _new(self, items: list[tuple[Any, dict[str, Any]]]) -> list[tuple[Any, dict[str, Any]]]:
+        """The items that are past the current offset, oldest first."""
+        direction = self.settings.http_response_list_order_direction.upper()
+        order_name = "timestamp" if "timestamp" in self._pointers else next(iter(self._pointers), "")
+        ranks = [rank for _, offset in items if (rank := _rank(offset.get(order_name))) is not None]
+        if direction == "IMPLICIT" and len(ranks) == len(items) and len(set(ranks)) > 1:
+            direction = "ASC" if ranks == sorted(ranks) else "DESC" if ranks == sorted(ranks, reverse=True) else direction
+        if direction == "DESC":
+            items = items[::-1]
+        filter_name = self.settings.http_record_filter_factory.rpartition(".")[2]
+        if filter_name == _NO_FILTER or not self._pointers:
+            return items
+        if filter_name == _TIMESTAMP_FILTER and (reached := _rank(self._offset.get("timestamp"))) is not None:
+            return [item for item in items if (rank := _rank(item[1].get("timestamp"))) is None or rank > reached]
+        is_seen = [all(str(value) == str(self._offset.get(name)) for name, value in offset.items()) for _, offset in items]
+        start = is_seen.index(True) if direction != "IMPLICIT" and any(is_seen) else 0
+        return [item for item, seen in zip(items[start:], is_seen[start:], strict=True) if not seen]
+
+
+def _rank(value: object) -> float | None:
+    """A number, or an ISO 8601 timestamp in milliseconds, for comparing offsets; None for anything else."""
+    text = str(value)
+    if re.fullmatch(r"-?\d{1,30}(\.\d+)?", text):
+        return float(text) if "." in text else int(text)
+    try:
+        timestamp = datetime.fromisoformat(text)
+    except ValueError:
+        return None
+    return timestamp.replace(tzinfo=timestamp.tzinfo or UTC).timestamp() * 1_000
 
 
 def pointed_at(content: Any, pointer: str) -> Any:

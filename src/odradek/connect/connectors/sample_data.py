@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from typing import Any, ClassVar, Final, final
 
 from odradek.connect.data.record import ConnectRecord
+from odradek.connect.plugin.compatibility import Unsupported, each
 from odradek.connect.plugin.connector import SourceConnector
 from odradek.connect.plugin.settings import setting
 
@@ -79,9 +80,11 @@ class SampleSource(SourceConnector[SampleSettings]):
 
     aliases = ("io.confluent.kafka.connect.datagen.DatagenConnector",)
     ignored_settings: ClassVar[Mapping[str, str]] = {
-        "schema.string": "only the kinds of quickstart are made",
         "random.seed": "a record depends on its number",
     }
+    unsupported_settings: ClassVar[Mapping[str, Unsupported]] = each(
+        "schema.string schema.filename", Unsupported("only the schemas of quickstart are generated")
+    )
     goes_on_exactly = True
 
     async def open(self) -> None:

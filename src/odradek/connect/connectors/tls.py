@@ -42,6 +42,13 @@ class Tls:
         """Anyone can get a certificate from a public CA, so `verify-ca` without a CA file checks the host name too."""
         return self.mode == "verify-full" or (self.mode == "verify-ca" and self.ca_file is None)
 
+    def check_scheme(self, *, is_encrypted: bool) -> None:
+        """For protocols in which the URL decides whether TLS is used. Raises SettingError if the mode contradicts it."""
+        if self.is_required and not is_encrypted:
+            raise SettingError(f"the TLS mode is {self.mode}, but the connector is configured for a plaintext connection")
+        if self.mode == "disable" and is_encrypted:
+            raise SettingError("tls.mode=disable, but the connector is configured for a TLS connection")
+
     def context(self) -> ssl.SSLContext:
         """A client context. With a CA file, it trusts only the CAs in that file.
 

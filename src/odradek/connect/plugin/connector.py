@@ -125,6 +125,9 @@ class SinkConnector(Connector[S]):
     async def flush(self) -> None:
         """Return once everything is safe that `write` was given: its offsets are committed next."""
 
+    async def on_idle(self) -> None:
+        """Called whenever a poll returns no records, for work that is due by the clock."""
+
     async def on_assigned(self, partitions: Collection[TopicPartition]) -> None:
         """Records of these partitions come from now on."""
 

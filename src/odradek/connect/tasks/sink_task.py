@@ -111,6 +111,8 @@ class SinkTask:
             records = await self._consumer.get_many(timeout_s=wait_s)
             if records:
                 await self._write(records)
+            else:
+                await self._busy(self._sink.on_idle())
             if loop.time() - flushed_s >= interval_s:
                 await self._commit()
                 flushed_s = loop.time()

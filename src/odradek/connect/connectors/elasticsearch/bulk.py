@@ -26,6 +26,7 @@ MALFORMED: Final = frozenset(
     for kind in ("mapper_parsing", "document_parsing", "strict_dynamic_mapping", "illegal_argument", "action_request_validation")
 )
 _JSON_LINES: Final = {"Content-Type": "application/x-ndjson"}
+_INVALID_REQUEST: Final = b"action_request_validation_exception"
 _ALL_WELL: Final = b'"errors":false'
 
 
@@ -83,7 +84,12 @@ class BulkRequests:
         if self._is_compressed:
             body, headers = await asyncio.to_thread(gzip.compress, body, 1), {**_JSON_LINES, "Content-Encoding": "gzip"}
         response = await self._server.ask("POST", PATH, body, headers=headers)
-        if response.status == 413 and len(actions) > 1:
+        # A single document can fail the whole request, by its size or by an id of more than 512 bytes. Bisecting finds it.
+        is_invalid = response.status == 400 and _INVALID_REQUEST in response.content
+        if (is_invalid or response.status == 413) and len(actions) == 1:
+            kind = _INVALID_REQUEST.decode() if is_invalid else "request_entity_too_large"
+            return [{"status": response.status, "error": {"type": kind, "reason": response.shown}}]
+        if is_invalid or response.status == 413:
             half = len(actions) // 2
             return [*await self._items(actions[:half]), *await self._items(actions[half:])]
         if response.status != 200:

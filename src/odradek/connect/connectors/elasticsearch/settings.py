@@ -1,11 +1,15 @@
-"""The settings of Confluent's Elasticsearch sink, by its names."""
+"""Every setting of Confluent's Elasticsearch sink: implemented, ignored or unsupported."""
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 
 from odradek.config.setting import Importance
+from odradek.connect.connectors.http_server import tls_stores
+from odradek.connect.connectors.tls import TlsSettings
+from odradek.connect.plugin.compatibility import Unsupported, each
 from odradek.connect.plugin.settings import Password, setting
 
 LOW: Final = Importance.LOW
@@ -13,8 +17,8 @@ HIGH: Final = Importance.HIGH
 
 
 @dataclass(frozen=True, kw_only=True)
-class ElasticsearchSettings:
-    """`ssl.*` settings have `elastic.https.` in front, as in Java."""
+class ElasticsearchSettings(TlsSettings):
+    """The implemented settings."""
 
     connection_url: tuple[str, ...] = setting("Addresses of the cluster, as http://127.0.0.1:9200.")
     connection_username: str | None = setting("The user.", default=None)
@@ -56,18 +60,22 @@ class ElasticsearchSettings:
     data_stream_timestamp_field: tuple[str, ...] = setting(
         "The first of these fields that a document has becomes @timestamp; otherwise it is the record's time.", default=(), importance=LOW
     )
+    elastic_security_protocol: str = setting("SSL requires https URLs.", default="PLAINTEXT", one_of=("PLAINTEXT", "SSL"), importance=LOW)
+    stores: Mapping[str, str] = tls_stores("elastic.https.")
 
 
-_BY_ITSELF: Final = "records are sent as they come, and each call waits for its own"
-INERT: Final = {
-    "type.name": "types of documents are gone since Elasticsearch 7",
-    "topic.index.map": "the index has the name of the topic; a RegexRouter changes it",
-    "linger.ms": _BY_ITSELF,
-    "max.buffered.records": _BY_ITSELF,
-    "flush.timeout.ms": _BY_ITSELF,
-    "flush.synchronously": _BY_ITSELF,
-    "max.connection.idle.time.ms": "a connection that the cluster has closed is opened again",
+IGNORED: Final[Mapping[str, str]] = {
+    "type.name": "Elasticsearch 7 removed mapping types",
+    "topic.index.map": "the index has the name of the topic, which RegexRouter can change",
+    **each("linger.ms max.buffered.records flush.timeout.ms flush.synchronously", "each poll is sent immediately and awaited"),
+    "max.connection.idle.time.ms": "a connection that the cluster has closed is reopened",
     "log.sensitive.data": "records are never logged",
-    "auto.create.indices.at.start": "an index is made with its first record",
-    "elastic.security.protocol": "the address says whether it is TLS",
+    "auto.create.indices.at.start": "an index is created with its first record",
+    "max.external.resource.mappings": "it configures a feature that is not supported",
+}
+UNSUPPORTED: Final[Mapping[str, Unsupported]] = {
+    **each("proxy.username proxy.password", Unsupported("proxy authentication is not implemented")),
+    "kerberos.*": Unsupported("Kerberos authentication is not implemented"),
+    "external.resource.usage": Unsupported("route topics to indexes or aliases with RegexRouter", ("DISABLED",)),
+    "topic.to.external.resource.mapping": Unsupported("route topics to indexes or aliases with RegexRouter"),
 }

@@ -20,16 +20,16 @@ from odradek.base.errors import OdradekError
 from odradek.connect.connectors.elasticsearch.bulk import BulkRequests, Rejected
 from odradek.connect.connectors.elasticsearch.documents import Action, Documents
 from odradek.connect.connectors.elasticsearch.mapping import mapping_of
-from odradek.connect.connectors.elasticsearch.settings import INERT, ElasticsearchSettings
-from odradek.connect.connectors.http_server import HttpServer, Patience, ServerUnreachable, tls_of
+from odradek.connect.connectors.elasticsearch.settings import IGNORED, UNSUPPORTED, ElasticsearchSettings
+from odradek.connect.connectors.http_server import HttpServer, Patience, ServerUnreachable, tls_of, tls_problems
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.record import ConnectRecord
+from odradek.connect.plugin.compatibility import Unsupported
 from odradek.connect.plugin.connector import SinkConnector
 from odradek.connect.plugin.errors import ConnectError, RetriableError
 
 log = logging.getLogger("odradek.connect.elasticsearch")
 
-TLS_PREFIX: Final = "elastic.https."
 MAJOR_MIN: Final = 7
 _JSON: Final = {"Content-Type": "application/json"}
 _EXISTS: Final = "resource_already_exists_exception"
@@ -44,13 +44,18 @@ class ElasticsearchSink(SinkConnector[ElasticsearchSettings]):
     """Documents are known by their place in Kafka, or by their key, so that none is there twice."""
 
     aliases = ("io.confluent.connect.elasticsearch.ElasticsearchSinkConnector", "opensearch-sink")
-    ignored_settings: ClassVar[Mapping[str, str]] = INERT
+    ignored_settings: ClassVar[Mapping[str, str]] = IGNORED
+    unsupported_settings: ClassVar[Mapping[str, Unsupported]] = UNSUPPORTED
 
     @classmethod
     async def validate(cls, settings: ElasticsearchSettings) -> Mapping[str, str]:
-        """Ask the cluster who it is."""
+        """Check the TLS settings, and connect to check the cluster's version."""
+        if settings.elastic_security_protocol.upper() == "SSL" and not all(one.startswith("https") for one in settings.connection_url):
+            return {"elastic.security.protocol": "elastic.security.protocol=SSL needs https URLs in connection.url"}
+        if problems := tls_problems(settings, settings.stores, settings.connection_url):
+            return problems
         try:
-            async with _server_of(settings, {}, retries=0) as server:
+            async with _server_of(settings, retries=0) as server:
                 await _check_version(server)
         except ServerUnreachable as error:
             return {"connection.url": f"Could not connect to Elasticsearch. Is it running, and is the address right? {error}"}
@@ -62,7 +67,7 @@ class ElasticsearchSink(SinkConnector[ElasticsearchSettings]):
         """Connect; raises ConnectError when the cluster is none that is understood."""
         self._documents = Documents(self.settings)
         self._indexes: set[str] = set()
-        self._server = _server_of(self.settings, self.context.config, retries=self.settings.max_retries)
+        self._server = _server_of(self.settings, retries=self.settings.max_retries)
         self._bulk = BulkRequests(self._server, retries=self.settings.max_retries, is_compressed=self.settings.connection_compression)
         try:
             await _check_version(self._server)
@@ -177,7 +182,7 @@ class ElasticsearchSink(SinkConnector[ElasticsearchSettings]):
             raise ConnectError(f"the index {path[1:]} does not take the types of the schema: {made.shown}")
 
 
-def _server_of(settings: ElasticsearchSettings, config: Mapping[str, str], *, retries: int) -> HttpServer:
+def _server_of(settings: ElasticsearchSettings, *, retries: int) -> HttpServer:
     login = (settings.connection_username, str(settings.connection_password or "")) if settings.connection_username else None
     return HttpServer(
         settings.connection_url,
@@ -188,7 +193,7 @@ def _server_of(settings: ElasticsearchSettings, config: Mapping[str, str], *, re
             pause_s=settings.retry_backoff_ms / 1_000,
         ),
         login=login,
-        tls=tls_of(config, TLS_PREFIX) if any(one.startswith("https") for one in settings.connection_url) else None,
+        tls=tls_of(settings, settings.stores, settings.connection_url),
         proxy=f"http://{settings.proxy_host}:{settings.proxy_port}" if settings.proxy_host else None,
     )
 

@@ -19,8 +19,8 @@ INT64_DIGITS: Final = 18
 # Confluent's connector gives an unconstrained numeric this scale. The precision is the largest that PostgreSQL lets a column declare.
 UNCONSTRAINED_SCALE: Final = 127
 UNCONSTRAINED_PRECISION: Final = 1_000
-# The Avro converter assumes this precision unless the schema has a larger one.
-_DEFAULT_PRECISION: Final = 64
+# Avro and Parquet provide for at least this precision unless the schema declares a larger one.
+_DEFAULT_PRECISION: Final = 38
 _EXACT: Final = Context(prec=150_000)
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _BY_PYTHON_TYPE: Final[Mapping[type, Schema]] = {

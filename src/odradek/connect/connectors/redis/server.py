@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from odradek.base.errors import Misuse, OdradekError, SettingError
+from odradek.connect.connectors.tls import Tls, TlsSettings
 from odradek.connect.plugin.errors import ConnectError, RetriableError
 from odradek.connect.plugin.settings import Password, setting
 
@@ -32,7 +33,7 @@ INERT: Final[Mapping[str, str]] = {
 
 
 @dataclass(frozen=True, kw_only=True)
-class RedisServerSettings:
+class RedisServerSettings(TlsSettings):
     """`redis.uri` has everything in one line; the others are for those who write it in parts."""
 
     redis_uri: str = setting("The server, as redis://127.0.0.1:6379/0, or rediss:// for TLS.", default="")
@@ -83,9 +84,10 @@ def redis_client(settings: RedisServerSettings, config: Mapping[str, str]) -> An
     options: dict[str, Any] = {"socket_timeout": settings.redis_timeout, "socket_connect_timeout": settings.redis_timeout, "protocol": 2}
     options |= {"username": settings.redis_username} if settings.redis_username else {}
     options |= {"password": str.__str__(settings.redis_password)} if settings.redis_password else {}
-    is_tls = settings.redis_tls or settings.redis_ssl_enabled
-    if is_tls or settings.redis_uri.startswith("rediss:"):
-        options |= _tls_options(settings)
+    tls = _tls_of(settings)
+    is_tls = tls.is_required
+    if is_tls:
+        options |= _tls_options(tls)
     database = settings.redis_database if settings.redis_database is not None else int(uses_cache_defaults(config))
     address = settings.redis_uri or f"redis{'s' if is_tls else ''}://{_host(settings)}"
     retry = Retry(NoBackoff(), 0)
@@ -96,7 +98,9 @@ def redis_client(settings: RedisServerSettings, config: Mapping[str, str]) -> An
             options["db"] = database
         return Redis.from_url(address, retry=retry, **options)
     except ValueError as error:
-        raise SettingError(f"{settings.redis_uri or _host(settings)} is no address of a Redis server: {error}") from error
+        raise SettingError(
+            f"{settings.redis_uri.rpartition('@')[2] or _host(settings)} is not the address of a Redis server: {error}"
+        ) from error
 
 
 def _host(settings: RedisServerSettings) -> str:
@@ -106,14 +110,32 @@ def _host(settings: RedisServerSettings) -> str:
     return host if host.rpartition(":")[2].isdigit() else f"{host}:{DEFAULT_PORT}"
 
 
-def _tls_options(settings: RedisServerSettings) -> dict[str, Any]:
+def _tls_of(settings: RedisServerSettings) -> Tls:
+    """Raises SettingError if the settings contradict `redis.uri`. Redis cannot negotiate TLS, so an optional mode means plaintext."""
+    is_encrypted = settings.redis_tls or settings.redis_ssl_enabled or settings.redis_uri.startswith("rediss:")
+    original = Tls(
+        mode="disable" if not is_encrypted else "require" if settings.redis_insecure else "verify-full",
+        ca_file=None if settings.redis_insecure else settings.redis_cacert or None,
+        certificate_file=settings.redis_key_cert or None,
+        key_file=settings.redis_key_file or None,
+        key_password=settings.redis_key_password,
+    )
+    tls = settings.tls_over(original)
+    if is_encrypted and not tls.is_required:
+        raise SettingError(f"tls.mode={tls.mode} contradicts the Redis settings that request TLS")
+    if settings.redis_uri:
+        tls.check_scheme(is_encrypted=settings.redis_uri.startswith("rediss:"))
+    return tls
+
+
+def _tls_options(tls: Tls) -> dict[str, Any]:
     return {
-        "ssl_cert_reqs": "none" if settings.redis_insecure else "required",
-        "ssl_check_hostname": not settings.redis_insecure,
-        "ssl_ca_certs": settings.redis_cacert or None,
-        "ssl_keyfile": settings.redis_key_file or None,
-        "ssl_certfile": settings.redis_key_cert or None,
-        "ssl_password": str.__str__(settings.redis_key_password) if settings.redis_key_password else None,
+        "ssl_cert_reqs": "required" if tls.verifies_certificate else "none",
+        "ssl_check_hostname": tls.verifies_host_name,
+        "ssl_ca_certs": tls.ca_file,
+        "ssl_keyfile": tls.key_file,
+        "ssl_certfile": tls.certificate_file,
+        "ssl_password": str.__str__(tls.key_password) if tls.key_password else None,
     }
 
 

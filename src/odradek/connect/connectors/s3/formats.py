@@ -1,4 +1,4 @@
-"""Records as the content of one object."""
+"""Encodes the values of records as the content of one object."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from odradek.connect.converters.avro_schemas import avro_of, value_changes
 from odradek.connect.converters.json_text import json_bytes
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.record import ConnectRecord
+from odradek.connect.data.schema import struct_of
 
 
 class ObjectFormat(NamedTuple):
@@ -34,7 +35,7 @@ def _avro(records: Sequence[ConnectRecord]) -> bytes:
     try:
         import fastavro
     except ImportError as error:
-        raise SettingError("format.class=AvroFormat needs fastavro: pip install 'odradek[serde]'") from error
+        raise SettingError("format.class=AvroFormat needs fastavro: install Odradek's `serde` extra") from error
     schema = records[0].value_schema
     assert schema is not None, "others were reported"
     change = value_changes(schema, is_reading=False)
@@ -48,14 +49,20 @@ def _parquet(records: Sequence[ConnectRecord]) -> bytes:
         import pyarrow
         from pyarrow import parquet
     except ImportError as error:
-        raise SettingError("format.class=ParquetFormat needs pyarrow: pip install 'odradek[tables]'") from error
-    rows = [one.value if isinstance(one.value, dict) else {"value": one.value} for one in records]
-    names = dict.fromkeys(name for row in rows for name in row)
+        raise SettingError("format.class=ParquetFormat needs pyarrow: install Odradek's `tables` extra") from error
+    from odradek.connect.connectors.s3.parquet_schemas import table_of
+
+    schema = records[0].value_schema
+    is_struct = None if schema is None else schema.type == "struct"
+    rows = [one.value if isinstance(one.value, dict) and is_struct is not False else {"value": one.value} for one in records]
     try:
-        # `from_pylist` would take the names of the first row for all.
-        table = pyarrow.table({name: [row.get(name) for row in rows] for name in names})
-    except (pyarrow.ArrowInvalid, pyarrow.ArrowTypeError) as error:
-        raise DataError(f"these records are no table, because a field has several types: {error}") from error
+        if schema is not None:
+            table = table_of(rows, schema if is_struct else struct_of({"value": schema}))
+        else:
+            # `from_pylist` would take the columns from the first row only.
+            table = pyarrow.table({name: [row.get(name) for row in rows] for name in dict.fromkeys(name for row in rows for name in row)})
+    except (ValueError, TypeError, OverflowError) as error:
+        raise DataError(f"a value does not fit the type of its Parquet column: {error}") from error
     out = io.BytesIO()
     parquet.write_table(table, out, compression="zstd")
     return out.getvalue()

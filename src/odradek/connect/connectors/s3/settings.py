@@ -1,11 +1,14 @@
-"""The settings of Confluent's S3 sink, by its names."""
+"""Every setting of Confluent's S3 sink: implemented, ignored or unsupported."""
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 
 from odradek.config.setting import Importance
+from odradek.connect.connectors.tls import TlsSettings
+from odradek.connect.plugin.compatibility import Unsupported, each
 from odradek.connect.plugin.settings import Password, setting
 
 LOW: Final = Importance.LOW
@@ -13,7 +16,7 @@ HIGH: Final = Importance.HIGH
 
 
 @dataclass(frozen=True, kw_only=True)
-class S3Settings:
+class S3Settings(TlsSettings):
     """Classes may be given with their packages, as in Java."""
 
     s3_bucket_name: str = setting("The bucket.")
@@ -49,14 +52,47 @@ class S3Settings:
     s3_part_size: int = setting("Bytes of one part of a large object.", default=26_214_400, minimum=5 << 20, importance=LOW)
     s3_part_retries: int = setting("How often a request is sent again.", default=3, minimum=0)
     behavior_on_null_values: str = setting("What becomes of tombstones.", default="fail", one_of=("fail", "ignore"), importance=LOW)
+    s3_ssea_name: str = setting("The server-side encryption algorithm: AES256, aws:kms or aws:kms:dsse.", default="")
+    s3_sse_kms_key_id: str = setting("The KMS key for server-side encryption. It implies s3.ssea.name=aws:kms.", default="")
+    s3_sse_customer_key: Password | None = setting("The base64 key for server-side encryption with a customer key (SSE-C).", default=None)
+    store_kafka_keys: bool = setting(
+        "Also write the record keys, to NAME.keys.EXTENSION. A record without a key is an error.", default=False
+    )
+    keys_format_class: str = setting("The format of the key objects.", default="AvroFormat")
+    store_kafka_headers: bool = setting("Also write the record headers, to NAME.headers.EXTENSION.", default=False)
+    headers_format_class: str = setting("The format of the header objects.", default="AvroFormat")
 
 
-INERT: Final = {
-    "storage.class": "there is one, and store.url says where it is",
-    "schema.compatibility": "a record with another schema begins another object",
-    "locale": "times in folders are numbers",
-    "directory.delim": "it is always /",
-    "schemas.cache.config": "schemas are remembered",
-    "enhanced.avro.schema.support": "enums are text",
-    "s3.acl.canned": "the bucket decides who may read",
+IGNORED: Final[Mapping[str, str]] = {
+    "storage.class": "store.url selects the store",
+    "schema.compatibility": "a record with a different schema always starts a new object",
+    "locale": "dates in paths are numeric",
+    "directory.delim": "the delimiter is always /",
+    **each("schemas.cache.config enhanced.avro.schema.support connect.meta.data allow.optional.map.keys",
+        "Avro has one mapping"),
+    "s3.acl.canned": "objects get no ACL, so the bucket's policy decides who may read them",
+    **each("avro.codec parquet.codec s3.compression.level", "Avro is uncompressed, Parquet uses zstd, and gzip uses level 9"),
+    **each(
+        "s3.wan.mode s3.http.send.expect.continue s3.send.digest s3.retry.backoff.ms retry.backoff.ms s3.elastic.buffer.enable "
+        "s3.elastic.buffer.init.capacity max.write.duration.ms shutdown.timeout.ms partitioner.max.open.files max.files.scan.limit",
+        "it tunes the Java connector's client and buffers",
+    ),
+    "rotate.file.on.partition.change": "a change of the path does not rotate objects",
+    "report.null.values.to.dlq": "ignored tombstones do not go to the dead letter queue",
+    "json.decimal.format": "JSON objects always have decimals as numbers",
+    **each("s3.object.behavior.on.tagging.error s3.object.tagging.key.value.pairs tombstone.encoded.partition",
+           "it configures a feature that is not supported"),
+}  # fmt: skip
+UNSUPPORTED: Final[Mapping[str, Unsupported]] = {
+    "s3.credentials.provider.*": Unsupported(
+        "credentials come from aws.access.key.id or from the worker's environment",
+        ("com.amazonaws.auth.DefaultAWSCredentialsProviderChain", "software.amazon.awssdk.auth.credentials.DefaultCredentialsProvider"),
+    ),
+    "s3.proxy.*": Unsupported("set HTTPS_PROXY in the worker's environment"),
+    "s3.object.tagging": Unsupported("objects are not tagged", ("false",)),
+    "enable.conditional.writes": Unsupported("an object that is written again is overwritten", ("false",)),
+    "s3.schema.partition.affix.type": Unsupported("paths do not contain the schema name", ("NONE",)),
+    "filename.offset.zero.pad.width": Unsupported("offsets in object names have 10 digits", ("10",)),
+    "format.bytearray.extension": Unsupported("the extension is always .bin", (".bin",)),
+    "format.bytearray.separator": Unsupported("values are always separated by a newline"),
 }

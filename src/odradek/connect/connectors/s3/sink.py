@@ -12,26 +12,28 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
-from datetime import timedelta
-from os import environ
-from typing import Any, ClassVar, Final, final
+from typing import ClassVar, Final, final
 
-from odradek.base.errors import Misuse, OdradekError, SettingError
+from odradek.base.errors import SettingError
 from odradek.base.identifiers import TopicPartition
 from odradek.connect.connectors.s3.folders import Folders
-from odradek.connect.connectors.s3.formats import format_named
-from odradek.connect.connectors.s3.settings import INERT, S3Settings
+from odradek.connect.connectors.s3.formats import ObjectFormat, format_named
+from odradek.connect.connectors.s3.settings import IGNORED, UNSUPPORTED, S3Settings
+from odradek.connect.connectors.s3.store import client_options, encryption_options, store_of
+from odradek.connect.converters.json_text import json_text
 from odradek.connect.data.errors import DataError
+from odradek.connect.data.inference import inferred_schema
 from odradek.connect.data.record import ConnectRecord
-from odradek.connect.data.schema import Schema
+from odradek.connect.data.schema import OPTIONAL_STRING, STRING, Schema, array_of, struct_of
+from odradek.connect.plugin.compatibility import Unsupported
 from odradek.connect.plugin.connector import SinkConnector
 from odradek.connect.plugin.errors import ConnectError
-from odradek.tables.object_stores import OBJECT_SCHEMES, object_store
+from odradek.tables.object_stores import OBJECT_SCHEMES
 
 OFFSET_DIGITS: Final = 10
-RETRY_TIMEOUT: Final = timedelta(minutes=1)
+_HEADERS: Final = array_of(struct_of({"key": STRING, "value": OPTIONAL_STRING}))
 
 
 @dataclass(slots=True)
@@ -42,7 +44,7 @@ class _Partition:
     count: int = 0
     first_offset: int = 0
     first_ms: int = 0
-    schema: Schema | None = None
+    schemas: tuple[Schema | None, ...] = ()
     due_s: float = 0.0
 
 
@@ -51,20 +53,26 @@ class S3Sink(SinkConnector[S3Settings]):
     """Objects are written when enough records are there, or enough time has passed."""
 
     aliases = ("io.confluent.connect.s3.S3SinkConnector",)
-    ignored_settings: ClassVar[Mapping[str, str]] = INERT
+    ignored_settings: ClassVar[Mapping[str, str]] = IGNORED
+    unsupported_settings: ClassVar[Mapping[str, Unsupported]] = UNSUPPORTED
 
     @classmethod
     async def validate(cls, settings: S3Settings) -> Mapping[str, str]:
-        """Whether format and partitioner are known, and have what they need."""
+        """Check the formats, the partitioner, encryption and TLS."""
+        checks: dict[str, Callable[[], object]] = {
+            "format.class": lambda: format_named(settings.format_class, is_compressed=False),
+            "keys.format.class": lambda: format_named(settings.keys_format_class, is_compressed=False),
+            "headers.format.class": lambda: format_named(settings.headers_format_class, is_compressed=False),
+            "partitioner.class": lambda: Folders(settings, lambda: 0),
+            "s3.ssea.name": lambda: encryption_options(settings),
+            "tls.mode": lambda: client_options(settings),
+        }
         problems = {}
-        try:
-            format_named(settings.format_class, is_compressed=False)
-        except SettingError as error:
-            problems["format.class"] = str(error)
-        try:
-            Folders(settings, lambda: 0)
-        except SettingError as error:
-            problems["partitioner.class"] = str(error)
+        for name, check in checks.items():
+            try:
+                check()
+            except SettingError as error:
+                problems[name] = str(error)
         scheme = next((one for one in OBJECT_SCHEMES if (settings.store_url or "").startswith(one)), None)
         if scheme not in (None, settings.store_url):
             problems["store.url"] = f"the bucket stands in s3.bucket.name, and store.url is only {scheme}"
@@ -72,8 +80,16 @@ class S3Sink(SinkConnector[S3Settings]):
 
     async def open(self) -> None:
         """Prepare; the first object connects."""
-        self._store = _store_of(self.settings)
-        self._format = format_named(self.settings.format_class, is_compressed=self.settings.s3_compression_type.lower() == "gzip")
+        settings = self.settings
+        self._store = store_of(settings)
+        is_compressed = settings.s3_compression_type.lower() == "gzip"
+        self._format = format_named(settings.format_class, is_compressed=is_compressed)
+        # The objects that accompany each object of values: the infix of their names, their format, and what they hold of a record.
+        self._companions: list[tuple[str, ObjectFormat, Callable[[ConnectRecord], ConnectRecord]]] = []
+        if settings.store_kafka_keys:
+            self._companions.append((".keys", format_named(settings.keys_format_class, is_compressed=is_compressed), _key_of))
+        if settings.store_kafka_headers:
+            self._companions.append((".headers", format_named(settings.headers_format_class, is_compressed=is_compressed), _headers_of))
         self._folders = Folders(self.settings, lambda: int(time.time() * 1_000))
         self._partitions: dict[TopicPartition, _Partition] = {}
 
@@ -87,9 +103,15 @@ class S3Sink(SinkConnector[S3Settings]):
             try:
                 if self._format.needs_schema and record.value_schema is None:
                     raise DataError("an Avro file needs records with a schema; JsonFormat and ParquetFormat do without")
+                if self.settings.store_kafka_keys and record.key is None:
+                    raise DataError("store.kafka.keys=true needs a key, and this record has none")
                 await self._keep(record)
             except DataError as error:
                 await self.context.report(record, error)
+        await self._write_overdue()
+
+    async def on_idle(self) -> None:
+        """Write the objects that are due by `rotate.schedule.interval.ms`."""
         await self._write_overdue()
 
     async def flush(self) -> None:
@@ -108,15 +130,16 @@ class S3Sink(SinkConnector[S3Settings]):
     async def _keep(self, record: ConnectRecord) -> None:
         place = TopicPartition(record.original_topic, record.original_partition or 0)
         folder, time_ms = self._folders.folder(record), self._folders.time_ms(record)
+        schemas = (record.value_schema, _key_of(record).value_schema if self.settings.store_kafka_keys else None)
         known = self._partitions.get(place)
         if known is not None:
             is_late = 0 <= self.settings.rotate_interval_ms <= time_ms - known.first_ms
-            if is_late or known.schema != record.value_schema:
+            if is_late or known.schemas != schemas:
                 await self._write(place)
                 known = None
         if known is None:
             due_s = time.monotonic() + self.settings.rotate_schedule_interval_ms / 1_000
-            known = _Partition(first_offset=record.offset or 0, first_ms=time_ms, schema=record.value_schema, due_s=due_s)
+            known = _Partition(first_offset=record.offset or 0, first_ms=time_ms, schemas=schemas, due_s=due_s)
             self._partitions[place] = known
         known.folders.setdefault(folder, []).append(record)
         known.count += 1
@@ -132,16 +155,20 @@ class S3Sink(SinkConnector[S3Settings]):
         for folder, records in self._partitions[place].folders.items():
             first = records[0]
             parts = (first.topic, str(place.partition), str(first.offset).zfill(OFFSET_DIGITS))
-            path = f"{self.settings.topics_dir}/{first.topic}/{folder}/{self.settings.file_delim.join(parts)}{self._format.suffix}"
-            await asyncio.to_thread(self._put, path.lstrip("/"), records)
+            path = f"{self.settings.topics_dir}/{first.topic}/{folder}/{self.settings.file_delim.join(parts)}".lstrip("/")
+            # The values come last, so that a reader who finds them also finds their keys and headers.
+            for infix, object_format, part_of in self._companions:
+                await asyncio.to_thread(self._put, path + infix, object_format, [part_of(record) for record in records])
+            await asyncio.to_thread(self._put, path, self._format, records)
         del self._partitions[place]
 
-    def _put(self, path: str, records: Sequence[ConnectRecord]) -> None:
+    def _put(self, stem: str, object_format: ObjectFormat, records: Sequence[ConnectRecord]) -> None:
         import obstore
         from obstore.exceptions import BaseError
 
+        path = stem + object_format.suffix
         try:
-            content = self._format.encode(records)
+            content = object_format.encode(records)
         except DataError as error:
             # Most of these records came with earlier calls, and cannot be given up one by one any more.
             raise ConnectError(f"{path} cannot be written: {error}") from error
@@ -153,31 +180,15 @@ class S3Sink(SinkConnector[S3Settings]):
             raise ConnectError(f"{path} was not written: {str(error).strip().splitlines()[0]}") from error
 
 
-def _store_of(settings: S3Settings) -> Any:
-    try:
-        from obstore.store import LocalStore, S3Store
-    except ImportError as error:
-        raise Misuse("the S3 sink needs obstore: pip install 'odradek[tiered]'") from error
-    url = settings.store_url or ""
-    if url.startswith("file://"):
-        return LocalStore(f"{url.removeprefix('file://')}/{settings.s3_bucket_name}", mkdir=True)
-    given = {
-        "endpoint": url or None,
-        "access_key_id": settings.aws_access_key_id,
-        "secret_access_key": settings.aws_secret_access_key and str.__str__(settings.aws_secret_access_key),
-    }
-    retries: Any = {"max_retries": settings.s3_part_retries, "retry_timeout": RETRY_TIMEOUT}
-    options: Any = {name: value for name, value in given.items() if value}
-    try:
-        if url in OBJECT_SCHEMES:
-            return object_store(f"{url}{settings.s3_bucket_name}", environ, retries)
-        return S3Store(
-            settings.s3_bucket_name,
-            region=settings.s3_region,
-            virtual_hosted_style_request=not settings.s3_path_style_access_enabled,
-            client_options={"allow_http": url.startswith("http://")},
-            retry_config=retries,
-            **options,
-        )
-    except Exception as error:  # the library's own error has no module that can be imported before it is there
-        raise OdradekError(f"the bucket {settings.s3_bucket_name} cannot be used: {str(error).splitlines()[0]}") from error
+def _key_of(record: ConnectRecord) -> ConnectRecord:
+    """A record whose value is the key."""
+    return record.with_value(record.key, record.key_schema or inferred_schema(record.key))
+
+
+def _headers_of(record: ConnectRecord) -> ConnectRecord:
+    """A record whose value lists the headers, with their values as strings."""
+    headers = [
+        {"key": one.key, "value": one.value if one.value is None or isinstance(one.value, str) else json_text(one.value).strip('"')}
+        for one in record.headers
+    ]
+    return record.with_value(headers, _HEADERS)

@@ -1,0 +1,86 @@
+"""Creates the object store of the S3 sink, with its encryption and TLS options."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+from os import environ
+from pathlib import Path
+from typing import Any, Final
+
+from odradek.base.errors import Misuse, OdradekError, SettingError
+from odradek.connect.connectors.s3.settings import S3Settings
+from odradek.connect.connectors.tls import Tls
+from odradek.tables.object_stores import OBJECT_SCHEMES, object_store
+
+RETRY_TIMEOUT: Final = timedelta(minutes=1)
+_KMS_ALGORITHMS: Final = ("aws:kms", "aws:kms:dsse")
+
+
+def encryption_options(settings: S3Settings) -> dict[str, str]:
+    """The store's options for server-side encryption. Raises SettingError if the objects would not be encrypted as requested."""
+    algorithm, kms_key, customer_key = settings.s3_ssea_name.strip(), settings.s3_sse_kms_key_id, settings.s3_sse_customer_key
+    if not (algorithm or kms_key or customer_key):
+        return {}
+    if not _is_s3(settings):
+        raise SettingError(f"server-side encryption settings need an http(s) store.url or none, not {settings.store_url}")
+    if customer_key:
+        if kms_key or algorithm not in ("", "AES256"):
+            raise SettingError("s3.sse.customer.key needs s3.ssea.name=AES256 and excludes s3.sse.kms.key.id")
+        return {"aws_server_side_encryption": "sse-c", "aws_sse_customer_key_base64": str.__str__(customer_key)}
+    algorithm = algorithm or "aws:kms"
+    if algorithm not in (*_KMS_ALGORITHMS, *(() if kms_key else ("AES256",))):
+        raise SettingError("s3.ssea.name must be aws:kms or aws:kms:dsse, or AES256 without s3.sse.kms.key.id")
+    return {"aws_server_side_encryption": algorithm, **({"aws_sse_kms_key_id": kms_key} if kms_key else {})}
+
+
+def client_options(settings: S3Settings) -> dict[str, Any]:
+    """The store's HTTP options. Raises SettingError for TLS settings that the library cannot apply."""
+    is_plaintext = (settings.store_url or "").startswith("http://")
+    options: dict[str, Any] = {"allow_http": is_plaintext}
+    if not settings.has_tls_settings:
+        return options
+    tls = settings.tls_over(Tls(mode="disable" if is_plaintext else "verify-full"))
+    if not _is_s3(settings) or tls.certificate_file or tls.key_file:
+        raise SettingError("the S3 sink supports only tls.mode and tls.ca.file, and only for S3 and compatible stores")
+    tls.check_scheme(is_encrypted=not is_plaintext)
+    if not tls.verifies_certificate:
+        return options | {"allow_invalid_certificates": True}
+    tls.context()  # reports an unusable CA file
+    return options | ({} if tls.ca_file is None else {"root_certificate": Path(tls.ca_file).read_text()})
+
+
+def store_of(settings: S3Settings) -> Any:
+    """The store; it connects with the first request. Raises SettingError or OdradekError."""
+    try:
+        from obstore.store import LocalStore, S3Store
+    except ImportError as error:
+        raise Misuse("the S3 sink needs obstore: install Odradek's `tiered` extra") from error
+    url = settings.store_url or ""
+    given = {
+        "endpoint": url or None,
+        "access_key_id": settings.aws_access_key_id,
+        "secret_access_key": settings.aws_secret_access_key and str.__str__(settings.aws_secret_access_key),
+        **encryption_options(settings),
+    }
+    http: Any = client_options(settings)
+    if url.startswith("file://"):
+        return LocalStore(f"{url.removeprefix('file://')}/{settings.s3_bucket_name}", mkdir=True)
+    retries: Any = {"max_retries": settings.s3_part_retries, "retry_timeout": RETRY_TIMEOUT}
+    options: Any = {name: value for name, value in given.items() if value}
+    try:
+        if url in OBJECT_SCHEMES:
+            return object_store(f"{url}{settings.s3_bucket_name}", environ, retries)
+        return S3Store(
+            settings.s3_bucket_name,
+            region=settings.s3_region,
+            virtual_hosted_style_request=not settings.s3_path_style_access_enabled,
+            client_options=http,
+            retry_config=retries,
+            **options,
+        )
+    except Exception as error:  # the library's error class cannot be imported before the library is
+        raise OdradekError(f"the bucket {settings.s3_bucket_name} cannot be used: {str(error).splitlines()[0]}") from error
+
+
+def _is_s3(settings: S3Settings) -> bool:
+    return not settings.store_url or settings.store_url.startswith(("http://", "https://"))
