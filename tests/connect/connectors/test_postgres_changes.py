@@ -234,7 +234,9 @@ def test_no_record_of_a_key_change_is_skipped_when_the_task_stops_between_them(s
     assert rows_of(changes(server, "rekeyed", 1, after=second, slot_name="before_the_update"))[-1:] == [{"id": 2}]
 
 
-@pytest.mark.parametrize(("table", "pattern", "topic"), [("parted", "", "parted"), ("split", ".*", "split_low")])
+@pytest.mark.parametrize(
+    ("table", "pattern", "topic"), [("parted", "", "parted"), ("split", ".*", "split_low"), ("rooted", ".*", "rooted")]
+)
 def test_snapshot_and_changes_of_a_partition_share_a_topic(server, database, table, pattern, topic) -> None:
     run(
         database,
@@ -243,6 +245,9 @@ def test_snapshot_and_changes_of_a_partition_share_a_topic(server, database, tab
         f"INSERT INTO {table} VALUES (1, 'x')",
     )
     settings = {"table_include_list": f"public.{table}{pattern}", "column_exclude_list": f"public.{table}.secret"}
+    if table == "rooted":
+        run(database, "CREATE PUBLICATION rooted FOR TABLE rooted WITH (publish_via_partition_root = true)")
+        settings["publication_name"] = "rooted"
     first = changes(server, table, 1, **settings)
     run(database, f"INSERT INTO {table} VALUES (2, 'y')")
     records = first.records + changes(server, table, 1, after=first, **settings).records

@@ -96,6 +96,15 @@ class Replication:
         """See `Database.as_connect_error`."""
         return self._database.as_connect_error(error)
 
+    def publishes_via_root(self) -> bool:
+        """Whether an existing publication reports the changes of a partition as those of its partitioned table."""
+        return self._publication_has("pubviaroot")
+
+    def _publication_has(self, flag: str) -> bool:
+        # Older servers lack some of the columns.
+        text = "SELECT 1 FROM pg_publication p WHERE pubname = %s AND to_jsonb(p) ->> CAST(%s AS text) = 'true'"
+        return bool(self._run(text, self._settings.publication_name, flag))
+
     def prepare_publication(self, tables: Sequence[CapturedTable]) -> None:
         """Create the publication if it is missing, and check that it has the captured tables. Raises ConnectError."""
         level = self._run("SHOW wal_level")[0][0]
@@ -108,7 +117,7 @@ class Replication:
         missing = [
             one for one in tables if not all(any((table.schema, table.name) in published for table in lineage) for lineage in one.lineages)
         ]
-        if missing and mode == "filtered":
+        if missing and mode == "filtered" and not self._publication_has("puballtables"):
             self._run(f"ALTER PUBLICATION {quoted(name)} ADD TABLE {_table_list(missing)}")
         elif missing:
             names = ", ".join(str(one.table) for one in missing)

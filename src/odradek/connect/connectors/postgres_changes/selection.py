@@ -53,7 +53,7 @@ class Selection:
 
     def __init__(self, settings: ChangesSettings) -> None:
         """Raises InvalidSelection."""
-        self._prefers_root = settings.publish_via_partition_root
+        self.prefers_root = settings.publish_via_partition_root
         self._schemas = _compiled("schema.include.list", settings.schema_include_list or (".*",))
         self._excluded_schemas = _compiled("schema.exclude.list", settings.schema_exclude_list)
         self._tables = _compiled("table.include.list", settings.table_include_list or (".*",))
@@ -71,7 +71,7 @@ class Selection:
         if any(self._excluded_schemas.fullmatch(one.schema) or self._excluded_tables.fullmatch(str(one)) for one in lineage):
             return None
         included = [one for one in lineage if self._schemas.fullmatch(one.schema) and self._tables.fullmatch(str(one))]
-        return included[-1 if self._prefers_root else 0] if included else None
+        return included[-1 if self.prefers_root else 0] if included else None
 
     def is_in_snapshot(self, lineage: Sequence[Table]) -> bool:
         """Whether a snapshot reads a table that is captured."""

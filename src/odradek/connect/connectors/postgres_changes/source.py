@@ -113,6 +113,8 @@ class PostgresChanges(SourceConnector[ChangesSettings]):
     def _prepare(self, stored: SourceOffset) -> bool:
         """Returns whether the stored offset must be discarded."""
         settings, replication = self.settings, self._replication
+        # The snapshot must use the topics that the changes will go to.
+        self._tables.selection.prefers_root |= replication.publishes_via_root()
         replication.prepare_publication(self._tables.captured(replication.connection))
         if replication.has_slot():
             return False
