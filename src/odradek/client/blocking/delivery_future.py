@@ -16,7 +16,7 @@ _INITIALIZING: Final = threading.RLock()
 
 @final
 class DeliveryFuture(Future[RecordMetadata]):
-    """Created without `__init__`, which costs more than sending a record. The first use of a missing attribute initializes it.
+    """It skips `Future.__init__`, which costs more than sending a record. The first use of a missing attribute initializes it.
 
     An accepted record cannot be cancelled. Callbacks run in the client's thread, where they can send but must not wait.
     """
@@ -25,6 +25,8 @@ class DeliveryFuture(Future[RecordMetadata]):
 
     delivery: Delivery
     thread: LoopThread
+
+    __init__ = object.__init__
 
     def __getattr__(self, name: str) -> Any:
         with _INITIALIZING:

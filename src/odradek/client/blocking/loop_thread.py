@@ -101,7 +101,7 @@ class LoopThread:
         self._posted: deque[Callable[[], object]] = deque()
         self._is_drain_scheduled = False
         self._thread = threading.Thread(target=self._serve, name="odradek client", daemon=True)
-        watch_for_fork(self._on_fork)
+        watch_for_fork(self, LoopThread._on_fork)
         self._thread.start()
 
     @property

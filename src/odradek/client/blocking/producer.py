@@ -5,12 +5,13 @@ from __future__ import annotations
 import atexit
 from collections.abc import Iterable, Iterator, Mapping
 from concurrent.futures import Future
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from types import TracebackType
 from typing import Any, Final, Self, final
 
 from odradek.base.identifiers import TopicPartition
 from odradek.client.blocking.delivery_future import DeliveryFuture
+from odradek.client.blocking.direct_send import DirectSend
 from odradek.client.blocking.loop_thread import LoopThread
 from odradek.client.consumer.core.group_membership import GroupMembership
 from odradek.client.consumer.core.offsets import OffsetAndMetadata
@@ -18,11 +19,10 @@ from odradek.client.errors import BufferFull, ClientError
 from odradek.client.metrics.core.statistics import Statistics
 from odradek.client.producer import producer as asynchronous_producer
 from odradek.client.producer.core.record_parts import Headers
-from odradek.client.producer.delivery import Delivery, RecordMetadata
+from odradek.client.producer.delivery import RecordMetadata
 
 # How long the interpreter's exit waits for the records of a producer that was not closed.
 AT_EXIT_S: Final = 30.0
-_allocate: Final = object.__new__
 
 
 @final
@@ -36,6 +36,7 @@ class Producer:
     def __init__(self, *arguments: Any, **options: Any) -> None:
         self._producer = asynchronous_producer.Producer(*arguments, **options)
         self._thread = LoopThread()
+        self._send = DirectSend(self._producer, self._thread, DeliveryFuture).send
 
     def start(self) -> Self:
         """Start the producer, as `with` does. If the program exits without closing it, it is flushed for up to 30 seconds.
@@ -87,28 +88,17 @@ class Producer:
         >>> producer.send("drinks", "tea", key="anna").result().partition
         0
         """
-        # This repeats the fast path of the asyncio `send`, and fills the future in place: each Python call would add a tenth to the cost.
-        producer, thread = self._producer, self._thread
-        with thread.lock:
-            if producer._is_plain:
-                delivery = producer._placement.send(topic, key, value, partition, headers, timestamp_ms)
-            else:
-                delivery = producer._send_watched(topic, key, value, partition, headers, timestamp_ms)
-        if delivery is None:
-            delivery = self._send_when_free(topic, value, key=key, partition=partition, headers=headers, timestamp_ms=timestamp_ms)
-        future = _allocate(DeliveryFuture)
-        future.delivery = delivery
-        future.thread = thread
+        future: Future[RecordMetadata] | None = self._send(topic, key, value, partition, headers, timestamp_ms)
+        while future is None:
+            self._wait_for_buffer_space()
+            future = self._send(topic, key, value, partition, headers, timestamp_ms)
         return future
 
-    def _send_when_free(self, topic: str, value: Any, **options: Any) -> Delivery:
+    def _wait_for_buffer_space(self) -> None:
         try:
-            while True:
-                if self._thread.is_current:
-                    raise BufferFull("buffer.memory is full, and a callback cannot wait for buffer space: send from another thread")
-                self._thread.run(self._producer.wait_for_buffer_space())
-                with self._thread.lock, suppress(BufferFull):
-                    return self._producer.send(topic, value, **options)
+            if self._thread.is_current:
+                raise BufferFull("buffer.memory is full, and a callback cannot wait for buffer space: send from another thread")
+            self._thread.run(self._producer.wait_for_buffer_space())
         except ClientError as error:
             with self._thread.lock:
                 self._producer._fail_transaction(error)

@@ -142,7 +142,7 @@ class Producer(BulkSending, TransactionalSending):
         if self._is_open or self._is_closing:
             raise Misuse("a producer can be started only once: create a new one")
         await self._pool.__aenter__()
-        watch_for_fork(self._on_fork)
+        watch_for_fork(self, Producer._on_fork)
         self._loop = asyncio.get_running_loop()
         clock = self._loop.time
         self._failure_log = FailureLog()

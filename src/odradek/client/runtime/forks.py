@@ -4,24 +4,25 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable
-from typing import Final
-from weakref import WeakMethod
+from typing import Any, Final, TypeVar
+from weakref import WeakKeyDictionary
 
 FORKED: Final = "this client was created before the process forked and does not work in the child: create a new client after the fork"
 
 
-_callbacks: Final[set[WeakMethod[Callable[[], None]]]] = set()
+Client = TypeVar("Client")
+
+_callbacks: Final[WeakKeyDictionary[object, Callable[[Any], None]]] = WeakKeyDictionary()
 
 
-def watch_for_fork(method: Callable[[], None]) -> None:
-    """Call the bound `method` in every child that is forked while its object exists."""
-    _callbacks.add(WeakMethod(method, _callbacks.discard))
+def watch_for_fork(client: Client, on_fork: Callable[[Client], None]) -> None:
+    """Call `on_fork(client)` in every child that is forked while `client` exists."""
+    _callbacks[client] = on_fork
 
 
 def _notify() -> None:
-    for reference in list(_callbacks):
-        if (method := reference()) is not None:
-            method()
+    for client, on_fork in list(_callbacks.items()):
+        on_fork(client)
 
 
 if hasattr(os, "register_at_fork"):
