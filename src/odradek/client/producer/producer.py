@@ -238,6 +238,8 @@ class Producer(BulkSending, TransactionalSending):
             return
         self._is_closing = True
         self._is_plain = False
+        if self._identity.is_left_open:
+            log.warning("the producer was closed with an open transaction, which is aborted")
         try:
             with suppress(TimeoutError):
                 async with asyncio.timeout(timeout_s):
@@ -249,8 +251,6 @@ class Producer(BulkSending, TransactionalSending):
     async def _abort_unfinished_transaction(self) -> None:
         """Otherwise `read_committed` consumers would have to wait for `transaction.timeout.ms`."""
         if self._identity.is_in_transaction and self._tasks.failure is None:
-            if self._identity.could_commit:
-                log.warning("the producer was closed with an open transaction, which is aborted")
             with suppress(ClientError, TimeoutError, Misuse):
                 async with asyncio.timeout(CLEANUP_S):
                     await self._abort()

@@ -134,9 +134,9 @@ class ProducerIdentity:
         return self._state is _State.FAILED
 
     @property
-    def could_commit(self) -> bool:
-        """Whether a transaction is open, has no error, and is not ending."""
-        return self._state is _State.OPEN and not self._ending and self._fenced is None and self._accumulator.transaction_error is None
+    def is_left_open(self) -> bool:
+        """Whether there is a transaction that this producer could end, and no call is ending it."""
+        return self.is_in_transaction and not self._ending and self._fenced is None
 
     def check_may_send(self) -> None:
         """Raise Misuse if a transactional producer has no open transaction, and the error of a transaction that has failed."""
