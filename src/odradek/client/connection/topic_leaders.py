@@ -25,7 +25,8 @@ class TopicLeaders:
     ) -> None:
         """A topic that is not looked up for `idle_ms_max` is forgotten, so that a refresh does not recreate it after its deletion."""
         self._idle_s_max = None if idle_ms_max is None else idle_ms_max / 1_000
-        self._clock = asyncio.get_running_loop().time
+        # Only idle topics need a clock. It is bound here, because the blocking producer calls `topic` from threads without a loop.
+        self._clock: Callable[[], float] = (lambda: 0.0) if idle_ms_max is None else asyncio.get_running_loop().time
         self._used_s: dict[str, float] = {}
         # Whether all topics of the cluster are followed, as an expression needs it.
         self.follows_all = False
