@@ -19,6 +19,11 @@ from odradek.protocol.messages.elect_leaders import ElectLeadersRequest, ElectLe
 ELECTION_BY_CODE = {0: Election.PREFERRED, 1: Election.UNCLEAN}
 
 
+def is_unclean(request: ElectLeadersRequest) -> bool:
+    """Whether `request` asks for an unclean election."""
+    return ELECTION_BY_CODE.get(request.election_type) is Election.UNCLEAN
+
+
 def decide_elect_leaders(
     image: MetadataImage, leadership: Leadership, recovery: UncleanRecovery, request: ElectLeadersRequest
 ) -> Decision[MetadataRecord, ElectLeadersResponse]:

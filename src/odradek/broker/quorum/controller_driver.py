@@ -36,11 +36,9 @@ from odradek.broker.quorum.raft_peers import respond
 from odradek.broker.quorum.snapshot_writer import SnapshotWriter
 from odradek.broker.quorum.staged_decision import StagedDecision
 from odradek.broker.quorum.stored_quorum import snapshot_to_load
-from odradek.controller import features
+from odradek.controller import elections, features
 from odradek.controller.brokers import look_interval_ms
 from odradek.controller.controller import Controller, MetadataUpdate, Situation
-from odradek.controller.elections import ELECTION_BY_CODE
-from odradek.controller.partition_change import Election
 from odradek.metadata.delta import MetadataDelta
 from odradek.metadata.record_codec import MetadataRecord, decode_metadata_records, encode_metadata_records
 from odradek.protocol import api_keys
@@ -78,7 +76,7 @@ class ControllerTimes:
 def _is_unclean_election(message: Message) -> bool:
     if message.API_KEY != api_keys.ELECT_LEADERS:
         return False
-    return ELECTION_BY_CODE.get(cast("ElectLeadersRequest", message).election_type) is Election.UNCLEAN
+    return elections.is_unclean(cast("ElectLeadersRequest", message))
 
 
 class ControllerDriver:
