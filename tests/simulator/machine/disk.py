@@ -90,7 +90,6 @@ class SimulatedDisk:
         volume.locked.clear()
         if kind is CrashKind.POWER:
             volume.root = volume.root.after_power_cut(rng)
-            volume.boots_count += 1
         _recount(volume, volume.root)
 
     def watch_replaced(self, on_replaced: Callable[[str, bytes], None]) -> None:
@@ -115,7 +114,6 @@ class SimulatedDisk:
         made._volume.root = volume.root.copy({})
         made._volume.operations_count = volume.operations_count
         made._volume.changes_count = volume.changes_count
-        made._volume.boots_count = volume.boots_count
         _recount(made._volume, made._volume.root)
         return made
 
