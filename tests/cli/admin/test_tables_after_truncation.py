@@ -17,6 +17,7 @@ pytest.importorskip("sqlalchemy")
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import TopicPartition
+from odradek.cli.problems import ExitCode
 from odradek.client.admin.admin_client import connected
 from odradek.client.connection.broker_connection import ClientIdentity
 from odradek.client.connection.core.address import parse_addresses
@@ -24,6 +25,7 @@ from odradek.client.consumer.partition_reader import PartitionReader
 from odradek.iceberg import topic_writer
 from odradek.iceberg.topic_writer import TopicKeeping, TruncatedWhileReading
 from odradek.storage.files.filesystem import RealFileSystem
+from tests.cli.conftest import Shell
 from tests.support.cluster_work import ClusterWork
 from tests.support.node_in_process import NodeInProcess
 from tests.support.raw_produce import batch_of, produce
@@ -95,3 +97,16 @@ def test_nothing_is_committed_if_the_log_is_truncated_after_the_validation(tmp_p
             catch_up(node, table)
 
     assert ids(table) == list(range(10))
+
+
+def test_export_does_not_resume_past_reused_offsets(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    def export(node):
+        return Shell(node.port, capsys)("topic", "export", TOPIC, "--to", str(tmp_path / "export"), "--resume")
+
+    lose_tail_after(export, tmp_path)
+    with running(tmp_path) as node:
+        write(node, range(100, 108))
+        result = export(node)
+
+    assert result.code != ExitCode.DONE
+    assert "orders-0 was truncated to offset 5 after it was exported up to 10" in result.err
