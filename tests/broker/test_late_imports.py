@@ -24,6 +24,8 @@ AT_THE_START = {
     "cryptography.hazmat.primitives.serialization",
     "gssapi",
     "gssapi.exceptions",
+    "importlib.metadata",
+    "shlex",
     "joserfc",
     "joserfc.errors",
     "joserfc.jwk",
