@@ -23,6 +23,7 @@ from tests.simulator.clients.program_members import GroupReader, ProgramCopier
 from tests.simulator.clients.program_writers import PlainWriter, TransactionWriter
 from tests.simulator.clients.programs import Machine
 from tests.simulator.clients.transactional_readers import LATEST, TransactionalReader
+from tests.simulator.clients.unruly_members import UnrulyReader
 from tests.simulator.cluster_coordinators import SETTINGS
 from tests.simulator.cluster_faults import ClusterFaults
 from tests.simulator.cluster_scene import ClusterScene
@@ -43,14 +44,22 @@ def simulate_client(seed: int, plan: ClusterPlan | None = None, *, lines_max: in
     return _Run(seed, plan or ClusterPlan(), lines_max).outcome()
 
 
+def simulate_application(seed: int, plan: ClusterPlan | None = None, *, lines_max: int | None = LINES_KEPT_DEFAULT) -> Outcome:
+    """Like `simulate_client`, but the group's members are applications that misbehave, with the asyncio or the blocking consumer."""
+    return _Run(seed, plan or ClusterPlan(), lines_max, is_unruly=True).outcome()
+
+
 class ProgramsAtWork(CoordinatedWork):
     """The work that others do with clients of the simulator is done with the real one."""
 
-    def __init__(self, scene: ClusterScene) -> None:
+    def __init__(self, scene: ClusterScene, *, is_unruly: bool = False) -> None:
         super().__init__(scene, replicas_count=REPLICAS_COUNT)
         self._cluster = scene
         # One of the two groups as a rule, which costs half as much.
         self._groups = scene.rng_for("groups").choice(((COPIERS,), (COPIERS,), (WATCHERS,), (WATCHERS,), (COPIERS, WATCHERS)))
+        if is_unruly:
+            self._groups = (WATCHERS,)
+        self._member_kind = UnrulyReader if is_unruly else GroupReader
         self._handed_out = HandedOut(WATCHERS)
         self._machine = Machine(scene, "administrator")
         self._reader = TransactionalReader(scene, "keeper/ends", Isolation.READ_COMMITTED, self.client)
@@ -72,7 +81,7 @@ class ProgramsAtWork(CoordinatedWork):
         if WATCHERS in self._groups:
             protocols = rng.choice(kinds)
             for name in ("member-1", "member-2", "member-3"):
-                people[name] = GroupReader(scene, name, WATCHERS, BOTH, protocols, self._handed_out).run
+                people[name] = self._member_kind(scene, name, WATCHERS, BOTH, protocols, self._handed_out).run
         return people
 
     async def create_topics(self) -> None:
@@ -147,13 +156,13 @@ class ProgramsAtWork(CoordinatedWork):
 
 
 class _Run:
-    def __init__(self, seed: int, plan: ClusterPlan, lines_max: int | None) -> None:
+    def __init__(self, seed: int, plan: ClusterPlan, lines_max: int | None, *, is_unruly: bool = False) -> None:
         self._plan = plan
         self._world = world = World(seed, lines_max=lines_max)
         rng = world.rng_for("settings")
         settings = drawn_cluster_settings(rng) | coordinator_settings(rng) | SETTINGS | dict(plan.settings)
         self._scene = cluster_scene(world, plan, settings)
-        self._work = ProgramsAtWork(self._scene)
+        self._work = ProgramsAtWork(self._scene, is_unruly=is_unruly)
 
     def outcome(self) -> Outcome:
         return run_scenario(self._world, self._scenario(), self._scene)

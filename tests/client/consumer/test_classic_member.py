@@ -11,7 +11,10 @@ import pytest
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import TopicPartition
-from odradek.client.consumer.classic_member import ASSIGNMENT_VERSION, ClassicMember, MemberSettings
+from odradek.client.consumer.classic_member import ClassicMember
+from odradek.client.consumer.core.assignors import BuiltInAssignor
+from odradek.client.consumer.core.classic_protocol import ASSIGNMENT_VERSION
+from odradek.client.consumer.group_member import MemberSettings
 from odradek.coordinator.group.classic.consumer_metadata import encode_assignment
 from odradek.protocol.internal_records.consumer_protocol import ConsumerProtocolAssignment, ConsumerProtocolAssignmentTopicPartition
 from odradek.protocol.message import Message
@@ -20,7 +23,7 @@ from odradek.protocol.messages.join_group import JoinGroupRequest, JoinGroupResp
 from odradek.protocol.messages.sync_group import SyncGroupRequest, SyncGroupResponse
 from tests.client.consumer.test_consumer_member import Rebalancing
 
-SETTINGS = MemberSettings(strategies=["range"], session_timeout_ms=6_000, rebalance_timeout_ms=15_000, heartbeat_ms=1)
+SETTINGS = MemberSettings(assignors=[BuiltInAssignor("range")], session_timeout_ms=6_000, rebalance_timeout_ms=15_000, heartbeat_ms=1)
 GIVEN = TopicPartition("orders", 0)
 
 
@@ -50,7 +53,7 @@ class Coordinator:
 def test_member_stays_by_heartbeats_when_its_user_has_not_asked_since_it_joined(code: ErrorCode, owned: set[TopicPartition]) -> None:
     async def scenario() -> frozenset[TopicPartition]:
         coordinator: Any = Coordinator(code)
-        member = ClassicMember(coordinator, SETTINGS, Rebalancing(), lambda: {"orders": 1})
+        member = ClassicMember(coordinator, SETTINGS, Rebalancing(), coordinator)
         member.subscribe(frozenset({"orders"}))
         await member.settle()
         staying = asyncio.create_task(member.run(lambda: True))

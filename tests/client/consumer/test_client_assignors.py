@@ -10,7 +10,8 @@ import pytest
 from odradek.base.errors import Misuse
 from odradek.base.identifiers import TopicPartition
 from odradek.client.consumer.consumer import Consumer
-from odradek.client.consumer.core.assignors import Subscriber, assign, strategy_named
+from odradek.client.consumer.core.assignors import assign, strategy_named
+from odradek.client.consumer.core.partition_assignor import Subscriber
 from odradek.testing import Kafka
 
 TWO_TOPICS = {"t0": 3, "t1": 3}

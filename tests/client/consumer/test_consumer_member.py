@@ -12,8 +12,10 @@ import pytest
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import TopicPartition, Uuid
-from odradek.client.consumer.classic_member import ClassicMember, MemberSettings
+from odradek.client.consumer.classic_member import ClassicMember
 from odradek.client.consumer.consumer_member import ConsumerMember
+from odradek.client.consumer.core.assignors import BuiltInAssignor
+from odradek.client.consumer.group_member import MemberSettings
 from odradek.client.errors import DeadlinePassed
 from odradek.protocol.messages.consumer_group_heartbeat import (
     Assignment,
@@ -23,7 +25,7 @@ from odradek.protocol.messages.consumer_group_heartbeat import (
 )
 
 TOPIC_ID = Uuid(b"orders with an id")
-SETTINGS = MemberSettings(strategies=["range"], session_timeout_ms=6_000, rebalance_timeout_ms=15_000, heartbeat_ms=500)
+SETTINGS = MemberSettings(assignors=[BuiltInAssignor("range")], session_timeout_ms=6_000, rebalance_timeout_ms=15_000, heartbeat_ms=500)
 
 
 class Coordinator:

@@ -12,7 +12,7 @@ from odradek.base.errors import CorruptRecords
 from odradek.base.identifiers import TopicPartition
 from odradek.client.consumer.core.fetched_part import FetchedPart
 from odradek.client.consumer.core.positions import Positions
-from odradek.client.consumer.record_delivery import HandingOut
+from odradek.client.consumer.record_delivery import RecordDelivery
 from odradek.client.metrics.core.statistics import Counters
 from odradek.records.builder import encode_batch
 from odradek.records.record import Record
@@ -30,10 +30,14 @@ def test_records_before_a_damaged_batch_are_handed_out_when_it_is_of_the_same_or
         positions[partition].seek(0)
         data = encode_batch([Record(timestamp=1, value=partition.topic.encode())]) + (bytes(damaged) if partition == with_damage else b"")
         positions[partition].add(FetchedPart(partition, data, 0, (), is_checked=True), leader_epoch=0)
-    out = HandingOut(positions, cast(Any, SimpleNamespace(counters=Counters(), wake=lambda: None)), None, None)
+    out = RecordDelivery(
+        positions, cast(Any, SimpleNamespace(counters=Counters(), wake=lambda: None, on_consumed=id)), None, None, read_ahead_max=9
+    )
 
     async def handed_out() -> list[bytes]:
-        return [record.value for record in await out.records(100)]
+        await out.fill(100)
+        out.window.index = out.window.end
+        return [record.value for record in out.window.records]
 
     assert asyncio.run(handed_out()) == [b"orders", b"returns"]
     for _ in range(2):

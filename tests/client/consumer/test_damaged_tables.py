@@ -14,7 +14,7 @@ from odradek.base.identifiers import TopicPartition
 from odradek.client.consumer.consumer import Consumer
 from odradek.client.consumer.core.fetched_part import FetchedPart
 from odradek.client.consumer.core.positions import Positions
-from odradek.client.consumer.record_delivery import HandingOut
+from odradek.client.consumer.record_delivery import RecordDelivery
 from odradek.client.metrics.core.statistics import Counters
 from odradek.records.builder import encode_batch
 from odradek.records.record import Record
@@ -31,7 +31,9 @@ def test_tables_before_a_damaged_batch_count_and_every_later_call_tells_of_it() 
     damaged[-2] ^= 1
     for offset, data in enumerate([encode_batch([Record(timestamp=1, value=b"tea")]), bytes(damaged)]):
         state.add(FetchedPart(ORDERS, data, offset, (), is_checked=True), leader_epoch=0)
-    out = HandingOut(positions, cast(Any, SimpleNamespace(counters=Counters(), wake=lambda: None)), None, None)
+    out = RecordDelivery(
+        positions, cast(Any, SimpleNamespace(counters=Counters(), wake=lambda: None, on_consumed=id)), None, None, read_ahead_max=9
+    )
 
     assert [table.column("value").to_pylist() for table in out.tables()] == [[b"tea"]]
     for _ in range(2):
@@ -44,5 +46,5 @@ def test_table_needs_a_library_and_says_how_to_get_it(monkeypatch: pytest.Monkey
     monkeypatch.delitem(sys.modules, "odradek.client.consumer.arrow_batches", raising=False)
     monkeypatch.setitem(sys.modules, "pyarrow", None)
 
-    with pytest.raises(Misuse, match=r"pip install 'odradek\[tables\]'"):
+    with pytest.raises(Misuse, match="install the extra `tables`"):
         asyncio.run(Consumer("127.0.0.1:1").get_table())

@@ -36,6 +36,9 @@ def test_fetcher_goes_on_when_a_partition_goes_before_its_fetch_begins() -> None
             def leader_epoch(self, partition: TopicPartition) -> int:
                 return -1
 
+            def topic(self, name: str) -> None:
+                """No topic ids here."""
+
             def doubt(self, topics: Iterable[str]) -> None:
                 """Nothing to look up here."""
 
@@ -56,6 +59,7 @@ def test_fetcher_goes_on_when_a_partition_goes_before_its_fetch_begins() -> None
             is_checked=False,
             on_out_of_range=lambda partition: None,
             on_truncated=lambda partition, truncation: None,
+            on_recreated=lambda partition: None,
             now_ms=lambda: 0,
         )
         running = asyncio.create_task(fetcher.run())
@@ -83,19 +87,23 @@ def test_replica_that_the_leader_recommends_is_read_until_its_time_is_over() -> 
     fetcher = Fetcher(
         positions,
         cast(Any, None),
-        cast(Any, SimpleNamespace(by_leader=lambda partitions: {1: list(partitions)}, leader_epoch=lambda partition: 1)),
+        cast(
+            Any,
+            SimpleNamespace(by_leader=lambda partitions: {1: list(partitions)}, leader_epoch=lambda partition: 1, topic=lambda name: None),
+        ),
         FetchSettings(wait_ms=0, bytes_min=1, bytes_max=1, partition_bytes_max=1, is_committed_only=False, rack="left"),
         replica_age_ms_max=1_000,
         is_checked=False,
         on_out_of_range=lambda partition: None,
         on_truncated=lambda partition, truncation: None,
+        on_recreated=lambda partition: None,
         now_ms=lambda: now_ms[0],
     )
     recommended = PartitionData(partition_index=0, preferred_read_replica=2)
 
     assert fetcher._wanted() == {1: [ORDERS]}
     assert fetcher._take(
-        FetchResponse(responses=[FetchableTopicResponse(topic="orders", partitions=[recommended])]), {ORDERS: 5}, {ORDERS: 1}
+        FetchResponse(responses=[FetchableTopicResponse(topic="orders", partitions=[recommended])]), 1, {ORDERS: 5}, {ORDERS: 1}, {}
     )
     assert fetcher._wanted() == {2: [ORDERS]}
     now_ms[0] = 1_000

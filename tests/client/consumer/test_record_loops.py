@@ -35,6 +35,12 @@ def random_records(rng: random.Random) -> list[Record]:
     ]
 
 
+def take(part: FetchedPart, count_max: int) -> list[ConsumerRecord]:
+    records = part.peek(count_max)
+    part.advance(len(records))
+    return records
+
+
 def as_handed_out(records: list[Record]) -> list[ConsumerRecord]:
     return [ConsumerRecord(*PLACE, one.offset, one.timestamp, one.key, one.value, one.headers) for one in records]
 
@@ -42,7 +48,7 @@ def as_handed_out(records: list[Record]) -> list[ConsumerRecord]:
 def taken(part: FetchedPart, count_max: int) -> list[ConsumerRecord]:
     found: list[ConsumerRecord] = []
     while not part.is_empty:
-        found += part.take(count_max)
+        found += take(part, count_max)
     return found
 
 
@@ -77,7 +83,7 @@ def test_malformed_record_is_refused_when_its_batch_is_opened() -> None:
     data[61] += 2
 
     with pytest.raises(CorruptRecords):
-        FetchedPart(PLACE, bytes(data), 0, (), is_checked=False).take(1)
+        FetchedPart(PLACE, bytes(data), 0, (), is_checked=False).peek(1)
 
 
 def test_record_that_cannot_be_written_leaves_its_batch_as_it_was() -> None:
@@ -106,7 +112,7 @@ def test_values_alone_are_those_of_the_records_that_are_left(seed: int) -> None:
     data = encode_batch(records, base_offset=70, compression=rng.choice([Codec.NONE, Codec.LZ4]))
     more = encode_batch([Record(0, NOW, None, b"more")], base_offset=70 + len(records))
     part = FetchedPart(PLACE, data + more, 70, (), is_checked=True)
-    before = [record.value for record in part.take(rng.randrange(1, 200))]
+    before = [record.value for record in take(part, rng.randrange(1, 200))]
 
     assert before + part.take_values() == [*(record.value for record in records), b"more"]
     assert (part.is_empty, part.next_offset) == (True, part.end_offset)
@@ -145,8 +151,8 @@ def test_batches_that_are_copied_one_by_one_give_the_same(seed: int) -> None:
     assert viewed.next_offset == whole.next_offset == offset
 
     whole, viewed = parts()
-    begun = viewed.take(3)
-    assert begun == whole.take(3)
+    begun = take(viewed, 3)
+    assert begun == take(whole, 3)
     pieces: list[bytes] = []
     values = whole.take_values()
     assert viewed.take_lines(pieces) == len(values)

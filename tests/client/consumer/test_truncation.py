@@ -12,7 +12,7 @@ from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import TopicPartition
 from odradek.client.consumer.consumer import Consumer
 from odradek.client.consumer.core.fetched_part import FetchedPart
-from odradek.client.consumer.core.positions import PartitionState
+from odradek.client.consumer.core.positions import Positions
 from odradek.client.consumer.core.truncation import Doubt, settle
 from odradek.client.consumer.position_finder import RecordsLost
 from odradek.protocol.api_keys import OFFSET_FOR_LEADER_EPOCH
@@ -151,7 +151,7 @@ def test_user_hears_which_records_are_lost_when_nobody_has_said_where_to_go_on()
             assert await read(consumer, 3) == ["a", "b", "c"]
             log.elect(1, "x", "y", "z")
             for _ in range(2):
-                with pytest.raises(RecordsLost, match=r"orders-0 was read up to offset 3, .* from 1 on") as lost:
+                with pytest.raises(RecordsLost, match=r"orders-0 was read up to offset 3, .* from offset 1 on") as lost:
                     await read(consumer, 1)
             consumer.seek(lost.value.partition, lost.value.offset)
             assert await read(consumer, 3) == ["x", "y", "z"]
@@ -160,11 +160,14 @@ def test_user_hears_which_records_are_lost_when_nobody_has_said_where_to_go_on()
 
 
 def test_lost_records_that_nobody_has_seen_come_anew_without_a_word() -> None:
-    state = PartitionState()
+    positions = Positions()
+    positions.assign([ORDERS])
+    state = positions[ORDERS]
     state.seek(0)
     batches = [encode_batch([Record(timestamp=1, value=b"v")], base_offset=offset, leader_epoch=5) for offset in range(3)]
     state.add(FetchedPart(ORDERS, b"".join(batches), 0, (), is_checked=True), leader_epoch=5)
-    state.parts[0].take(1)
+    state.parts[0].peek(1)
+    state.parts[0].advance(1)
     state.took(state.parts[0])
     assert Doubt.about(state, 5) is None
     fetched, handed_out = Doubt(3, 5, leader_epoch=6), Doubt(1, 5, leader_epoch=6)

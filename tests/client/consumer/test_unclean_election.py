@@ -53,7 +53,7 @@ def test_consumers_notice_that_records_are_lost_when_the_replica_without_them_ha
                 await asyncio.to_thread(cluster.nodes[follower].start)
                 await write(cluster.bootstrap, "x", "y", "z")
                 assert await read(going_on, 3) == ["x", "y", "z"]
-                with pytest.raises(RecordsLost, match=r"orders-0 was read up to offset 3, .* from 1 on") as lost:
+                with pytest.raises(RecordsLost, match=r"orders-0 was read up to offset 3, .* from offset 1 on") as lost:
                     await read(asking, 1)
                 asking.seek(lost.value.partition, lost.value.offset)
                 assert await read(asking, 3) == ["x", "y", "z"]

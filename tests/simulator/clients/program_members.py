@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from functools import partial
+from typing import Any
 
 from odradek.base.identifiers import TopicPartition
 from odradek.client.consumer.consumer import Consumer
@@ -33,7 +34,7 @@ from tests.simulator.record_scene import back_off
 STRATEGIES = ("range", "roundrobin", "cooperative-sticky", "range,cooperative-sticky")
 
 
-class _Member:
+class Member:
     """Comes and goes, and at times dies, until the scene is done. `work` is what it does between two calls for records."""
 
     def __init__(self, scene: ClusterScene, name: str, group: str, topics: tuple[str, ...], protocols: tuple[GroupProtocol, ...]) -> None:
@@ -58,7 +59,7 @@ class _Member:
     async def _live(self) -> None:
         raise NotImplementedError
 
-    def _consumer(self, isolation: Isolation, *, is_committing: bool) -> Consumer:
+    def _consumer(self, isolation: Isolation, *, is_committing: bool, kind: Callable[..., Any] = Consumer) -> Consumer:
         rng = self._machine.rng
         settings = {
             "group.id": self._group,
@@ -77,7 +78,7 @@ class _Member:
                 "heartbeat.interval.ms": rng.choice((300, 1_500)),
                 "partition.assignment.strategy": strategies,
             }
-        return self._machine.consumer(settings)
+        return self._machine.consumer(settings, kind)
 
     async def _subscribe(self, consumer: Consumer) -> None:
         await consumer.subscribe(self._topics, on_assigned=self._on_assigned, on_revoked=self._on_revoked)
@@ -101,7 +102,7 @@ class _Member:
             self._ledger.gave_up(self.name, partition)
 
 
-class GroupReader(_Member):
+class GroupReader(Member):
     """Reads what it is given. That it has read it is committed by the client, or by itself."""
 
     def __init__(
@@ -135,7 +136,7 @@ class GroupReader(_Member):
                 await asyncio.sleep(rng.choice((0, 0, 0.02, 0.3)))
 
 
-class ProgramCopier(_Member):
+class ProgramCopier(Member):
     """Copies as the manual says, with the offsets in the same transaction."""
 
     def __init__(self, scene: ClusterScene, name: str, group: str, source: str, target: str, protocols: tuple[GroupProtocol, ...]) -> None:

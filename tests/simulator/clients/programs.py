@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import random
-from collections.abc import Coroutine, Mapping
+from collections.abc import Callable, Coroutine, Mapping
 from typing import Final
 
 from odradek.client.admin.admin import Admin
@@ -91,10 +91,10 @@ class Machine:
         given = {"max.block.ms": PATIENCE_MS, **self._drawn(PRODUCER_CHOICES), **(settings or {})}
         return Producer(self._bootstrap, given, connector=self._connector, rng=self._new_rng(), time_ns=self._time_ns)
 
-    def consumer(self, settings: Mapping[str, object] | None = None) -> Consumer:
+    def consumer(self, settings: Mapping[str, object] | None = None, kind: Callable[..., Consumer] = Consumer) -> Consumer:
         """As `Consumer`, likewise."""
         given = {"default.api.timeout.ms": PATIENCE_MS, **self._drawn(CONSUMER_CHOICES), **(settings or {})}
-        return Consumer(self._bootstrap, given, connector=self._connector, rng=self._new_rng(), time_ns=self._time_ns)
+        return kind(self._bootstrap, given, connector=self._connector, rng=self._new_rng(), time_ns=self._time_ns)
 
     def admin(self) -> Admin:
         """As `Admin`."""

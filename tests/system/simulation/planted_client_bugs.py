@@ -7,7 +7,8 @@ from contextlib import contextmanager
 from unittest.mock import patch
 
 from odradek.base.identifiers import TopicPartition
-from odradek.client.consumer.consumer import Consumer
+from odradek.client.consumer.core.offsets import OffsetAndMetadata
+from odradek.client.consumer.core.positions import Positions
 from odradek.client.errors import ClientError
 from odradek.client.producer.core.accumulator import Accumulator
 from odradek.client.producer.core.pending_batch import PendingBatch
@@ -47,13 +48,11 @@ def batches_are_numbered_anew_when_they_are_tried_again() -> Iterator[None]:
 @contextmanager
 def offsets_are_committed_before_records_are_handed_out() -> Iterator[None]:
     """What was fetched counts as read: whoever takes the partition over goes on behind it."""
-    commit = Consumer.commit
 
-    async def commit_what_was_fetched(consumer: Consumer, offsets: Mapping[TopicPartition, int] | None = None) -> None:
-        fetched = {partition: state.fetch_offset for partition, state in consumer._positions.items() if state.position is not None}
-        await commit(consumer, fetched if offsets is None else offsets)
+    def fetched(positions: Positions) -> dict[TopicPartition, OffsetAndMetadata]:
+        return {partition: OffsetAndMetadata(state.fetch_offset) for partition, state in positions.items() if state.has_position}
 
-    with patch.object(Consumer, "commit", commit_what_was_fetched):
+    with patch.object(Positions, "offsets", fetched):
         yield
 
 

@@ -1,30 +1,40 @@
-"""The consumer for programs without an event loop."""
+"""The consumer for programs without an event loop. It wraps the asyncio consumer, whose event loop runs in a background thread.
+
+The application's thread takes records directly from a `RecordWindow`, so it switches threads once per window and not once per record.
+The event loop only fills the window and never moves a position itself, so Ctrl-C cannot lose a record.
+"""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable, Iterator, Mapping
-from contextlib import AbstractContextManager
+import time
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
+from contextlib import AbstractContextManager, suppress
+from functools import partial
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Final, Self, final
+from typing import TYPE_CHECKING, Any, Self, TypeVar, final
 
+from odradek.base.errors import Misuse
 from odradek.base.identifiers import TopicPartition
+from odradek.client.blocking.call_bridge import CallBridge
 from odradek.client.blocking.loop_thread import LoopThread
-from odradek.client.consumer import consumer as asynchronous_consumer
+from odradek.client.consumer import consumer as asynchronous
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.client.consumer.core.group_membership import GroupMembership
+from odradek.client.consumer.core.offsets import OffsetAndMetadata
+from odradek.client.consumer.core.subscription import OnPartitions
+from odradek.client.consumer.errors import ConsumerClosed
 from odradek.client.metrics.core.statistics import Statistics
 
 if TYPE_CHECKING:
     import pyarrow as pa
 
-# How long `for record in consumer` waits before it looks whether somebody has pressed Ctrl-C.
-LOOK_S: Final = 0.5
+Result = TypeVar("Result")
 
 
 @final
 class Consumer:
-    """As `odradek.client.consumer.consumer.Consumer`, with the same arguments. One thread at a time may use it.
+    """The asyncio `Consumer` without `await`, with the same arguments. One thread polls; any thread may call the other methods.
 
     >>> with Consumer("127.0.0.1:9092", {"group.id": "shipping", "auto.offset.reset": "earliest"}) as consumer:
     ...     consumer.subscribe("orders")
@@ -32,44 +42,200 @@ class Consumer:
     """
 
     def __init__(self, *arguments: Any, **options: Any) -> None:
-        self._consumer = asynchronous_consumer.Consumer(*arguments, **options)
-        self._thread = LoopThread()
+        self._consumer = asynchronous.Consumer(*arguments, **options)
+        self._delivery = self._consumer._delivery
+        self._bridge: CallBridge | None = None
+        # The thread, until it is stopped. A list, because `pop` lets only one of several closing threads have it.
+        self._threads: list[LoopThread] = []
+        # The clock of the event loop.
+        self._clock: Callable[[], float] = time.monotonic
 
-    def __enter__(self) -> Self:
-        self._thread.run(self._consumer.start())
+    # Starting and closing
+
+    def start(self) -> Self:
+        """Start the consumer, as `with` does. The cluster does not have to be up yet.
+
+        >>> consumer = Consumer("127.0.0.1:9092").start()
+        >>> consumer.close()
+        """
+        if self._bridge is None:
+            self._threads.append(LoopThread())
+            self._bridge = CallBridge(self._threads[0].loop)
+        self._run(self._consumer.start)
         return self
 
+    def close(self, *, is_for_good: bool = False, timeout_s: float = asynchronous.CLOSE_TIMEOUT_S) -> None:
+        """Auto-commit, call `on_revoked`, and leave the group. A poll that is waiting in another thread raises ConsumerClosed.
+
+        >>> consumer.close()
+        """
+        self._close(partial(self._consumer.close, is_for_good=is_for_good, timeout_s=timeout_s))
+
+    def __enter__(self) -> Self:
+        return self.start()
+
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
+        self._close(partial(self._consumer.__aexit__, kind, error, trace))
+
+    def _close(self, close: Callable[[], Awaitable[None]]) -> None:
+        bridge = self._bridge
+        if bridge is None:
+            return
+        if bridge.is_in_callback:
+            # The poll that runs the callback finishes closing.
+            bridge.run(close)
+            return
         try:
-            self._thread.run(self._consumer.close())
+            bridge.run(close, runs_callbacks=True)
+        except ConsumerClosed:
+            # Another thread has closed the consumer.
+            return
+        except KeyboardInterrupt:
+            # The interruption has cancelled the requests. This waits for the connections to close.
+            self._release(bridge)
+            raise
         finally:
-            self._thread.close()
+            if self._consumer._is_closed:
+                self._stop_thread(bridge)
+
+    def _release(self, bridge: CallBridge) -> None:
+        with suppress(ConsumerClosed):
+            bridge.run(self._consumer._abort)
+
+    def _stop_thread(self, bridge: CallBridge) -> None:
+        try:
+            thread = self._threads.pop()
+        except IndexError:
+            return
+        try:
+            thread.close()
+        finally:
+            bridge.close()
+
+    # Polling. `core.record_window` explains why these methods take records inline.
+
+    def get(self, *, timeout_s: float | None = None) -> ConsumerRecord | None:
+        """The next record, or None after `timeout_s`.
+
+        >>> consumer.get(timeout_s=10).value
+        b'tea'
+        """
+        window = self._delivery.window
+        if self._clock() >= window.fresh_until_s or window.index >= window.end:
+            while True:
+                if not self._poll(partial(self._consumer._poll, 1, timeout_s)):
+                    return None
+                window = self._delivery.window
+                if window.index < window.end:
+                    break
+        index = window.confirmed = window.index
+        window.index = index + 1
+        return window.records[index]
 
     def __iter__(self) -> Iterator[ConsumerRecord]:
-        """Every record, for ever."""
+        """Every record, until the consumer is closed. Each step is a `get`, so the loop can be left at any record."""
+        self._consumer._check_open()
+        delivery, clock = self._delivery, self._clock
         while True:
-            # One at a time, so that leaving the loop leaves nothing behind; the records are at hand already.
-            record = self.get(timeout_s=LOOK_S)
-            if record is not None:
-                yield record
+            window = delivery.window
+            if clock() >= window.fresh_until_s or window.index >= window.end:
+                try:
+                    self._poll(partial(self._consumer._poll, 1, None))
+                except ConsumerClosed:
+                    return
+                window = delivery.window
+            if window.index < window.end:
+                index = window.confirmed = window.index
+                window.index = index + 1
+                yield window.records[index]
 
-    def subscribe(self, topics: str | Iterable[str] | re.Pattern[str], **callbacks: Any) -> None:
-        """Share the partitions of these topics with the others of the group. Callbacks run in the client's thread.
+    def get_many(self, count_max: int | None = None, *, timeout_s: float | None = None) -> list[ConsumerRecord]:
+        """The next records, as soon as there are any: at most `count_max` or `max.poll.records`. Empty after `timeout_s`.
+
+        >>> [record.value for record in consumer.get_many(2)]
+        [b'tea', b'coffee']
+        """
+        count = self._consumer._batch_size(count_max)
+        window = self._delivery.window
+        if self._clock() >= window.fresh_until_s or window.index + count > window.end:
+            while True:
+                if not self._poll(partial(self._consumer._poll, count, timeout_s)):
+                    return []
+                window = self._delivery.window
+                if window.index < window.end:
+                    break
+        index = window.confirmed = window.index
+        window.index = stop = index + count if index + count < window.end else window.end
+        return window.records[index:stop]
+
+    def get_values(self, *, timeout_s: float | None = None) -> list[bytes | None]:
+        """The values of all buffered records, without record objects or deserializers. Empty after `timeout_s`.
+
+        >>> consumer.get_values()
+        [b'tea', b'coffee', b'milk']
+        """
+        return self._poll(partial(self._consumer.get_values, timeout_s=timeout_s), undo=self._delivery.rewind)
+
+    def get_table(self, *, timeout_s: float | None = None) -> pa.Table:
+        """All buffered records as an Arrow table. Empty after `timeout_s`.
+
+        >>> consumer.get_table().column("value").to_pylist()
+        [b'tea', b'coffee', b'milk']
+        """
+        return self._poll(partial(self._consumer.get_table, timeout_s=timeout_s), undo=self._delivery.rewind)
+
+    def processing(self, record: ConsumerRecord) -> AbstractContextManager[None]:
+        """An OpenTelemetry span around the processing of a record, if tracing is set up.
+
+        >>> record = consumer.get()
+        >>> with consumer.processing(record):
+        ...     length = len(record.value)
+        """
+        return self._consumer.processing(record)
+
+    # Choosing partitions
+
+    def subscribe(
+        self,
+        topics: str | Iterable[str] | re.Pattern[str],
+        *,
+        on_assigned: OnPartitions | None = None,
+        on_revoked: OnPartitions | None = None,
+        on_lost: OnPartitions | None = None,
+    ) -> None:
+        """Join the group and share the partitions of these topics. Callbacks run in the thread that polls, and may commit and seek.
 
         >>> consumer.subscribe(["orders", "returns"])
         """
-        self._thread.run(self._consumer.subscribe(topics, **callbacks))
+        relayed = self._started_bridge().relayed
+        callbacks = {"on_assigned": relayed(on_assigned), "on_revoked": relayed(on_revoked), "on_lost": relayed(on_lost)}
+        self._run(partial(self._consumer.subscribe, topics, **callbacks))
+
+    def unsubscribe(self) -> None:
+        """Give up all partitions and leave the group, after an auto-commit and `on_revoked`. This also undoes `assign`.
+
+        >>> consumer.unsubscribe()
+        """
+        self._started_bridge().run(self._consumer.unsubscribe, runs_callbacks=True)
 
     def assign(self, partitions: Iterable[TopicPartition]) -> None:
-        """Read exactly these partitions, without sharing them.
+        """Read exactly these partitions, without joining a group.
 
         >>> consumer.assign([TopicPartition("orders", 0)])
         """
-        self._thread.run(self._consumer.assign(partitions))
+        self._run(partial(self._consumer.assign, partitions))
+
+    def enforce_rebalance(self, reason: str = "the application requested it") -> None:
+        """Have the next poll rejoin the group. Only for the classic protocol.
+
+        >>> consumer.subscribe("orders")
+        >>> consumer.enforce_rebalance()
+        """
+        self._call(partial(self._consumer.enforce_rebalance, reason))
 
     @property
-    def assignment(self) -> Collection[TopicPartition]:
-        """The partitions that are read now.
+    def assignment(self) -> frozenset[TopicPartition]:
+        """The partitions that this consumer reads.
 
         >>> consumer.assignment
         frozenset({TopicPartition(topic='orders', partition=0)})
@@ -78,114 +244,196 @@ class Consumer:
 
     @property
     def membership(self) -> GroupMembership:
-        """Who this consumer is in its group.
+        """This consumer's identity in its group, for `Producer.send_offsets_to_transaction`.
 
         >>> consumer.membership.group_id
         'readers'
         """
-        return self._consumer.membership
+        return self._call(lambda: self._consumer.membership)
 
-    def get(self, *, timeout_s: float | None = None) -> ConsumerRecord | None:
-        """The next record; None when `timeout_s` is over.
+    def pause(self, partitions: Iterable[TopicPartition]) -> None:
+        """Deliver no records of these partitions until `resume`.
 
-        >>> consumer.get(timeout_s=10).value
-        b'tea'
+        >>> consumer.pause([TopicPartition("orders", 0)])
         """
-        return self._thread.run(self._consumer.get(timeout_s=timeout_s))
+        self._call(partial(self._consumer.pause, partitions))
 
-    def get_many(self, count_max: int | None = None, *, timeout_s: float | None = None) -> list[ConsumerRecord]:
-        """The next records, as soon as there are some; none when `timeout_s` is over.
+    def resume(self, partitions: Iterable[TopicPartition]) -> None:
+        """Deliver records of paused partitions again.
 
-        >>> [record.value for record in consumer.get_many(2)]
-        [b'tea', b'coffee']
+        >>> consumer.resume([TopicPartition("orders", 0)])
         """
-        return self._thread.run(self._consumer.get_many(count_max, timeout_s=timeout_s))
+        self._call(partial(self._consumer.resume, partitions))
 
-    def get_table(self, *, timeout_s: float | None = None) -> pa.Table:
-        """All records that have come, as an Arrow table.
+    def paused(self) -> frozenset[TopicPartition]:
+        """The partitions that are paused.
 
-        >>> consumer.get_table().column("value").to_pylist()
-        [b'tea', b'coffee', b'milk']
+        >>> consumer.paused()
+        frozenset()
         """
-        return self._thread.run(self._consumer.get_table(timeout_s=timeout_s))
+        return self._call(self._consumer.paused)
 
-    def statistics(self) -> Statistics:
-        """What was read so far, what waits to be handed out, and how far behind this consumer is.
+    # Positions and offsets
 
-        >>> record = consumer.get()
-        >>> consumer.statistics().records
-        1
-        """
-        return self._thread.call(self._consumer.statistics)
-
-    def processing(self, record: ConsumerRecord) -> AbstractContextManager[None]:
-        """A span of OpenTelemetry around the work on a record, if that is set up.
-
-        >>> record = consumer.get()
-        >>> with consumer.processing(record):
-        ...     length = len(record.value)
-        """
-        return self._consumer.processing(record)
-
-    def commit(self, offsets: Mapping[TopicPartition, int] | None = None) -> None:
-        """Have the group remember where it goes on.
-
-        >>> record = consumer.get()
-        >>> consumer.commit()
-        """
-        self._thread.run(self._consumer.commit(offsets))
-
-    def committed(self, partitions: Iterable[TopicPartition] | None = None) -> dict[TopicPartition, int]:
-        """What the group remembers.
-
-        >>> consumer.commit({TopicPartition("orders", 0): 2})
-        >>> consumer.committed()
-        {TopicPartition(topic='orders', partition=0): 2}
-        """
-        return self._thread.run(self._consumer.committed(partitions))
-
-    def positions(self) -> dict[TopicPartition, int]:
-        """Where each partition goes on.
-
-        >>> record = consumer.get()
-        >>> consumer.positions()
-        {TopicPartition(topic='orders', partition=0): 1}
-        """
-        return self._thread.call(self._consumer.positions)
-
-    def seek(self, partition: TopicPartition, offset: int) -> None:
-        """The next record of the partition is the one at `offset`.
+    def seek(self, partition: TopicPartition, offset: int | OffsetAndMetadata) -> None:
+        """Continue at the record with this offset, or at the first one after it.
 
         >>> consumer.seek(TopicPartition("orders", 0), 2)
         >>> consumer.get().value
         b'milk'
         """
-        self._thread.call(lambda: self._consumer.seek(partition, offset))
+        self._call(partial(self._consumer.seek, partition, offset))
 
     def seek_to_beginning(self, partitions: Iterable[TopicPartition] | None = None) -> None:
-        """Read from the first record that there is.
+        """Continue at the first record of these partitions, or of all.
 
         >>> consumer.seek_to_beginning()
         """
-        self._thread.run(self._consumer.seek_to_beginning(partitions))
+        self._run(partial(self._consumer.seek_to_beginning, partitions))
 
     def seek_to_end(self, partitions: Iterable[TopicPartition] | None = None) -> None:
-        """Read only what comes from now on.
+        """Read only records that are written from now on.
 
         >>> consumer.seek_to_end()
         """
-        self._thread.run(self._consumer.seek_to_end(partitions))
+        self._run(partial(self._consumer.seek_to_end, partitions))
 
-    def pause(self, partitions: Iterable[TopicPartition]) -> None:
-        """Hand out nothing of these until `resume`.
+    def seek_to_time(self, timestamp_ms: int, partitions: Iterable[TopicPartition] | None = None) -> None:
+        """Continue at the first record with this timestamp or a later one, or at the end if there is none.
 
-        >>> consumer.pause([TopicPartition("orders", 0)])
+        >>> consumer.seek_to_time(1_767_225_600_000)
         """
-        self._thread.call(lambda: self._consumer.pause(partitions))
+        self._run(partial(self._consumer.seek_to_time, timestamp_ms, partitions))
 
-    def resume(self, partitions: Iterable[TopicPartition]) -> None:
-        """Go on with partitions that were paused.
+    def seek_to_committed(self, partitions: Iterable[TopicPartition] | None = None) -> None:
+        """Continue at the committed offsets, for example after an aborted transaction. The next poll looks them up.
 
-        >>> consumer.resume([TopicPartition("orders", 0)])
+        >>> consumer.seek_to_committed()
         """
-        self._thread.call(lambda: self._consumer.resume(partitions))
+        self._run(partial(self._consumer.seek_to_committed, partitions))
+
+    def offsets_at(self, timestamp_ms: int, partitions: Iterable[TopicPartition] | None = None) -> dict[TopicPartition, int]:
+        """The first offset with this timestamp or a later one in each partition, or its end offset if there is none.
+
+        >>> consumer.offsets_at(1_767_225_600_000)
+        {TopicPartition(topic='orders', partition=0): 0}
+        """
+        return self._run(partial(self._consumer.offsets_at, timestamp_ms, partitions))
+
+    def partition_count(self, topic: str) -> int:
+        """The number of partitions of a topic.
+
+        >>> consumer.partition_count("orders")
+        1
+        """
+        return self._run(partial(self._consumer.partition_count, topic))
+
+    def position(self, partition: TopicPartition) -> int:
+        """The offset of the next record. Waits for the lookup if the partition has no position yet.
+
+        >>> consumer.position(TopicPartition("orders", 0))
+        0
+        """
+        return self._run(partial(self._consumer.position, partition))
+
+    def positions(self) -> dict[TopicPartition, int]:
+        """The offset of the next record of each partition whose position is known.
+
+        >>> record = consumer.get()
+        >>> consumer.positions()
+        {TopicPartition(topic='orders', partition=0): 1}
+        """
+        return self._call(self._consumer.positions)
+
+    def lag(self) -> dict[TopicPartition, int]:
+        """The number of offsets between the position and the end of each partition, as of the latest fetch.
+
+        >>> record = consumer.get()
+        >>> consumer.lag()
+        {TopicPartition(topic='orders', partition=0): 2}
+        """
+        return self._call(self._consumer.lag)
+
+    def statistics(self) -> Statistics:
+        """What was read so far, how much is buffered, and the lag.
+
+        >>> record = consumer.get()
+        >>> consumer.statistics().records
+        1
+        """
+        return self._call(self._consumer.statistics)
+
+    @property
+    def is_auto_committing(self) -> bool:
+        """Whether this consumer commits automatically.
+
+        >>> consumer.is_auto_committing
+        False
+        """
+        return self._consumer.is_auto_committing
+
+    def offsets_to_commit(self) -> dict[TopicPartition, OffsetAndMetadata]:
+        """The positions with their leader epochs, for `Producer.send_offsets_to_transaction`.
+
+        >>> record = consumer.get()
+        >>> consumer.offsets_to_commit()
+        {TopicPartition(topic='orders', partition=0): OffsetAndMetadata(offset=1, metadata='', leader_epoch=0)}
+        """
+        return self._call(self._consumer.offsets_to_commit)
+
+    def commit(self, offsets: Mapping[TopicPartition, int | OffsetAndMetadata] | None = None) -> None:
+        """Commit the offsets of the next records to read; by default the positions.
+
+        >>> record = consumer.get()
+        >>> consumer.commit()
+        """
+        self._run(partial(self._consumer.commit, offsets))
+
+    def committed(self, partitions: Iterable[TopicPartition] | None = None) -> dict[TopicPartition, int]:
+        """The group's committed offsets of these partitions, or of the assigned ones.
+
+        >>> consumer.commit({TopicPartition("orders", 0): 2})
+        >>> consumer.committed()
+        {TopicPartition(topic='orders', partition=0): 2}
+        """
+        return self._run(partial(self._consumer.committed, partitions))
+
+    def committed_offsets(self, partitions: Iterable[TopicPartition] | None = None) -> dict[TopicPartition, OffsetAndMetadata]:
+        """Like `committed`, with the metadata and the leader epoch of each offset.
+
+        >>> consumer.commit({TopicPartition("orders", 0): OffsetAndMetadata(2, "checkpoint 7")})
+        >>> consumer.committed_offsets()[TopicPartition("orders", 0)].metadata
+        'checkpoint 7'
+        """
+        return self._run(partial(self._consumer.committed_offsets, partitions))
+
+    # Crossing to the event loop
+
+    def _started_bridge(self) -> CallBridge:
+        if self._bridge is None:
+            raise Misuse("the consumer is not open: use `with Consumer(...) as consumer`")
+        return self._bridge
+
+    def _run(self, work: Callable[[], Awaitable[Result]]) -> Result:
+        return self._started_bridge().run(work)
+
+    def _call(self, function: Callable[[], Result]) -> Result:
+        if self._bridge is None or self._consumer._is_closed or self._bridge.is_in_loop:
+            # No other thread is using the consumer.
+            return function()
+
+        async def call() -> Result:
+            return function()
+
+        return self._run(call)
+
+    def _poll(self, poll: Callable[[], Awaitable[Result]], undo: Callable[[], None] | None = None) -> Result:
+        bridge = self._started_bridge()
+        if bridge.is_in_callback:
+            raise Misuse("a rebalance callback cannot poll for records: it runs inside a poll")
+        try:
+            return bridge.run(poll, runs_callbacks=True, undo=undo)
+        except ConsumerClosed:
+            # A callback may have started closing, and then no other thread finishes it.
+            self.close()
+            raise

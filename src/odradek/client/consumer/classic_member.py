@@ -1,224 +1,214 @@
-"""A member of a group whose members share the partitions out themselves: JoinGroup, SyncGroup, Heartbeat (`ConsumerCoordinator.java`).
+"""A member of a classic group, whose leader assigns the partitions: JoinGroup, SyncGroup, Heartbeat (`ConsumerCoordinator.java`).
 
-Partitions change only in `settle`, which the consumer calls before it hands out records: what the user has got is his until he asks again.
-Joining itself goes on in a task, because the coordinator answers when all members have come.
+The join runs in a separate task, because the coordinator responds only when all members have joined. A cooperative member keeps
+reading meanwhile.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Collection, Sequence
+import inspect
+import logging
+from collections.abc import Callable
 from contextlib import suppress
-from itertools import groupby
 from typing import Final, final
 
 from odradek.base.error_codes import ErrorCode, error_entry
-from odradek.base.identifiers import TopicPartition
-from odradek.base.quick_dataclass import dataclass
 from odradek.client.connection.core.backoff import retry_backoff_ms
-from odradek.client.consumer.core.assignors import COOPERATIVE, Assigned, Subscriber, assign
-from odradek.client.consumer.core.group_membership import GroupMembership
-from odradek.client.consumer.core.subscription import Rebalancing
-from odradek.client.consumer.group_coordinator import ELSEWHERE, GroupCoordinator
-from odradek.client.errors import ClientError, ConnectionLost, DeadlinePassed, Refused
-from odradek.client.runtime.signals import Signal
-from odradek.coordinator.group.classic.consumer_metadata import assignment_of, encode_assignment, subscription_of
-from odradek.protocol.internal_records.consumer_protocol import (
-    ConsumerProtocolAssignment,
-    ConsumerProtocolAssignmentTopicPartition,
-    ConsumerProtocolSubscription,
-    ConsumerProtocolSubscriptionTopicPartition,
+from odradek.client.consumer.core.classic_protocol import (
+    PROTOCOL_TYPE,
+    assignment_as_bytes,
+    assignment_from,
+    subscriber_as_bytes,
+    subscriber_from,
 )
+from odradek.client.consumer.core.group_membership import GroupMembership
+from odradek.client.consumer.core.partition_assignor import Assignment, PartitionAssignor, Subscriber, check_assignments
+from odradek.client.consumer.core.subscription import GroupTopics, Rebalancing
+from odradek.client.consumer.group_coordinator import ELSEWHERE, GroupCoordinator
+from odradek.client.consumer.group_member import STALLED, GroupMember, MemberSettings
+from odradek.client.errors import ClientError, ConnectionLost, DeadlinePassed, Refused
 from odradek.protocol.messages.heartbeat import HeartbeatRequest, HeartbeatResponse
 from odradek.protocol.messages.join_group import JoinGroupRequest, JoinGroupRequestProtocol, JoinGroupResponse
 from odradek.protocol.messages.leave_group import MemberIdentity
 from odradek.protocol.messages.sync_group import SyncGroupRequest, SyncGroupRequestAssignment, SyncGroupResponse
 
-PROTOCOL_TYPE: Final = "consumer"
-# What the newest clients say of themselves; older ones read the beginning of it.
-SUBSCRIPTION_VERSION: Final = 3
-ASSIGNMENT_VERSION: Final = 1
-# Beside the rebalance timeout, for which the coordinator may wait for others.
+log = logging.getLogger("odradek.client")
+
+# Added to the rebalance timeout, for which the coordinator may wait for other members.
 JOIN_GRACE_S: Final = 5.0
 NO_GENERATION: Final = -1
-_FORGOTTEN: Final = frozenset({ErrorCode.UNKNOWN_MEMBER_ID, ErrorCode.ILLEGAL_GENERATION})
+# The coordinator logs the reason for a join, and Kafka's consumer truncates it to this length.
+REASON_LENGTH_MAX: Final = 255
+_EVICTED: Final = frozenset({ErrorCode.UNKNOWN_MEMBER_ID, ErrorCode.ILLEGAL_GENERATION})
 
 
 @final
-@dataclass(frozen=True, slots=True, kw_only=True)
-class MemberSettings:
-    """What the settings of a consumer say of its membership."""
+class ClassicMember(GroupMember):
+    """Rebalances cooperatively if all its assignors can, and otherwise revokes all partitions before each join."""
 
-    strategies: Sequence[str]
-    session_timeout_ms: int
-    rebalance_timeout_ms: int
-    heartbeat_ms: int
-    instance_id: str | None = None
-    rack: str = ""
-    server_assignor: str | None = None
-
-
-@final
-class ClassicMember:
-    """`run` is a task of the consumer that sends heartbeats; `changed` is set when `settle` has something to do."""
-
-    def __init__(
-        self,
-        coordinator: GroupCoordinator,
-        settings: MemberSettings,
-        rebalancing: Rebalancing,
-        partition_counts: Callable[[], dict[str, int]],
-    ) -> None:
-        """`partition_counts` has the topics that are subscribed to and exist."""
-        self.changed = Signal()
-        self.topics: frozenset[str] = frozenset()
-        self.owned: frozenset[TopicPartition] = frozenset()
-        self._coordinator = coordinator
-        self._settings = settings
-        self._rebalancing = rebalancing
-        self._partition_counts = partition_counts
+    def __init__(self, coordinator: GroupCoordinator, settings: MemberSettings, rebalancing: Rebalancing, topics: GroupTopics) -> None:
+        super().__init__(coordinator, settings, rebalancing)
+        self._group_topics = topics
         self._member_id = ""
         self._generation = NO_GENERATION
-        self._strategy = ""
-        self._needs_join = True
-        self._is_lost = False
-        self._joining: asyncio.Task[frozenset[TopicPartition]] | None = None
-        # What the leader has shared out, to see when it is no longer all there is.
-        self._counts_shared: dict[str, int] | None = None
-        self._failure: ClientError | None = None
+        # The group may select any of the assignors, and an eager one assumes that no member owns anything.
+        self._is_cooperative = all(assignor.is_cooperative for assignor in settings.assignors)
+        self._assignor = settings.assignors[0]
+        # Why the member has to join; None if it does not.
+        self._join_reason: str | None = None
+        self._joining: asyncio.Task[None] | None = None
+        self._failed_joins = 0
+        # The result of a join, until a poll applies it.
+        self._assignment: Assignment | None = None
+        # On the leader: the partition counts that the current assignment is based on.
+        self._assigned_counts: dict[str, int] | None = None
 
     @property
-    def membership(self) -> GroupMembership:
+    def _identity(self) -> GroupMembership:
         return GroupMembership(self._coordinator.group_id, self._generation, self._member_id, self._settings.instance_id)
 
+    @property
+    def _is_member(self) -> bool:
+        return self._generation != NO_GENERATION
+
     def subscribe(self, topics: frozenset[str]) -> None:
-        """Join anew with other topics."""
+        """Rejoin if the topics have changed."""
         if topics != self.topics:
             self.topics = topics
-            self.rejoin()
+            self.rejoin("the subscription has changed")
 
-    def rejoin(self) -> None:
-        self._needs_join = True
+    def rejoin(self, reason: str) -> None:
+        """Have the next poll start a rebalance."""
+        self._join_reason = self._join_reason or reason
         self.changed.set()
 
     def on_topics(self) -> None:
-        """Partitions or topics may have come or gone."""
-        if self._counts_shared is not None and self._counts_shared != self._partition_counts():
-            self.rejoin()
+        if self._assigned_counts is not None and self._group_topics.have_changed(self._assigned_counts):
+            self._assigned_counts = None
+            self.rejoin("topics or partitions were added or deleted")
 
-    async def settle(self) -> None:
-        """Take the steps of a rebalance that are due.
+    async def _reconcile(self) -> None:
+        if self._assignment is not None:
+            assignment, self._assignment = self._assignment, None
+            await self._apply(assignment)
+        if self._joining is None and self._join_reason is not None and (self.topics or self._is_member):
+            if not self._is_cooperative:
+                await self._revoke(self.owned)
+            await self._drop_lost()
+            if self._failure is None:
+                reason, self._join_reason = self._join_reason, None
+                self._joining = asyncio.create_task(self._join(reason), name=f"join group {self._coordinator.group_id}")
 
-        Raises:
-            ClientError: the group does not want this member.
-        """
-        self.changed.clear()
-        if self._failure is not None:
-            raise self._failure
-        if self._is_lost:
-            self._is_lost = False
-            gone, self.owned = self.owned, frozenset()
-            if gone:
-                await self._rebalancing.lose(gone)
-        if self._joining is None and self._needs_join and self.topics:
-            self._needs_join = False
-            if self.owned and not self._is_cooperative:
-                gone, self.owned = self.owned, frozenset()
-                await self._rebalancing.revoke(gone)
-            self._joining = asyncio.create_task(self._join(), name=f"join group {self._coordinator.group_id}")
-            self._joining.add_done_callback(lambda _: self.changed.set())
-        if self._joining is not None and self._joining.done():
-            joined, self._joining = self._joining, None
-            await self._apply(joined.result())
-
-    async def _apply(self, assigned: frozenset[TopicPartition]) -> None:
-        revoked, added = self.owned - assigned, assigned - self.owned
+    async def _apply(self, assignment: Assignment) -> None:
+        revoked = self.owned - assignment.partitions
         if revoked:
-            await self._rebalancing.revoke(revoked)
-            # Only now can they be given to others.
-            self.rejoin()
-        self.owned = assigned
-        await self._rebalancing.take(assigned, added)
+            await self._revoke(revoked)
+            self.rejoin("partitions were revoked and can be reassigned")
+        if self._is_lost:
+            # The member was evicted during the callback, so the assignment is void.
+            return
+        try:
+            self._assignor.on_assignment(assignment, self._identity)
+        finally:
+            await self._take(assignment.partitions)
 
-    async def leave(self, *, is_for_good: bool) -> None:
-        """Give the partitions back at once. A static member keeps them for its next start, unless there will be none."""
-        is_joining = self._joining is not None and not self._joining.done()
+    async def release(self) -> None:
+        if self._joining is not None:
+            # This closes the connection, on which the coordinator would not read a LeaveGroup request before the join completes.
+            self._joining.cancel()
+            await asyncio.wait([self._joining])
+        await super().release()
+
+    def stop_joining(self) -> None:
+        """Abandon a join without waiting, because the consumer is closing."""
         if self._joining is not None:
             self._joining.cancel()
-            # It closes the connection on which the group would not hear that this member leaves.
-            await asyncio.wait([self._joining])
-        if self.owned:
-            gone, self.owned = self.owned, frozenset()
-            await self._rebalancing.revoke(gone)
-        is_static = self._settings.instance_id is not None
-        # A static member is in the group as soon as it has asked, and learns its id only when the others have joined too.
-        if (self._member_id and (is_for_good or not is_static)) or (is_joining and is_for_good and is_static):
-            await self._say_goodbye("the consumer was closed")
 
-    async def _say_goodbye(self, reason: str) -> None:
-        member = MemberIdentity(member_id=self._member_id, group_instance_id=self._settings.instance_id, reason=reason)
-        # Without it the session ends by itself.
+    async def leave(self, *, is_for_good: bool) -> None:
+        is_static = self._settings.instance_id is not None
+        # A static member is in the group as soon as it has sent JoinGroup, but learns its id only when the others have joined.
+        if (self._member_id and (is_for_good or not is_static)) or (self._joining is not None and is_for_good and is_static):
+            log.info("leaving the group", extra=self._described())
+            await self._send_leave(self._member_id, "the consumer was closed or has unsubscribed")
+
+    async def _send_leave(self, member_id: str, reason: str) -> None:
+        # If the request fails, the session times out.
         with suppress(ClientError):
-            await self._coordinator.leave([member])
-        self._forget_membership()
+            await self._coordinator.leave(
+                [MemberIdentity(member_id=member_id, group_instance_id=self._settings.instance_id, reason=reason)]
+            )
 
     # Joining
 
-    @property
-    def _is_cooperative(self) -> bool:
-        return (self._strategy or self._settings.strategies[0]) == COOPERATIVE
+    async def _join(self, reason: str) -> None:
+        """Store an assignment or a failure for the next poll. If this is cancelled, `_joining` stays set for `leave`."""
+        log.info("joining the group", extra=self._described() | {"reason": reason})
+        try:
+            if self._failed_joins:
+                await self._back_off(self._failed_joins - 1)
+            self._assignment = await self._join_until_assigned(reason)
+            self._failed_joins = 0
+            log.info("joined the group", extra=self._described() | {"assignor": self._assignor.name})
+        except Exception as error:  # also from the application's assignor
+            self._failed_joins += 1
+            self._fail(error)
+            self.rejoin("the previous join failed")
+        self._joining = None
+        self.changed.set()
 
-    async def _join(self) -> frozenset[TopicPartition]:
+    async def _join_until_assigned(self, reason: str) -> Assignment:
         attempt = 0
         while True:
-            try:
-                response = await self._coordinator.ask(
-                    self._join_request(), JoinGroupResponse, self._settings.rebalance_timeout_ms / 1_000 + JOIN_GRACE_S
-                )
-                if response.error_code == ErrorCode.NONE:
-                    self._member_id, self._generation = response.member_id, response.generation_id
-                    self._strategy = response.protocol_name or ""
-                    assigned = await self._sync(response)
-                    if assigned is not None:
-                        return assigned
-                    continue
+            # However long the cluster is unreachable, the member rejoins when it is back.
+            with suppress(ConnectionLost, DeadlinePassed):
+                response = await self._coordinator.ask(self._join_request(reason), JoinGroupResponse, self._join_timeout_s)
                 if response.error_code == ErrorCode.MEMBER_ID_REQUIRED:
                     self._member_id = response.member_id
                     continue
+                if response.error_code == ErrorCode.NONE:
+                    assignment = await self._sync(response)
+                    if assignment is not None:
+                        return assignment
+                    continue
                 self._take_error(response.error_code)
-            except (ConnectionLost, DeadlinePassed):
-                # However long the cluster is away: when it is back, so is this member.
-                pass
-            await asyncio.sleep(retry_backoff_ms(attempt, self._coordinator.requester.pool.rng) / 1_000)
+            await self._back_off(attempt)
             attempt += 1
 
-    def _join_request(self) -> JoinGroupRequest:
-        owned = [
-            ConsumerProtocolSubscriptionTopicPartition(topic=topic, partitions=[one.partition for one in partitions])
-            for topic, partitions in groupby(sorted(self.owned), key=lambda one: one.topic)
-        ]
-        subscription = ConsumerProtocolSubscription(
-            topics=sorted(self.topics),
-            user_data=None,
-            owned_partitions=owned,
-            generation_id=self._generation,
-            rack_id=self._settings.rack or None,
-        )
-        metadata = bytearray(SUBSCRIPTION_VERSION.to_bytes(2, "big"))
-        subscription.encode(metadata, SUBSCRIPTION_VERSION)
+    async def _back_off(self, attempt: int) -> None:
+        await asyncio.sleep(retry_backoff_ms(attempt, self._coordinator.requester.pool.rng) / 1_000)
+
+    @property
+    def _join_timeout_s(self) -> float:
+        return self._settings.rebalance_timeout_ms / 1_000 + JOIN_GRACE_S
+
+    def _join_request(self, reason: str) -> JoinGroupRequest:
+        settings = self._settings
+        owned = frozenset() if self._is_lost else self.owned
+
+        def protocol(assignor: PartitionAssignor) -> JoinGroupRequestProtocol:
+            data = assignor.subscription_user_data(self.topics)
+            subscriber = Subscriber(
+                self._member_id, settings.instance_id, self.topics, owned, self._generation, data, settings.rack or None
+            )
+            return JoinGroupRequestProtocol(name=assignor.name, metadata=subscriber_as_bytes(subscriber))
+
         return JoinGroupRequest(
             group_id=self._coordinator.group_id,
-            session_timeout_ms=self._settings.session_timeout_ms,
-            rebalance_timeout_ms=self._settings.rebalance_timeout_ms,
+            session_timeout_ms=settings.session_timeout_ms,
+            rebalance_timeout_ms=settings.rebalance_timeout_ms,
             member_id=self._member_id,
-            group_instance_id=self._settings.instance_id,
+            group_instance_id=settings.instance_id,
             protocol_type=PROTOCOL_TYPE,
-            protocols=[JoinGroupRequestProtocol(name=name, metadata=bytes(metadata)) for name in self._settings.strategies],
+            protocols=[protocol(assignor) for assignor in settings.assignors],
+            reason=reason[:REASON_LENGTH_MAX],
         )
 
-    async def _sync(self, joined: JoinGroupResponse) -> frozenset[TopicPartition] | None:
-        """This member's partitions; None where it has to join again."""
-        is_leader = joined.leader == joined.member_id and not joined.skip_assignment
+    async def _sync(self, joined: JoinGroupResponse) -> Assignment | None:
+        """This member's assignment; None if it has to join again."""
+        self._member_id, self._generation = joined.member_id, joined.generation_id
+        self._assignor = next((one for one in self._settings.assignors if one.name == joined.protocol_name), self._assignor)
+        self._assigned_counts = None
         response = await self._coordinator.ask(
             SyncGroupRequest(
                 group_id=self._coordinator.group_id,
@@ -226,87 +216,78 @@ class ClassicMember:
                 member_id=self._member_id,
                 group_instance_id=self._settings.instance_id,
                 protocol_type=PROTOCOL_TYPE,
-                protocol_name=self._strategy,
-                assignments=self._share_out(joined) if is_leader else [],
+                protocol_name=self._assignor.name,
+                assignments=await self._lead(joined) if joined.leader == joined.member_id else [],
             ),
             SyncGroupResponse,
-            self._settings.rebalance_timeout_ms / 1_000 + JOIN_GRACE_S,
+            self._join_timeout_s,
         )
         if response.error_code != ErrorCode.NONE:
             self._take_error(response.error_code)
             return None
-        if not response.assignment:
-            return frozenset()
-        assigned = assignment_of(response.assignment).assigned_partitions
-        return frozenset(TopicPartition(topic.topic, index) for topic in assigned for index in topic.partitions)
+        return assignment_from(response.assignment)
 
-    def _share_out(self, joined: JoinGroupResponse) -> list[SyncGroupRequestAssignment]:
-        subscribers = []
-        for member in joined.members:
-            subscription = subscription_of(member.metadata)
-            owned = frozenset(TopicPartition(topic.topic, index) for topic in subscription.owned_partitions for index in topic.partitions)
-            subscribers.append(
-                Subscriber(member.member_id, member.group_instance_id, frozenset(subscription.topics), owned, subscription.generation_id)
-            )
-        self._counts_shared = self._partition_counts()
-        shared: Assigned = assign(self._strategy, subscribers, self._counts_shared)
-        return [SyncGroupRequestAssignment(member_id=member_id, assignment=_encoded(shared[member_id])) for member_id in sorted(shared)]
+    async def _lead(self, joined: JoinGroupResponse) -> list[SyncGroupRequestAssignment]:
+        """Watch the topics of all members, and assign their partitions."""
+        subscribers = [subscriber_from(one.member_id, one.group_instance_id, one.metadata) for one in joined.members]
+        counts = self._assigned_counts = await self._group_topics.watch(self.topics.union(*(one.topics for one in subscribers)))
+        if joined.skip_assignment:
+            # A static leader has restarted. The assignment stands, but only the leader can notice new partitions (KIP-814).
+            return []
+        outcome = self._assignor.assign(subscribers, dict(counts))
+        assignments = await outcome if inspect.isawaitable(outcome) else outcome
+        check_assignments(self._assignor, subscribers, assignments)
+        return [
+            SyncGroupRequestAssignment(member_id=member_id, assignment=assignment_as_bytes(assignments.get(member_id, Assignment())))
+            for member_id in sorted(one.member_id for one in subscribers)
+        ]
 
     def _take_error(self, code: int) -> None:
-        """What an error of the coordinator means for this member; one that no waiting mends is raised."""
+        """React to an error code of the coordinator. Raises Refused if a retry cannot help."""
         if code in ELSEWHERE:
             self._coordinator.lost()
-        elif code in _FORGOTTEN:
-            self._forget_membership()
+        elif code in _EVICTED:
+            self._forget_membership(error_entry(code).name)
         elif code != ErrorCode.REBALANCE_IN_PROGRESS and not error_entry(code).retriable:
-            self._failure = Refused(code)
-            raise self._failure
+            if code == ErrorCode.FENCED_INSTANCE_ID:
+                self._forget_membership("another consumer has the same group.instance.id")
+            raise Refused(code)
 
-    def _forget_membership(self) -> None:
+    def _forget_membership(self, reason: str) -> None:
+        self._evict(reason)
         self._member_id, self._generation = "", NO_GENERATION
-        self._is_lost = True
-        self._counts_shared = None
-        if self._joining is not None and self._joining.done():
-            # What it was given has gone to others before it was taken.
-            self._joining = None
+        self._assigned_counts = self._assignment = None
+        if self._joining is None:
+            self.rejoin(reason)
 
-    # Staying
+    # Heartbeats
 
     async def run(self, is_alive: Callable[[], bool]) -> None:
-        """Send heartbeats until cancelled. When the user has not asked for records for too long, the partitions go to others."""
-        while True:
+        while not self._has_failed_for_good:
             await asyncio.sleep(self._settings.heartbeat_ms / 1_000)
-            # Who has joined stays by heartbeats, also while the user is still busy with earlier records and has not settled that.
-            if self._generation == NO_GENERATION or (self._joining is not None and not self._joining.done()):
+            # A member that has joined sends heartbeats even if no poll has applied its assignment yet.
+            if not self._is_member or self._joining is not None:
                 continue
             if not is_alive():
-                await self._say_goodbye("the user has not asked for records within max.poll.interval.ms")
-                self.rejoin()
+                member_id = self._member_id
+                self._forget_membership(STALLED)
+                await self._send_leave(member_id, STALLED)
                 continue
             try:
-                response = await self._coordinator.ask(
-                    HeartbeatRequest(
-                        group_id=self._coordinator.group_id,
-                        generation_id=self._generation,
-                        member_id=self._member_id,
-                        group_instance_id=self._settings.instance_id,
-                    ),
-                    HeartbeatResponse,
-                )
-                if response.error_code != ErrorCode.NONE:
-                    self._take_error(response.error_code)
-                    if response.error_code == ErrorCode.REBALANCE_IN_PROGRESS or response.error_code in _FORGOTTEN:
-                        self.rejoin()
+                await self._beat()
             except (ConnectionLost, DeadlinePassed):
                 continue
             except ClientError as error:
-                self._failure = error
-                self.changed.set()
+                self._fail(error)
 
-
-def _encoded(partitions: Collection[TopicPartition]) -> bytes:
-    topics = [
-        ConsumerProtocolAssignmentTopicPartition(topic=topic, partitions=[one.partition for one in found])
-        for topic, found in groupby(sorted(partitions), key=lambda one: one.topic)
-    ]
-    return encode_assignment(ConsumerProtocolAssignment(assigned_partitions=topics, user_data=None), ASSIGNMENT_VERSION)
+    async def _beat(self) -> None:
+        sent_as = self._identity
+        request = HeartbeatRequest(
+            group_id=sent_as.group_id, generation_id=sent_as.generation, member_id=sent_as.member_id, group_instance_id=sent_as.instance_id
+        )
+        response = await self._coordinator.ask(request, HeartbeatResponse)
+        # A join that has started meanwhile supersedes the response.
+        if response.error_code != ErrorCode.NONE and self._joining is None and self._identity == sent_as:
+            self._take_error(response.error_code)
+            if response.error_code == ErrorCode.REBALANCE_IN_PROGRESS:
+                self.rejoin("the group is rebalancing")

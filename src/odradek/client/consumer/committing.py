@@ -1,77 +1,139 @@
-"""How a consumer has its group remember what is done: when its user says so, or by itself."""
+"""Commits offsets, on request and automatically.
+
+Commits are sent one at a time, so a retry never overwrites a later commit. A member does not commit after an eviction, nor for a
+partition that it lost or that was revoked while the commit was waiting.
+"""
 
 from __future__ import annotations
 
-from abc import ABC, abstractmethod
-from collections.abc import Mapping
+import asyncio
+import logging
+from collections.abc import Callable, Mapping, Sequence
+from typing import Final, final
 
+from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.core.offset_calls import CommitOffsets
 from odradek.client.connection.requester import Deadline, Requester
-from odradek.client.consumer.classic_member import ClassicMember
-from odradek.client.consumer.consumer_member import ConsumerMember
-from odradek.client.consumer.core.group_membership import GroupMembership
-from odradek.client.consumer.core.positions import Positions
-from odradek.client.errors import ClientError
-from odradek.client.runtime.loop_time import monotonic_ms
-from odradek.config.client import consumer_settings as setting
-from odradek.config.settings import Settings
+from odradek.client.consumer.core.offsets import OffsetAndMetadata
+from odradek.client.consumer.core.positions import PartitionState, Positions
+from odradek.client.consumer.errors import CommitFailed, ConsumerClosed
+from odradek.client.consumer.expiring_calls import ExpiringCalls
+from odradek.client.consumer.group_member import GroupMember
+from odradek.client.errors import ClientError, DeadlinePassed, Refused
+from odradek.client.runtime.client_tasks import ClientTasks
+
+log = logging.getLogger("odradek.client")
+
+# A poll waits this long for the auto-commit that it starts; after that, the commit continues in the background.
+AUTO_COMMIT_WAIT_S: Final = 0.5
+# The pause before a commit is retried with a newer member epoch.
+STALE_EPOCH_RETRY_S: Final = 0.1
+_REBALANCED: Final = frozenset(
+    {ErrorCode.UNKNOWN_MEMBER_ID, ErrorCode.ILLEGAL_GENERATION, ErrorCode.REBALANCE_IN_PROGRESS, ErrorCode.STALE_MEMBER_EPOCH}
+)
 
 
-class Committing(ABC):
-    """What `Consumer` is to those who come back."""
+@final
+class OffsetCommitter:
+    """`interval_s` is `auto.commit.interval.ms`, or None if auto-commit is off."""
 
-    _settings: Settings
-    _positions: Positions
-    _group_requester: Requester
-    _timeout_s: float
-    _member: ClassicMember | ConsumerMember | None
-    # Whether offsets are committed by themselves, and when they were last.
-    _is_committing: bool
-    _committed_ms: int
+    def __init__(
+        self,
+        positions: Positions,
+        requester: Requester,
+        tasks: ClientTasks,
+        member: Callable[[], GroupMember | None],
+        *,
+        group_id: str,
+        interval_s: float | None,
+        timeout_s: float,
+    ) -> None:
+        self.interval_s = interval_s
+        # `close` limits the time that automatic commits may take.
+        self.automatic_calls = ExpiringCalls()
+        self._positions = positions
+        self._requester = requester
+        self._tasks = tasks
+        self._member = member
+        self._group_id = group_id
+        self._timeout_s = timeout_s
+        self._turn = asyncio.Lock()
+        self._due_s = 0.0
+        self._background: asyncio.Task[None] | None = None
 
-    @property
-    @abstractmethod
-    def membership(self) -> GroupMembership:
-        """Who this consumer is in its group."""
+    def restart_interval(self) -> None:
+        """Schedule the next auto-commit one interval from now."""
+        self._due_s = asyncio.get_running_loop().time() + (self.interval_s or 0)
 
-    @abstractmethod
-    def positions(self) -> dict[TopicPartition, int]:
-        """Where each partition goes on."""
-
-    async def commit(self, offsets: Mapping[TopicPartition, int] | None = None) -> None:
-        """Have the group remember where it goes on; without `offsets`, behind all that was handed out.
+    async def commit(self, offsets: Mapping[TopicPartition, OffsetAndMetadata]) -> None:
+        """Commit `offsets`.
 
         Raises:
-            Refused: the partitions have gone to others meanwhile, who will read the records again.
-
-        >>> record = await consumer.get()
-        >>> await consumer.commit()
+            CommitFailed: the group has rebalanced.
+            ClientError: the commit was rejected for another reason, or timed out.
         """
-        offsets = self.positions() if offsets is None else offsets
-        membership = self.membership
-        if not offsets:
+        await self._commit(offsets, self._states_of(offsets))
+
+    async def auto_commit_if_due(self, deadline_s: float | None) -> None:
+        """Called by a poll, when the application has finished with all records that it received."""
+        now_s = asyncio.get_running_loop().time()
+        if self.interval_s is None or now_s < self._due_s or (self._background is not None and not self._background.done()):
             return
-        epochs = {one: state.leader_epoch for one, state in self._positions.items() if offsets.get(one) == state.position}
-        call = CommitOffsets(offsets, membership if self._member is not None else None, epochs)
-        errors = (await self._group_requester.ask(call, [membership.group_id], Deadline.after(self._timeout_s))).single()
-        for error in errors.values():
-            if error is not None:
-                raise error
+        self.restart_interval()
+        if offsets := self._positions.offsets():
+            self._background = self._tasks.begin(self._commit_or_log(offsets, self._states_of(offsets)), "auto-commit")
+            wait_s = AUTO_COMMIT_WAIT_S if deadline_s is None else min(AUTO_COMMIT_WAIT_S, max(deadline_s - now_s, 0))
+            await asyncio.wait([self._background], timeout=wait_s)
 
-    async def _commit_before_rebalance(self) -> None:
-        if self._is_committing:
-            await self._commit_quietly()
+    async def commit_before_revoking(self) -> None:
+        """Auto-commit if that is on. In any case, let commits that are in progress finish while the partitions are still owned."""
+        offsets = self._positions.offsets() if self.interval_s is not None else {}
+        if offsets or self._turn.locked():
+            await self._commit_or_log(offsets, self._states_of(offsets))
 
-    async def _commit_if_due(self) -> None:
-        now_ms = monotonic_ms()
-        if self._is_committing and now_ms - self._committed_ms >= self._settings[setting.AUTO_COMMIT_INTERVAL_MS]:
-            self._committed_ms = now_ms
-            await self._commit_quietly()
+    def _states_of(self, offsets: Mapping[TopicPartition, OffsetAndMetadata]) -> list[PartitionState]:
+        return [state for partition in offsets if (state := self._positions.get(partition)) is not None]
 
-    async def _commit_quietly(self) -> None:
-        """What cannot be committed now is committed the next time, or read again by whoever has the partition then."""
+    async def _commit_or_log(self, offsets: Mapping[TopicPartition, OffsetAndMetadata], states: Sequence[PartitionState]) -> None:
         try:
-            await self.commit()
-        except ClientError:
-            return
+            await self.automatic_calls.run(self._commit(offsets, states))
+        except (ClientError, ConsumerClosed) as error:
+            # The next commit covers these offsets, or the next owner reads the records again.
+            if offsets:
+                log.warning("auto-commit failed", extra={"group": self._group_id, "reason": str(error)})
+
+    async def _commit(self, offsets: Mapping[TopicPartition, OffsetAndMetadata], states: Sequence[PartitionState]) -> None:
+        deadline = Deadline.after(self._timeout_s)
+        # The commit ahead started earlier with the same timeout, so this wait ends before the deadline.
+        async with self._turn:
+            while offsets:
+                member = self._member()
+                if member is not None:
+                    self._check_ownership(member, offsets, states)
+                error = await self._send(CommitOffsets(offsets, None if member is None else member.membership), deadline)
+                if error is None:
+                    return
+                if error.code != ErrorCode.STALE_MEMBER_EPOCH or deadline.remaining_s() <= STALE_EPOCH_RETRY_S:
+                    raise CommitFailed(error.code) if member is not None and error.code in _REBALANCED else error
+                # A heartbeat response with the new epoch is on its way.
+                await asyncio.sleep(STALE_EPOCH_RETRY_S)
+
+    async def _send(self, call: CommitOffsets, deadline: Deadline) -> Refused | None:
+        if deadline.remaining_s() == 0:
+            raise DeadlinePassed(f"the commit was not sent within {deadline.timeout_s:.3g} s, because an earlier one had not finished")
+        errors = (await self._requester.ask(call, [self._group_id], deadline)).single()
+        return next((error for error in errors.values() if error is not None), None)
+
+    def _check_ownership(
+        self, member: GroupMember, offsets: Mapping[TopicPartition, OffsetAndMetadata], states: Sequence[PartitionState]
+    ) -> None:
+        if member.membership.is_lost:
+            raise CommitFailed(
+                ErrorCode.UNKNOWN_MEMBER_ID,
+                f"this consumer was evicted from the group {self._group_id}, and its partitions may have new owners; poll to rejoin, "
+                "and raise max.poll.interval.ms if processing takes that long",
+            )
+        gone = [*member.lost.intersection(offsets), *(state.partition for state in states if not self._positions.is_current(state))]
+        if gone:
+            raise CommitFailed(ErrorCode.REBALANCE_IN_PROGRESS, f"this consumer no longer owns {min(gone)}; its new owner commits for it")

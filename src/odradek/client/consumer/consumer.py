@@ -1,12 +1,12 @@
-"""Reads records from topics of any Kafka cluster, alone or as a member of a group.
+"""Reads records from any Kafka cluster, alone or as a member of a group.
 
     async with Consumer("127.0.0.1:9092", {"group.id": "billing", "auto.offset.reset": "earliest"}) as consumer:
         await consumer.subscribe("orders")
         async for record in consumer:
             print(record.value)
 
-What was handed out is committed by itself when the next records are asked for, as long as `enable.auto.commit` is on. Partitions come
-and go only while records are asked for: those of a record in your hands are yours until then.
+Auto-commits and rebalances happen only during a poll, which is any call that returns records. A partition is therefore not revoked while
+the application processes its records. docs/consumer.md states the guarantees.
 """
 
 from __future__ import annotations
@@ -14,13 +14,12 @@ from __future__ import annotations
 import asyncio
 import random
 import time
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Coroutine, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from types import TracebackType
-from typing import Self, final
+from typing import Any, Final, Self, TypeVar, final
 
 from odradek.base.errors import Misuse
-from odradek.base.identifiers import TopicPartition
 from odradek.client.connection.broker_connection import VERSION, ClientIdentity
 from odradek.client.connection.connector import Connector, TokenSource, connector_for
 from odradek.client.connection.core.address import parse_addresses
@@ -28,20 +27,22 @@ from odradek.client.connection.node_pool import NodePool
 from odradek.client.connection.requester import Requester
 from odradek.client.connection.topic_leaders import TopicLeaders
 from odradek.client.consumer.classic_member import ClassicMember
-from odradek.client.consumer.committing import Committing
+from odradek.client.consumer.committing import OffsetCommitter
 from odradek.client.consumer.consumer_member import ConsumerMember
-from odradek.client.consumer.core.assignors import strategy_named
 from odradek.client.consumer.core.fetch_session import FetchSettings
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
+from odradek.client.consumer.core.partition_assignor import PartitionAssignor
 from odradek.client.consumer.core.positions import Positions
-from odradek.client.consumer.core.subscription import Subscription
+from odradek.client.consumer.errors import ConsumerClosed
+from odradek.client.consumer.expiring_calls import ExpiringCalls
 from odradek.client.consumer.fetcher import Fetcher
+from odradek.client.consumer.group_topics import WatchedTopics
 from odradek.client.consumer.position_finder import PositionFinder
 from odradek.client.consumer.reading_positions import ReadingPositions
 from odradek.client.consumer.rebalancing import ConsumerRebalancing
-from odradek.client.consumer.record_delivery import HandingOut
+from odradek.client.consumer.record_delivery import RecordDelivery
 from odradek.client.consumer.record_stream import RecordStream
-from odradek.client.consumer.subscribing import PartitionSharing
+from odradek.client.consumer.subscribing import PartitionSharing, assignors_of
 from odradek.client.metrics.core.client_metrics import metrics_of_consumer
 from odradek.client.metrics.core.statistics import Statistics
 from odradek.client.metrics.optional_tracing import tracing_of
@@ -61,9 +62,20 @@ from odradek.config.client.common_settings import (
 )
 from odradek.config.client.load import Given, load_client_settings
 
+Result = TypeVar("Result")
+
+# The default time that `close` waits for brokers, as in Kafka's consumer.
+CLOSE_TIMEOUT_S: Final = 30.0
+# At least this often, a call for records does the work of a full poll and lets the background tasks run.
+FULL_POLL_INTERVAL_S: Final = 0.1
+# The turns of the event loop that those tasks get then. A heartbeat needs several to get from its timer to the socket.
+BACKGROUND_TURNS: Final = 4
+# A waiting poll checks for a due auto-commit no more often than this.
+WAKE_INTERVAL_S_MIN: Final = 0.01
+
 
 @final
-class Consumer(RecordStream, ReadingPositions, PartitionSharing, Committing):
+class Consumer(RecordStream, ReadingPositions, PartitionSharing):
     """Settings have Kafka's names: `Consumer("127.0.0.1:9092", {"group.id": "billing", "max.poll.records": 100})`.
 
     >>> async with Consumer("127.0.0.1:9092", {"group.id": "billing", "auto.offset.reset": "earliest"}) as consumer:
@@ -78,70 +90,73 @@ class Consumer(RecordStream, ReadingPositions, PartitionSharing, Committing):
         *,
         key_deserializer: Deserializer | RecordDeserializer | None = None,
         value_deserializer: Deserializer | RecordDeserializer | None = None,
+        assignors: Sequence[PartitionAssignor] | None = None,
         connector: Connector | None = None,
         token: TokenSource | None = None,
         rng: random.Random | None = None,
         time_ns: Callable[[], int] = time.time_ns,
     ) -> None:
-        """Without deserializers, keys and values are bytes. `auto.offset.reset=by_duration:...` counts back from `time_ns`.
+        """Without deserializers, keys and values are bytes. `assignors` replaces `partition.assignment.strategy`.
+
+        `auto.offset.reset=by_duration:...` counts back from `time_ns`.
 
         Raises:
-            SettingError: a setting is unknown or its value not allowed.
-            Misuse: there is no such assignment strategy.
+            SettingError: a setting is unknown, or its value is not allowed.
+            Misuse: there is no such assignment strategy, or `assignors` conflicts with the settings.
         """
         given = dict(settings or {}) | ({BOOTSTRAP_SERVERS.name: bootstrap} if bootstrap is not None else {})
         self._settings = load_client_settings(setting.CONSUMER_SETTINGS, given)
-        self._strategies = [strategy_named(name) for name in self._settings[setting.PARTITION_ASSIGNMENT_STRATEGY]]
-        self._deserializers = key_deserializer, value_deserializer
+        self._assignors = assignors_of(self._settings, assignors, is_strategy_set=setting.PARTITION_ASSIGNMENT_STRATEGY.name in given)
         self._group_id = self._settings[setting.GROUP_ID]
-        self._is_committing = self._settings[setting.ENABLE_AUTO_COMMIT] and self._group_id is not None
-        identity = ClientIdentity(self._settings[CLIENT_ID] or "odradek-consumer", VERSION)
-        addresses = parse_addresses(",".join(self._settings[BOOTSTRAP_SERVERS]))
-        connector = connector or connector_for(self._settings, token)
-        connect_timeout_s = self._settings[SOCKET_CONNECTION_SETUP_TIMEOUT_MS] / 1_000
-        self._pool = NodePool(addresses, identity, connector=connector, rng=rng, connect_timeout_s=connect_timeout_s)
-        # A coordinator may keep a member waiting, and records must not wait with it.
-        self._group_pool = NodePool(addresses, identity, connector=connector, rng=rng, connect_timeout_s=connect_timeout_s)
         self._timeout_s = self._settings[setting.DEFAULT_API_TIMEOUT_MS] / 1_000
+        self._max_poll_records = self._settings[setting.MAX_POLL_RECORDS]
+        self._max_poll_interval_s = self._settings[setting.MAX_POLL_INTERVAL_MS] / 1_000
         self._is_committed_only = self._settings[setting.ISOLATION_LEVEL] == "read_committed"
         self._time_ns = time_ns
+        self._clock: Callable[[], float] = time.monotonic
         self._positions = Positions()
-        self._subscription: Subscription | None = None
-        self._rebalancing = ConsumerRebalancing(self._positions, self._commit_before_rebalance, self._on_partitions)
         self._member: ClassicMember | ConsumerMember | None = None
         self._telemetry: Telemetry | None = None
         self._tasks = ClientTasks(lambda _: self._fetcher.arrived.set())
-        self._is_open = False
-        self._asked_ms = self._committed_ms = 0
+        self._calls = ExpiringCalls()
+        self._is_started = self._is_torn_down = False
+        self._closing: asyncio.Task[None] | None = None
+        self._polled_s = self._yielded_s = 0.0
+        self._build_requesters(connector or connector_for(self._settings, token), rng)
+        self._build_fetching()
+        self._build_committing()
+        self._delivery = RecordDelivery(
+            self._positions, self._fetcher, key_deserializer, value_deserializer, read_ahead_max=self._max_poll_records
+        )
 
-    # Its life
+    def _build_requesters(self, connector: Connector, rng: random.Random | None) -> None:
+        identity = ClientIdentity(self._settings[CLIENT_ID] or "odradek-consumer", VERSION)
+        addresses = parse_addresses(",".join(self._settings[BOOTSTRAP_SERVERS]))
+        connect_timeout_s = self._settings[SOCKET_CONNECTION_SETUP_TIMEOUT_MS] / 1_000
+        # A broker answers a connection's requests in order, and holds fetches and joins. So those, and offset requests, each have
+        # their own connections, which are opened when they are first needed.
+        self._pools = [NodePool(addresses, identity, connector=connector, rng=rng, connect_timeout_s=connect_timeout_s) for _ in range(3)]
+        self._requester, self._group_requester, self._offset_requester = (
+            Requester(pool, request_timeout_s=self._settings[REQUEST_TIMEOUT_MS] / 1_000) for pool in self._pools
+        )
 
-    async def start(self) -> Self:
-        """Begin; `async with` does it. The cluster need not be there yet.
-
-        >>> consumer = await Consumer("127.0.0.1:9092").start()
-        >>> await consumer.close()
-        """
-        await self._pool.__aenter__()
-        await self._group_pool.__aenter__()
-        request_timeout_s = self._settings[REQUEST_TIMEOUT_MS] / 1_000
-        self._requester = Requester(self._pool, request_timeout_s=request_timeout_s)
-        self._group_requester = Requester(self._group_pool, request_timeout_s=request_timeout_s)
+    def _build_fetching(self) -> None:
         self._leaders = TopicLeaders(
             self._requester,
             age_ms_max=self._settings[METADATA_MAX_AGE_MS],
             may_create=self._settings[setting.ALLOW_AUTO_CREATE_TOPICS],
             on_change=self._on_metadata,
         )
+        self._topics = WatchedTopics(self._positions, self._leaders, self._group_requester, self._timeout_s)
         self._finder = PositionFinder(
             self._positions,
             self._requester,
-            self._group_requester,
+            self._offset_requester,
             group_id=self._group_id,
             reset=self._settings[setting.AUTO_OFFSET_RESET],
             is_committed_only=self._is_committed_only,
             timeout_s=self._timeout_s,
-            on_found=self._on_positions,
+            on_found=self._wake,
             time_ns=self._time_ns,
         )
         self._fetcher = Fetcher(
@@ -160,125 +175,209 @@ class Consumer(RecordStream, ReadingPositions, PartitionSharing, Committing):
             is_checked=self._settings[setting.CHECK_CRCS],
             on_out_of_range=self._finder.on_out_of_range,
             on_truncated=self._finder.on_truncated,
+            on_recreated=self._finder.on_recreated,
             now_ms=monotonic_ms,
         )
-        self._out = HandingOut(self._positions, self._fetcher, *self._deserializers)
+
+    def _build_committing(self) -> None:
+        is_automatic = self._settings[setting.ENABLE_AUTO_COMMIT] and self._group_id is not None
+        interval_s = self._settings[setting.AUTO_COMMIT_INTERVAL_MS] / 1_000 if is_automatic else None
+        self._committer = OffsetCommitter(
+            self._positions,
+            self._offset_requester,
+            self._tasks,
+            lambda: self._member,
+            group_id=self._group_id or "",
+            interval_s=interval_s,
+            timeout_s=self._timeout_s,
+        )
+        self._rebalancing = ConsumerRebalancing(
+            self._positions,
+            self._committer.commit_before_revoking,
+            self._on_partitions,
+            lambda: self._member is not None and self._member.membership.is_lost,
+        )
+        # A waiting poll wakes up to auto-commit, and to show that the application is still polling.
+        self._wake_s = max(min(self._max_poll_interval_s / 2, self._timeout_s if interval_s is None else interval_s), WAKE_INTERVAL_S_MIN)
+        self._fresh_s = min(
+            FULL_POLL_INTERVAL_S, self._max_poll_interval_s / 20, FULL_POLL_INTERVAL_S if interval_s is None else interval_s
+        )
+
+    # Starting and closing
+
+    async def start(self) -> Self:
+        """Start the consumer, as `async with` does. The cluster does not have to be up yet.
+
+        >>> consumer = await Consumer("127.0.0.1:9092").start()
+        >>> await consumer.close()
+        """
+        if self._is_started:
+            raise Misuse("the consumer was already started; create a new one")
+        for pool in self._pools:
+            await pool.__aenter__()
+        self._clock = asyncio.get_running_loop().time
         self._tracing = tracing_of(self._settings[CLIENT_ID] or "odradek-consumer", self._group_id)
         self._tasks.begin(self._leaders.run(), "topics")
         self._tasks.begin(self._fetcher.run(), "fetcher")
         if self._settings[ENABLE_METRICS_PUSH]:
             self._telemetry = Telemetry(
-                self._pool,
+                self._requester.pool,
                 lambda: metrics_of_consumer(self.statistics()),
                 self._describe,
-                request_timeout_s=request_timeout_s,
+                request_timeout_s=self._settings[REQUEST_TIMEOUT_MS] / 1_000,
                 now_ms=monotonic_ms,
                 time_ns=self._time_ns,
             )
             self._tasks.begin(self._telemetry.run(), "metrics")
-        self._asked_ms = self._committed_ms = monotonic_ms()
-        self._is_open = True
+        self._note_poll()
+        self._committer.restart_interval()
+        self._is_started = True
         return self
 
-    async def close(self, *, is_for_good: bool = False) -> None:
-        """Commit what was handed out, if that is on, and leave the group at once.
+    async def close(self, *, is_for_good: bool = False, timeout_s: float = CLOSE_TIMEOUT_S) -> None:
+        """Auto-commit, call `on_revoked`, and leave the group. A poll that is waiting in another task raises ConsumerClosed.
 
-        With a `group.instance.id` the partitions wait for the next consumer that has it, unless this one leaves for good (KIP-1092).
+        `timeout_s` limits the wait for brokers; it does not interrupt a callback. Called from a callback, `close` returns immediately,
+        and the consumer closes when the rebalance has completed.
+
+        With a `group.instance.id`, the partitions wait for the next consumer with that id, unless `is_for_good` is set (KIP-1092).
 
         >>> await consumer.close()
         """
-        if not self._is_open:
+        if not self._is_started:
             return
-        self._is_open = False
+        if self._closing is None:
+            self._delivery.window.close()
+            deadline_s = self._clock() + timeout_s
+            self._committer.automatic_calls.expire_at(deadline_s)
+            self._closing = asyncio.create_task(self._shut_down(is_for_good, deadline_s), name="close consumer")
+            self._fetcher.arrived.set()
+        if self._rebalancing.is_in_callback:
+            return
+        if not self._closing.done():
+            try:
+                await asyncio.wait([self._closing])
+            except asyncio.CancelledError:
+                await self._abort()
+                raise
+        if not self._closing.cancelled():
+            self._closing.result()
+        self._rebalancing.raise_error()
+
+    async def _abort(self) -> None:
+        """Skip the rest of closing that needs a broker, and wait until the connections are released."""
+        if self._closing is not None:
+            if not self._is_torn_down:
+                self._closing.cancel()
+            await asyncio.wait([self._closing])
+
+    @property
+    def _is_closed(self) -> bool:
+        return self._closing is not None and self._closing.done()
+
+    async def _shut_down(self, is_for_good: bool, deadline_s: float) -> None:
         try:
-            if self._member is not None:
-                await self._member.leave(is_for_good=is_for_good)
-            elif self._is_committing:
-                await self._commit_quietly()
+            await self._rebalancing.wait(None)
+            self._start_leaving(is_for_good=is_for_good, deadline_s=deadline_s)
+            await self._rebalancing.wait(None)
         finally:
+            self._is_torn_down = True
+            await self._calls.end()
+            await self._rebalancing.cancel()
+            if isinstance(self._member, ClassicMember):
+                self._member.stop_joining()
             await self._tasks.end()
+            await self._finder.close()
             if self._telemetry is not None:
                 await self._telemetry.end()
-            await self._finder.close()
-            await self._group_pool.__aexit__(None, None, None)
-            await self._pool.__aexit__(None, None, None)
+            for pool in reversed(self._pools):
+                await pool.__aexit__(None, None, None)
+
+    def _on_left(self) -> None:
+        # A closed consumer still reports its last positions and its membership.
+        if self._closing is None:
+            super()._on_left()
 
     async def __aenter__(self) -> Self:
         return await self.start()
 
     async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
+        if kind is not None:
+            # The exception may have interrupted the processing of the latest records, so they must not be committed.
+            self._delivery.rewind()
         await self.close()
 
-    # What is read
+    # Polling
 
-    async def assign(self, partitions: Iterable[TopicPartition]) -> None:
-        """Read exactly these partitions, without sharing them: each from its committed offset, or by `auto.offset.reset`.
-
-        >>> await consumer.assign([TopicPartition("orders", 0)])
-        """
+    async def _await_records(self, deadline_s: float | None) -> bool:
         self._check_open()
-        if self._member is not None:
-            raise Misuse("this consumer has subscribed: its group assigns the partitions")
-        wanted = list(partitions)
-        for one in wanted:
-            if not isinstance(one, TopicPartition):
-                raise Misuse(f"assign takes TopicPartition(topic, number), not {one!r}; `subscribe` takes names of topics")
-        self._positions.assign(wanted)
-        self._leaders.use_only(dict.fromkeys(partition.topic for partition in self._positions))
-        self._fetcher.wake()
-
-    @property
-    def assignment(self) -> frozenset[TopicPartition]:
-        """The partitions that are read now.
-
-        >>> consumer.assignment
-        frozenset({TopicPartition(topic='orders', partition=0)})
-        """
-        return frozenset(self._positions)
-
-    # Records
-
-    async def _await_records(self, deadline: float | None) -> bool:
-        """See to everything that happens while records are asked for, until there are some (or an error); False when the time is over."""
-        self._check_open()
-        if deadline is None and self._member is None and not self._positions:
+        if self._rebalancing.is_current_task:
+            raise Misuse("a rebalance callback cannot poll for records: it runs inside a poll")
+        if deadline_s is None and self._member is None and not self._positions:
             raise Misuse("this consumer would wait for ever: `subscribe` to topics, or `assign` partitions to it")
-        while True:
-            self._tasks.check()
-            self._asked_ms = monotonic_ms()
-            await self._commit_if_due()
-            if self._member is not None:
-                await self._member.settle()
-            self._finder.begin()
-            self._fetcher.arrived.clear()
-            if any(state.has_records or state.error is not None for state in self._positions.states()):
-                return True
-            if not await self._something_new(deadline):
-                return False
+        try:
+            await self._let_tasks_run()
+            while True:
+                if not await self._complete_rebalance(deadline_s):
+                    return False
+                await self._committer.auto_commit_if_due(deadline_s)
+                if self._closing is not None or self._rebalancing.is_running:
+                    continue
+                self._finder.begin()
+                self._fetcher.arrived.clear()
+                if self._positions.has_news:
+                    return True
+                if not await self._wait_for_news(deadline_s):
+                    self._check_open()
+                    return False
+        finally:
+            self._note_poll()
 
-    async def _something_new(self, deadline: float | None) -> bool:
-        """Wait for records, for the group, or for a position; False when the time is over."""
-        left_s = None if deadline is None else deadline - asyncio.get_running_loop().time()
-        # The interval at which offsets are committed, and that in which the group sees that somebody is here.
-        pause_s = self._settings[setting.AUTO_COMMIT_INTERVAL_MS] / 1_000 if self._is_committing else None
-        timeouts = [one for one in (left_s, pause_s, self._settings[setting.MAX_POLL_INTERVAL_MS] / 2_000) if one is not None]
+    async def _let_tasks_run(self) -> None:
+        """An application that never awaits anything else would starve the heartbeats for as long as records are buffered."""
+        self._note_poll()
+        if self._polled_s - self._yielded_s >= FULL_POLL_INTERVAL_S:
+            for _ in range(BACKGROUND_TURNS):
+                await asyncio.sleep(0)
+            self._yielded_s = self._clock()
+
+    async def _complete_rebalance(self, deadline_s: float | None) -> bool:
+        """Apply what has changed in the group. Return False if the deadline passes first."""
+        while True:
+            self._note_poll()
+            if self._rebalancing.is_running and not await self._rebalancing.wait(deadline_s):
+                return False
+            self._note_poll()
+            self._check_open()
+            self._tasks.check()
+            self._rebalancing.raise_error()
+            if self._member is None or not self._member.changed.is_set:
+                return True
+            self._delivery.window.close()
+            self._rebalancing.start(self._member.settle)
+
+    async def _wait_for_news(self, deadline_s: float | None) -> bool:
+        """Wait for records, a position or a change in the group. Return False if the deadline has passed."""
+        wait_s = self._wake_s if deadline_s is None else min(self._wake_s, deadline_s - self._clock())
         arrived = self._fetcher.arrived
-        await first_of([arrived] if self._member is None else [arrived, self._member.changed], min(timeouts))
-        # A timer may come a little early, and what is left then is no time to wait for.
-        return deadline is None or asyncio.get_running_loop().time() + TIMER_S < deadline
+        await first_of([arrived] if self._member is None else [arrived, self._member.changed], wait_s)
+        self._yielded_s = self._clock()
+        # A timer may fire slightly early, and the remainder is not worth waiting for.
+        return deadline_s is None or self._yielded_s + TIMER_S < deadline_s
 
     def statistics(self) -> Statistics:
-        """What was read so far, what waits to be handed out, and how far behind this consumer is.
+        """What was read so far, how much is buffered, and the lag.
 
         >>> record = await consumer.get()
         >>> consumer.statistics().records
         1
         """
+        self._delivery.window.sync()
         queued_bytes = sum(len(part.data) for state in self._positions.states() for part in state.parts)
         return self._fetcher.counters.statistics(queued_bytes, self.lag())
 
     def processing(self, record: ConsumerRecord) -> AbstractContextManager[None]:
-        """`with consumer.processing(record):` is a span of OpenTelemetry around the work on a record, if that is set up.
+        """`with consumer.processing(record):` records an OpenTelemetry span around the processing, if tracing is set up.
 
         >>> record = await consumer.get()
         >>> with consumer.processing(record):
@@ -286,14 +385,31 @@ class Consumer(RecordStream, ReadingPositions, PartitionSharing, Committing):
         """
         return nullcontext() if self._tracing is None else self._tracing.processing(record)
 
-    # What happens meanwhile
+    # What the parts of the consumer call
 
     def _check_open(self) -> None:
-        if not self._is_open:
+        self._check_started()
+        if self._closing is not None:
+            raise ConsumerClosed
+
+    def _check_started(self) -> None:
+        if not self._is_started:
             raise Misuse("the consumer is not open: use `async with Consumer(...) as consumer`")
 
+    async def _request(self, work: Coroutine[Any, Any, Result]) -> Result:
+        # Requests stay possible while the consumer is closing, because `on_revoked` may commit.
+        if not self._is_started:
+            work.close()
+        self._check_started()
+        return await self._calls.run(work)
+
+    def _note_poll(self) -> None:
+        self._polled_s = self._clock()
+
     def _is_alive(self) -> bool:
-        return monotonic_ms() - self._asked_ms < self._settings[setting.MAX_POLL_INTERVAL_MS]
+        # Records that are taken from a fresh window do not update `_polled_s`.
+        idle_s = self._clock() - self._polled_s - self._fresh_s
+        return idle_s < self._max_poll_interval_s or self._rebalancing.is_poll_waiting_for_commit
 
     def _on_metadata(self) -> None:
         self._subscribe_member()
@@ -304,7 +420,7 @@ class Consumer(RecordStream, ReadingPositions, PartitionSharing, Committing):
             self._telemetry.on_connected()
 
     def _describe(self) -> Mapping[str, str | None]:
-        """Whose metrics these are, in the words of KIP-714."""
+        """The resource attributes of the pushed metrics (KIP-714)."""
         membership = self.membership if self._group_id is not None else None
         return {
             "client_rack": self._settings[setting.CLIENT_RACK],
@@ -313,12 +429,10 @@ class Consumer(RecordStream, ReadingPositions, PartitionSharing, Committing):
             "group_member_id": membership.member_id if membership is not None else None,
         }
 
-    def _on_positions(self) -> None:
+    def _wake(self) -> None:
         self._fetcher.wake()
         self._fetcher.arrived.set()
 
     def _on_partitions(self) -> None:
-        if not self._leaders.follows_all:
-            subscribed = self._member.topics if self._member is not None else ()
-            self._leaders.use_only(sorted({*subscribed, *(partition.topic for partition in self._positions)}))
-        self._fetcher.wake()
+        self._topics.update()
+        self._wake()

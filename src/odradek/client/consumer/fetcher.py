@@ -1,42 +1,46 @@
-"""Keeps records at hand: while the user works on some, the next ones come. One request at a time is under way to each broker.
+"""Prefetches records while the application processes earlier ones. At most one request is in flight to each broker.
 
-A new leader is first asked whether it has what was fetched from its predecessors, as `core.truncation` decides.
+A broker gets no request while more than `fetch.max.bytes` of its records are buffered, so the buffer holds about twice that per broker
+at most. Records of paused partitions do not count, or they would block the other partitions.
+
+A new leader is first checked for log truncation (`core.truncation`).
 """
 
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Final, final
 
 from odradek.base.error_codes import ErrorCode, error_entry
 from odradek.base.errors import CorruptRecords
-from odradek.base.identifiers import TopicPartition
+from odradek.base.identifiers import ZERO_UUID, TopicPartition, Uuid
 from odradek.client.connection.broker_connection import Connection
 from odradek.client.connection.core.backoff import retry_backoff_ms
 from odradek.client.connection.requester import Requester
 from odradek.client.connection.topic_leaders import TopicLeaders
 from odradek.client.consumer.core.fetch_session import FetchSession, FetchSettings
 from odradek.client.consumer.core.fetched_part import FetchedPart
-from odradek.client.consumer.core.positions import NO_REPLICA, PartitionState, Positions
+from odradek.client.consumer.core.positions import NO_REPLICA, PARTS_MAX, PartitionState, Positions
 from odradek.client.consumer.core.truncation import ASKED_BY_CONSUMERS_SINCE, Doubt, Truncation, each_end, question, settle
 from odradek.client.errors import ClientError, Refused, UnsupportedByBroker
 from odradek.client.metrics.core.statistics import Counters
 from odradek.client.runtime.signals import Signal
-from odradek.protocol.field_versions import FETCH_TOPIC_TOPIC_UNTIL
+from odradek.protocol.field_versions import FETCH_TOPIC_ID_SINCE, FETCH_TOPIC_TOPIC_UNTIL
 from odradek.protocol.messages.fetch import FetchResponse, PartitionData
 from odradek.protocol.messages.offset_for_leader_epoch import OffsetForLeaderEpochResponse
 from odradek.records.visibility import AbortedProducer
 
-# Beside `fetch.max.wait.ms`, for which the broker may wait.
+# In addition to `fetch.max.wait.ms`, for which the broker may hold the request.
 REQUEST_TIMEOUT_S: Final = 30.0
-# The records of one partition keep a buffer of at most so many times their size.
+# The records of one partition may pin a receive buffer of at most this many times their size.
 BUFFER_SHARES_MAX: Final = 8
 
 
 @final
 class Fetcher:
-    """`run` is a task of the consumer; `arrived` is set whenever there is something for the user: records, or an error."""
+    """`run` is a task of the consumer; `arrived` is set whenever the application has records or an error to receive."""
 
     def __init__(
         self,
@@ -49,6 +53,7 @@ class Fetcher:
         is_checked: bool,
         on_out_of_range: Callable[[TopicPartition], None],
         on_truncated: Callable[[TopicPartition, Truncation], None],
+        on_recreated: Callable[[TopicPartition], None],
         now_ms: Callable[[], int],
     ) -> None:
         self.arrived = Signal()
@@ -61,7 +66,9 @@ class Fetcher:
         self._is_checked = is_checked
         self._on_out_of_range = on_out_of_range
         self._on_truncated = on_truncated
+        self._on_recreated = on_recreated
         self._now_ms = now_ms
+        self._is_buffer_full = False
         self._sessions: dict[int, FetchSession] = {}
         self._busy: dict[int, asyncio.Task[None]] = {}
         self._failures: dict[int, int] = {}
@@ -69,8 +76,13 @@ class Fetcher:
         self._work = asyncio.Event()
 
     def wake(self) -> None:
-        """Positions or leaders have changed, or records were taken."""
+        """Positions or leaders have changed."""
         self._work.set()
+
+    def on_consumed(self, state: PartitionState) -> None:
+        """A fetched part of this partition was used up. Planning visits every partition, so it runs only if a fetch was held back."""
+        if self._is_buffer_full or len(state.parts) == PARTS_MAX - 1:
+            self._work.set()
 
     async def run(self) -> None:
         """Fetch until cancelled."""
@@ -95,22 +107,53 @@ class Fetcher:
             self.wake()
 
     def _wanted(self) -> dict[int, list[TopicPartition]]:
-        """The partitions to read next, by the broker that is asked."""
+        """The partitions to fetch next, by broker."""
         by_node = self._leaders.by_leader(self._positions.wanting_records())
         now_ms = self._now_ms()
+        topic_ids = {name: self._topic_id(name) for name in dict.fromkeys(one.topic for found in by_node.values() for one in found)}
         found: dict[int, list[TopicPartition]] = {}
         for leader, partitions in by_node.items():
             for partition in partitions:
                 state = self._positions[partition]
+                if state.topic_id != topic_ids[partition.topic] and not self._is_same_topic(state, topic_ids[partition.topic]):
+                    continue
                 if state.replica_id != NO_REPLICA and Doubt.about(state, self._leaders.leader_epoch(partition)) is not None:
-                    # Only a leader settles it, and a new one may recommend another replica.
+                    # Only the leader can answer a truncation check, and a new one may recommend another replica.
                     state.replica_id = NO_REPLICA
                 is_elsewhere = state.replica_id != NO_REPLICA and now_ms < state.replica_until_ms
                 found.setdefault(state.replica_id if is_elsewhere else leader, []).append(partition)
-        return found
+        full = self._brokers_with_full_buffer()
+        self._is_buffer_full = bool(full)
+        return {node_id: partitions for node_id, partitions in found.items() if node_id not in full}
+
+    def _brokers_with_full_buffer(self) -> set[int]:
+        buffered: Counter[int] = Counter()
+        for state in self._positions.with_records():
+            buffered[state.source_id] += sum(len(part.data) for part in state.parts)
+        return {node_id for node_id, size in buffered.items() if size > self._settings.bytes_max}
+
+    def _topic_id(self, name: str) -> Uuid:
+        topic = self._leaders.topic(name)
+        return ZERO_UUID if topic is None else topic.topic_id
+
+    def _topic_ids(self, partitions: Collection[TopicPartition]) -> dict[str, Uuid]:
+        """The ids of the topics; empty unless all are known, because a request identifies all its topics in one way."""
+        found = {name: self._topic_id(name) for name in dict.fromkeys(partition.topic for partition in partitions)}
+        return {} if ZERO_UUID in found.values() else found
+
+    def _is_same_topic(self, state: PartitionState, topic_id: Uuid) -> bool:
+        """Whether the position applies to the topic that the metadata describes. If the topic was recreated, the position is reset."""
+        if topic_id in state.former_topic_ids:
+            # The metadata came from a broker that lags.
+            self._leaders.doubt([state.partition.topic])
+            return False
+        if ZERO_UUID in (state.topic_id, topic_id):
+            return True
+        self._on_recreated(state.partition)
+        return False
 
     async def _ask(self, node_id: int) -> None:
-        """Fetch from a broker as long as something of it is wanted."""
+        """Fetch from a broker for as long as one of its partitions needs records."""
         try:
             while True:
                 wanted = self._wanted()
@@ -119,20 +162,22 @@ class Fetcher:
                     self.wake()
                 if partitions is None:
                     return
-                await self._request(node_id, partitions)
+                # A response is filled in the order of the request, so partitions that were served longest ago come first.
+                await self._request(node_id, sorted(partitions, key=lambda one: (self._positions[one].served_turn, one)))
         finally:
             del self._busy[node_id]
 
     async def _request(self, node_id: int, partitions: Sequence[TopicPartition]) -> None:
-        """Fetch from a broker; where there are doubts, ask about these first."""
+        """Send one request: a truncation check if any partition needs one, else a fetch."""
         offsets = {partition: self._positions[partition].fetch_offset for partition in partitions}
         epochs = {partition: self._leaders.leader_epoch(partition) for partition in partitions}
         doubts = {
             partition: doubt for partition, epoch in epochs.items() if (doubt := Doubt.about(self._positions[partition], epoch)) is not None
         }
+        topic_ids = self._topic_ids(partitions)
         try:
             connection = await self._requester.pool.to_node(node_id, REQUEST_TIMEOUT_S)
-            if await (self._check(connection, doubts) if doubts else self._fetch(connection, node_id, offsets, epochs)):
+            if await (self._check(connection, doubts) if doubts else self._fetch(connection, node_id, offsets, epochs, topic_ids)):
                 self._failures.pop(node_id, None)
             else:
                 await self._pause(node_id)
@@ -143,30 +188,36 @@ class Fetcher:
             await self._pause(node_id)
 
     async def _fetch(
-        self, connection: Connection, node_id: int, offsets: Mapping[TopicPartition, int], epochs: Mapping[TopicPartition, int]
+        self,
+        connection: Connection,
+        node_id: int,
+        offsets: Mapping[TopicPartition, int],
+        epochs: Mapping[TopicPartition, int],
+        topic_ids: Mapping[str, Uuid],
     ) -> bool:
-        """Whether the broker could help with every partition."""
+        """Return False if the next request should wait: a partition failed, and no other one brought records."""
         session = self._sessions.setdefault(node_id, FetchSession(self._settings))
         clock = asyncio.get_running_loop().time
         began_s = clock()
         self.counters.requests += 1
         response = await connection.request(
-            session.request(offsets, epochs),
+            session.request(offsets, epochs, topic_ids),
             FetchResponse,
             REQUEST_TIMEOUT_S + self._settings.wait_ms / 1_000,
-            version_max=FETCH_TOPIC_TOPIC_UNTIL,
+            version_max=FETCH_TOPIC_ID_SINCE if topic_ids else FETCH_TOPIC_TOPIC_UNTIL,
         )
         self.counters.responded(clock() - began_s)
-        return session.take(response) and self._take(response, offsets, epochs)
+        bytes_before = self.counters.bytes
+        return session.take(response) and (self._take(response, node_id, offsets, epochs, topic_ids) or self.counters.bytes > bytes_before)
 
     async def _check(self, connection: Connection, doubts: Mapping[TopicPartition, Doubt]) -> bool:
-        """Ask a leader whether it has what was fetched of its predecessors; whether it could say so."""
+        """Check that a new leader has what was fetched from its predecessors. Return False if the check has to be retried."""
         try:
             response = await connection.request(
                 question(doubts), OffsetForLeaderEpochResponse, REQUEST_TIMEOUT_S, version_min=ASKED_BY_CONSUMERS_SINCE
             )
         except UnsupportedByBroker:
-            # Apache Kafka before 2.3 lets only brokers ask.
+            # Apache Kafka before 2.3 accepts this request only from brokers.
             for partition, doubt in doubts.items():
                 self._trust(partition, doubt)
             return True
@@ -184,7 +235,7 @@ class Fetcher:
                 self._look_elsewhere([partition])
                 could_help = False
             else:
-                # Whoever may not ask may not read either, and the fetch says so.
+                # A client that is denied this request is denied the fetch too, which reports the error.
                 self._trust(partition, asked)
         return could_help
 
@@ -194,7 +245,7 @@ class Fetcher:
             state.checked_epoch = max(state.checked_epoch, doubt.leader_epoch)
 
     async def _pause(self, node_id: int) -> None:
-        """Before a broker is asked again that could not help."""
+        """Back off before the next request to a broker whose response was of no use."""
         self.counters.retries += 1
         attempt = self._failures[node_id] = self._failures.get(node_id, -1) + 1
         await asyncio.sleep(retry_backoff_ms(attempt, self._requester.pool.rng) / 1_000)
@@ -206,15 +257,31 @@ class Fetcher:
             if state is not None:
                 state.replica_id = NO_REPLICA
 
-    def _take(self, response: FetchResponse, offsets: Mapping[TopicPartition, int], epochs: Mapping[TopicPartition, int]) -> bool:
+    def _take(
+        self,
+        response: FetchResponse,
+        node_id: int,
+        offsets: Mapping[TopicPartition, int],
+        epochs: Mapping[TopicPartition, int],
+        topic_ids: Mapping[str, Uuid],
+    ) -> bool:
         could_help = True
+        names = {topic_id: name for name, topic_id in topic_ids.items()}
         for topic in response.responses:
+            name = topic.topic or names.get(topic.topic_id, "")
+            topic_id = topic_ids.get(name, ZERO_UUID)
             for data in topic.partitions:
-                partition = TopicPartition(topic.topic, data.partition_index)
+                partition = TopicPartition(name, data.partition_index)
                 state = self._positions.get(partition)
-                # Somebody may have looked for another place meanwhile, or the partition may be another's.
-                if state is not None and state.position is not None and state.fetch_offset == offsets.get(partition):
-                    could_help = self._take_partition(partition, state, data, epochs[partition]) and could_help
+                # The partition may have been revoked, or its position moved, while the request was in flight.
+                if state is None or not state.has_position or state.fetch_offset != offsets.get(partition):
+                    continue
+                if topic_id in state.former_topic_ids:
+                    continue
+                if data.error_code == ErrorCode.NONE:
+                    state.source_id = node_id
+                    state.topic_id = state.topic_id if topic_id == ZERO_UUID else topic_id
+                could_help = self._take_partition(partition, state, data, epochs[partition]) and could_help
         return could_help
 
     def _take_partition(self, partition: TopicPartition, state: PartitionState, data: PartitionData, leader_epoch: int) -> bool:
@@ -223,7 +290,7 @@ class Fetcher:
                 self._take_records(partition, state, data, leader_epoch)
             case ErrorCode.OFFSET_OUT_OF_RANGE:
                 if state.replica_id != NO_REPLICA:
-                    # A follower may not be as far as its leader has said.
+                    # The follower may lag behind its leader.
                     state.replica_id = NO_REPLICA
                 else:
                     self._on_out_of_range(partition)
@@ -255,11 +322,12 @@ class Fetcher:
             self.counters.bytes += len(part.data)
             self.counters.batches += part.batch_count
             state.add(part, leader_epoch)
+            state.served_turn = self.counters.responses
             self.arrived.set()
 
 
 def _kept(records: bytes | memoryview) -> bytes | memoryview:
-    """What may wait for a user. A view keeps the whole buffer that it has come in, which has to be worth it."""
+    """The records in a form that can be buffered. A view pins its whole receive buffer, so small ones are copied."""
     if isinstance(records, memoryview) and len(records) * BUFFER_SHARES_MAX < memoryview(records.obj).nbytes:
         return bytes(records)
     return records

@@ -1,51 +1,41 @@
-"""Where a consumer begins to read: at the committed offset, or where `auto.offset.reset` says; and looking offsets up by time."""
+"""Finds where a consumer starts to read: at the committed offset, or by `auto.offset.reset`. Also looks offsets up by time.
+
+Committed offsets are always read as stable (KIP-447): a new owner waits for a transaction of the previous owner that is still open.
+Each partition gets its position as soon as it is known, so one that is missing or has no leader does not hold up the others.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from typing import Final, final
 
 from odradek.base.error_codes import ErrorCode
-from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, TopicPartition
+from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, ZERO_UUID, TopicPartition
 from odradek.client.admin.core.offset_calls import UNKNOWN_OFFSET, CommittedByPartition, FetchOffsets, ListOffsets
+from odradek.client.connection.core.keyed_call import ApiResult, Ask
 from odradek.client.connection.requester import Deadline, Requester
-from odradek.client.consumer.core.positions import NO_EPOCH, Positions
+from odradek.client.consumer.core.positions import NO_EPOCH, PartitionState, Positions
 from odradek.client.consumer.core.truncation import Truncation
+from odradek.client.consumer.errors import NoOffset as NoOffset
+from odradek.client.consumer.errors import RecordsLost as RecordsLost
 from odradek.client.errors import ClientError, Refused
 from odradek.config.group.offset_reset import duration_ms
+from odradek.protocol.message import Message
 
 log = logging.getLogger("odradek.client")
 
 _BY_DURATION: Final = "by_duration:"
-# How long partitions without a position wait before they are looked after again.
+# The pause before a failed lookup is retried.
 RETRY_S: Final = 0.1
-# For so long a partition may be unknown before the user hears of it.
+# A partition may be unknown to the brokers for this long before a poll raises.
 UNKNOWN_S_MAX: Final = 5.0
 
 
 @final
-class NoOffset(ClientError):
-    """A partition has no committed offset, or has lost it, and `auto.offset.reset` is none."""
-
-
-@final
-class RecordsLost(ClientError):
-    """A new leader lacks records that were read, and `auto.offset.reset` is none. What it has instead begins at `offset`: `seek` there."""
-
-    def __init__(self, partition: TopicPartition, position: int, offset: int) -> None:
-        super().__init__(
-            f"{partition} was read up to offset {position}, and its new leader lacks what stood from {offset} on (an unclean election?): "
-            f"`seek` to {offset} goes on there, and so does auto.offset.reset where it is not none"
-        )
-        self.partition = partition
-        self.offset = offset
-
-
-@final
 class PositionFinder:
-    """`on_found` is called when partitions have positions, or errors for the user."""
+    """`on_found` is called when a partition gets a position or an error, or needs another lookup."""
 
     def __init__(
         self,
@@ -69,32 +59,59 @@ class PositionFinder:
         self._timeout_s = timeout_s
         self._on_found = on_found
         self._time_ns = time_ns
-        self._finding: asyncio.Task[None] | None = None
-        # Since when a partition is not known to the brokers that are asked.
-        self._unknown_since_s: float | None = None
+        self._tasks: dict[asyncio.Task[None], None] = {}
+        # The lookup that is responsible for each partition. The results of any other lookup are outdated.
+        self._lookups: dict[PartitionState, object] = {}
+        self._unknown_since_s: dict[TopicPartition, float] = {}
 
     def begin(self) -> None:
-        """Have positions looked for where there are none."""
-        if self._finding is None and any(state.position is None and state.error is None for state in self._positions.states()):
-            self._finding = asyncio.create_task(self._find(), name="positions")
+        """Start a lookup for the partitions that have neither a position nor a lookup in progress."""
+        states = [state for state in self._positions.without_position() if state.error is None and state not in self._lookups]
+        if states:
+            lookup = object()
+            self._lookups |= dict.fromkeys(states, lookup)
+            task = asyncio.create_task(self._find(states, lookup), name="positions")
+            self._tasks[task] = None
+            task.add_done_callback(self._tasks.pop)
 
     async def close(self) -> None:
-        if self._finding is not None:
-            self._finding.cancel()
-            await asyncio.gather(self._finding, return_exceptions=True)
+        tasks = list(self._tasks)
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+
+    def go_to_committed(self, state: PartitionState) -> None:
+        """Drop the position, so that the next poll continues at the committed offset."""
+        self._lookups.pop(state, None)
+        state.reset(None)
+        self._on_found()
 
     def on_out_of_range(self, partition: TopicPartition) -> None:
-        """The offset is gone, or was never there."""
+        """The position was deleted, or never existed."""
         state = self._positions[partition]
+        self._reset_position(state, f"{partition} does not have offset {state.position} any more")
+
+    def on_recreated(self, partition: TopicPartition) -> None:
+        """The topic was deleted, and another one has its name. A committed offset cannot be trusted: it may be that of the old topic."""
+        state = self._positions[partition]
+        log.warning("a topic was recreated; resetting the position", extra={"partition": str(partition), "position": state.position})
+        state.high_watermark = state.last_stable_offset = state.start_offset = None
+        state.former_topic_ids |= {state.topic_id}
+        if self._reset != "none":
+            state.topic_id = ZERO_UUID
+        self._reset_position(state, f"the topic of {partition} was deleted and recreated")
+
+    def _reset_position(self, state: PartitionState, reason: str) -> None:
         timestamp = self._reset_timestamp()
         if timestamp is None:
-            state.error = NoOffset(f"{partition} does not have offset {state.position} any more, and auto.offset.reset is none")
+            state.error = NoOffset(f"{reason}, and auto.offset.reset is none")
         else:
+            self._lookups.pop(state, None)
             state.reset(timestamp)
         self._on_found()
 
     def on_truncated(self, partition: TopicPartition, truncation: Truncation) -> None:
-        """A new leader lacks records that were handed out."""
+        """A new leader lacks records that were delivered."""
         state = self._positions[partition]
         if truncation.offset is None:
             self.on_out_of_range(partition)
@@ -109,19 +126,16 @@ class PositionFinder:
             state.seek(truncation.offset, truncation.leader_epoch)
         self._on_found()
 
-    async def committed(self, partitions: Iterable[TopicPartition]) -> dict[TopicPartition, int]:
-        """What the group remembers of these partitions; nothing without a group."""
-        found = await self._all_committed()
-        return {partition: found[partition].offset for partition in partitions if partition in found}
-
-    async def _all_committed(self) -> CommittedByPartition:
-        if self._group_id is None:
+    async def committed(self, partitions: Collection[TopicPartition]) -> CommittedByPartition:
+        """The group's stable offsets of these partitions; empty without a group."""
+        if self._group_id is None or not partitions:
             return {}
-        call = FetchOffsets(is_stable=self._is_committed_only)
+        # Only these partitions: otherwise an open transaction of any member would delay the response.
+        call = FetchOffsets(is_stable=True, partitions=partitions)
         return (await self._group_requester.ask(call, [self._group_id], Deadline.after(self._timeout_s))).single()
 
     async def offsets_at(self, partitions: Iterable[TopicPartition], timestamp: int) -> dict[TopicPartition, int]:
-        """The offset that a timestamp means in each partition; its end, where no record is as late as that."""
+        """The offset of a timestamp in each partition, or its end offset if no record is that late."""
         found = await self._listed(partitions, timestamp)
         beyond = [partition for partition, offset in found.items() if offset == UNKNOWN_OFFSET]
         return found | (await self._listed(beyond, LATEST_TIMESTAMP) if beyond else {})
@@ -130,55 +144,87 @@ class PositionFinder:
         call = ListOffsets(timestamp, isolation_level=int(self._is_committed_only))
         return (await self._requester.ask(call, partitions, Deadline.after(self._timeout_s))).all()
 
-    async def _find(self) -> None:
+    # One lookup
+
+    async def _find(self, states: Sequence[PartitionState], lookup: object) -> None:
         try:
-            await self._go_to_committed()
-            await self._go_to_reset()
-        except ClientError as error:
-            if isinstance(error, Refused) and not self._may_pass(error):
-                for state in self._positions.states():
-                    state.error = state.error or (error if state.position is None else None)
-            await asyncio.sleep(RETRY_S)
-        else:
-            self._unknown_since_s = None
+            try:
+                await self._find_committed(states, lookup)
+                for timestamp in dict.fromkeys(state.reset_to for state in self._pending(states, lookup)):
+                    if timestamp is not None:
+                        await self._find_by_time([state for state in self._pending(states, lookup) if state.reset_to == timestamp], lookup)
+            except Refused as error:
+                for state in self._pending(states, lookup):
+                    self._fail(state, error)
+            except ClientError:
+                # The cluster is unreachable. The next poll starts another lookup.
+                pass
+            if self._pending(states, lookup):
+                await asyncio.sleep(RETRY_S)
         finally:
-            self._finding = None
+            for state in states:
+                if self._lookups.get(state) is lookup:
+                    del self._lookups[state]
             self._on_found()
 
-    def _may_pass(self, error: Refused) -> bool:
-        """Whether a broker may only not have heard yet of a partition that was just made, or be cut off from those that have."""
-        if error.code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
-            return False
-        now_s = asyncio.get_running_loop().time()
-        if self._unknown_since_s is None:
-            self._unknown_since_s = now_s
-        self._requester.pool.ask_another()
-        return now_s - self._unknown_since_s < UNKNOWN_S_MAX
+    def _pending(self, states: Iterable[PartitionState], lookup: object) -> list[PartitionState]:
+        """The partitions that still wait for this lookup: the application may have moved or lost some."""
+        return [
+            state
+            for state in states
+            if self._lookups.get(state) is lookup and self._positions.is_current(state) and not state.has_position and state.error is None
+        ]
 
-    async def _go_to_committed(self) -> None:
-        unknown = [partition for partition, state in self._positions.items() if state.position is None and state.reset_to is None]
-        committed = await self._all_committed() if unknown else {}
-        for partition in unknown:
-            state = self._positions.get(partition)
-            if state is None or state.position is not None:
-                continue
-            if (found := committed.get(partition)) is not None:
-                state.seek(found.offset, NO_EPOCH if found.leader_epoch is None else found.leader_epoch)
-            elif (timestamp := self._reset_timestamp()) is not None:
+    async def _find_committed(self, states: Sequence[PartitionState], lookup: object) -> None:
+        unknown = [state for state in self._pending(states, lookup) if state.reset_to is None]
+        committed = await self.committed([state.partition for state in unknown])
+        timestamp = self._reset_timestamp()
+        for state in self._pending(unknown, lookup):
+            if (found := committed.get(state.partition)) is not None:
+                state.start_at(found.offset, NO_EPOCH if found.leader_epoch is None else found.leader_epoch)
+            elif state.start_offset is not None:
+                state.seek(state.start_offset)
+            elif timestamp is not None:
                 state.reset(timestamp)
             else:
-                state.error = NoOffset(f"{partition} has no committed offset, and auto.offset.reset is none")
+                state.error = NoOffset(f"{state.partition} has no committed offset, and auto.offset.reset is none")
+        if unknown:
+            self._on_found()
 
-    async def _go_to_reset(self) -> None:
-        by_timestamp: dict[int, list[TopicPartition]] = {}
-        for partition, state in self._positions.items():
-            if state.reset_to is not None:
-                by_timestamp.setdefault(state.reset_to, []).append(partition)
-        for timestamp, partitions in by_timestamp.items():
-            for partition, offset in (await self.offsets_at(partitions, timestamp)).items():
-                found = self._positions.get(partition)
-                if found is not None and found.reset_to == timestamp:
-                    found.seek(offset)
+    async def _find_by_time(self, states: Sequence[PartitionState], lookup: object) -> None:
+        """Look up partitions that have the same `reset_to`."""
+        if not states or (timestamp := states[0].reset_to) is None:
+            return
+        by_partition = {state.partition: state for state in states}
+
+        def take(offsets: dict[TopicPartition, int]) -> None:
+            for state in self._pending((by_partition[one] for one in offsets if one in by_partition), lookup):
+                self._unknown_since_s.pop(state.partition, None)
+                del self._lookups[state]
+                if offsets[state.partition] == UNKNOWN_OFFSET:
+                    # No record is that late.
+                    state.reset(LATEST_TIMESTAMP)
+                else:
+                    state.start_at(offsets[state.partition])
+            if offsets:
+                self._on_found()
+
+        call = _ReportingListOffsets(ListOffsets(timestamp, isolation_level=int(self._is_committed_only)), take)
+        refused = (await self._requester.ask(call, by_partition, Deadline.after(self._timeout_s))).refused
+        for state in self._pending(states, lookup):
+            if isinstance(error := refused.get(state.partition), Refused):
+                self._fail(state, error)
+
+    def _fail(self, state: PartitionState, error: Refused) -> None:
+        if error.code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+            # The broker may not have learned of a new partition yet, or may be cut off from the cluster.
+            now_s = asyncio.get_running_loop().time()
+            self._requester.pool.ask_another()
+            if now_s - self._unknown_since_s.setdefault(state.partition, now_s) < UNKNOWN_S_MAX:
+                return
+            del self._unknown_since_s[state.partition]
+            error = Refused(error.code, f"the partition {state.partition} does not exist")
+        state.error = error
 
     def _reset_timestamp(self) -> int | None:
         match self._reset:
@@ -190,3 +236,21 @@ class PositionFinder:
                 return None
             case text:
                 return self._time_ns() // 1_000_000 - (duration_ms(text.removeprefix(_BY_DURATION)) or 0)
+
+
+@final
+class _ReportingListOffsets:
+    """Reports the offsets of each response immediately, while the requester keeps retrying the other partitions."""
+
+    def __init__(self, call: ListOffsets, report: Callable[[dict[TopicPartition, int]], None]) -> None:
+        self.lookup = call.lookup
+        self._call = call
+        self._report = report
+
+    def asks(self, keys: Collection[TopicPartition]) -> Iterator[Ask[TopicPartition]]:
+        return self._call.asks(keys)
+
+    def read(self, node_id: int, ask: Ask[TopicPartition], response: Message) -> ApiResult[TopicPartition, int]:
+        api_result = self._call.read(node_id, ask, response)
+        self._report(api_result.done)
+        return api_result

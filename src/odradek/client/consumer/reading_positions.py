@@ -1,39 +1,58 @@
-"""Where a consumer reads: asked for, moved and paused by its user."""
+"""The consumer's methods for positions and offsets: querying, seeking, pausing and committing."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable
+from abc import ABC, abstractmethod
+from collections.abc import Coroutine, Iterable, Mapping
+from typing import Any, TypeVar
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import Misuse
 from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, TopicPartition
 from odradek.client.connection.requester import Deadline, Requester
-from odradek.client.consumer.core.positions import PartitionState, Positions
+from odradek.client.consumer.committing import OffsetCommitter
+from odradek.client.consumer.core.offsets import OffsetAndMetadata, as_offset
+from odradek.client.consumer.core.positions import NO_EPOCH, PartitionState, Positions
 from odradek.client.consumer.fetcher import Fetcher
 from odradek.client.consumer.position_finder import RETRY_S, PositionFinder
-from odradek.client.errors import Refused
+from odradek.client.consumer.record_delivery import RecordDelivery
+from odradek.client.errors import DeadlinePassed, Refused
+
+Result = TypeVar("Result")
 
 
-class ReadingPositions:
-    """What `Consumer` is to those who say where it goes on."""
+class ReadingPositions(ABC):
+    """A part of `Consumer`. Rebalance callbacks and other tasks may call all of these methods."""
 
+    _group_id: str | None
     _positions: Positions
     _finder: PositionFinder
     _fetcher: Fetcher
+    _delivery: RecordDelivery
+    _committer: OffsetCommitter
     _requester: Requester
     _timeout_s: float
+    _is_committed_only: bool
+
+    @abstractmethod
+    async def _request(self, work: Coroutine[Any, Any, Result]) -> Result:
+        """Run `work`, which needs a broker. Raise Misuse if the consumer is not started, or is closed before `work` is done."""
+
+    # Pausing
 
     def pause(self, partitions: Iterable[TopicPartition]) -> None:
-        """Hand out nothing of these until `resume`; they stay this consumer's.
+        """Deliver no records of these partitions until `resume`. They stay assigned; one that is revoked is no longer paused.
 
         >>> consumer.pause([TopicPartition("orders", 0)])
         """
         for partition in partitions:
             self._state(partition).is_paused = True
+        # Their buffered records no longer hold back fetches for other partitions.
+        self._fetcher.wake()
 
     def resume(self, partitions: Iterable[TopicPartition]) -> None:
-        """Go on with partitions that were paused.
+        """Deliver records of paused partitions again.
 
         >>> consumer.resume([TopicPartition("orders", 0)])
         """
@@ -42,54 +61,82 @@ class ReadingPositions:
         self._fetcher.wake()
         self._fetcher.arrived.set()
 
-    def seek(self, partition: TopicPartition, offset: int) -> None:
-        """The next record of the partition is the one at `offset`, or the first behind it.
+    def paused(self) -> frozenset[TopicPartition]:
+        """The partitions that are paused.
+
+        >>> consumer.pause([TopicPartition("orders", 0)])
+        >>> consumer.paused()
+        frozenset({TopicPartition(topic='orders', partition=0)})
+        """
+        return frozenset(partition for partition, state in self._positions.items() if state.is_paused)
+
+    # Seeking
+
+    def seek(self, partition: TopicPartition, offset: int | OffsetAndMetadata) -> None:
+        """Continue at the record with this offset, or at the first one after it. A leader epoch enables the check for truncation.
 
         >>> consumer.seek(TopicPartition("orders", 0), 2)
         >>> (await consumer.get()).value
         b'milk'
         """
-        if offset < 0:
-            raise Misuse(f"{offset} is no offset")
-        self._state(partition).seek(offset)
+        target = as_offset(offset)
+        self._state(partition).start_at(target.offset, NO_EPOCH if target.leader_epoch is None else target.leader_epoch)
         self._fetcher.wake()
 
     async def seek_to_beginning(self, partitions: Iterable[TopicPartition] | None = None) -> None:
-        """Read these partitions, or all, from the first record that there is.
+        """Continue at the first record of these partitions, or of all.
 
         >>> await consumer.seek_to_beginning()
         """
         await self._seek_by_time(partitions, EARLIEST_TIMESTAMP)
 
     async def seek_to_end(self, partitions: Iterable[TopicPartition] | None = None) -> None:
-        """Read only what comes from now on.
+        """Read only records that are written from now on.
 
         >>> await consumer.seek_to_end()
         """
         await self._seek_by_time(partitions, LATEST_TIMESTAMP)
 
     async def seek_to_time(self, timestamp_ms: int, partitions: Iterable[TopicPartition] | None = None) -> None:
-        """Go on at the first record of this time or later; at the end, where there is none.
+        """Continue at the first record with this timestamp or a later one, or at the end if there is none.
 
         >>> await consumer.seek_to_time(1_767_225_600_000)
         """
         await self._seek_by_time(partitions, timestamp_ms)
 
+    async def seek_to_committed(self, partitions: Iterable[TopicPartition] | None = None) -> None:
+        """Continue at the committed offsets, for example after an aborted transaction. The next poll looks them up.
+
+        A partition without a committed offset returns to where this consumer started to read it, or to the latest `seek`.
+
+        >>> await consumer.commit({TopicPartition("orders", 0): 1})
+        >>> await consumer.seek_to_committed()
+        >>> (await consumer.get()).value
+        b'coffee'
+        """
+        for state in self._positions.states() if partitions is None else [self._state(one) for one in partitions]:
+            self._finder.go_to_committed(state)
+
     async def _seek_by_time(self, partitions: Iterable[TopicPartition] | None, timestamp: int) -> None:
-        for partition, offset in (await self._finder.offsets_at(partitions or list(self._positions), timestamp)).items():
-            self._state(partition).seek(offset)
+        states = [self._state(partition) for partition in partitions or self._positions]
+        offsets = await self._request(self._finder.offsets_at([state.partition for state in states], timestamp))
+        for state in states:
+            if self._positions.is_current(state):
+                state.start_at(offsets[state.partition])
         self._fetcher.wake()
 
+    # Querying
+
     async def offsets_at(self, timestamp_ms: int, partitions: Iterable[TopicPartition] | None = None) -> dict[TopicPartition, int]:
-        """The first offset of this time or later in each partition, or its end where there is none; changes nothing.
+        """The first offset with this timestamp or a later one in each partition, or its end offset if there is none.
 
         >>> await consumer.offsets_at(1_767_225_600_000)
         {TopicPartition(topic='orders', partition=0): 0}
         """
-        return await self._finder.offsets_at(list(self._positions) if partitions is None else partitions, timestamp_ms)
+        return await self._request(self._finder.offsets_at(list(self._positions) if partitions is None else partitions, timestamp_ms))
 
     async def partition_count(self, topic: str) -> int:
-        """How many partitions a topic has.
+        """The number of partitions of a topic.
 
         Raises:
             Refused: there is no such topic.
@@ -97,55 +144,124 @@ class ReadingPositions:
         >>> await consumer.partition_count("orders")
         1
         """
-        cluster = await self._requester.cluster([topic], Deadline.after(self._timeout_s))
+        cluster = await self._request(self._requester.cluster([topic], Deadline.after(self._timeout_s)))
         described = cluster.topics.get(topic)
         if described is None or described.error_code != ErrorCode.NONE:
             raise Refused(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION if described is None else described.error_code, f"there is no topic {topic}")
         return len(described.partitions)
 
     async def position(self, partition: TopicPartition) -> int:
-        """The offset of the next record.
+        """The offset of the next record. Waits for the lookup if the partition has no position yet.
 
         >>> await consumer.position(TopicPartition("orders", 0))
         0
         """
-        state = self._state(partition)
-        async with asyncio.timeout(self._timeout_s):
-            while state.position is None:
-                self._finder.begin()
-                await asyncio.sleep(RETRY_S / 10)
-        return state.position
+        position = self._state(partition).position
+        return position if position is not None else await self._request(self._find_position(partition))
+
+    async def _find_position(self, partition: TopicPartition) -> int:
+        deadline = Deadline.after(self._timeout_s)
+        while (position := (state := self._state(partition)).position) is None:
+            if (error := state.error) is not None:
+                state.error = None
+                raise error
+            if deadline.remaining_s() == 0:
+                raise DeadlinePassed(f"the position of {partition} was not found within {self._timeout_s:.3g} s")
+            self._finder.begin()
+            await asyncio.sleep(RETRY_S / 10)
+        return position
 
     def positions(self) -> dict[TopicPartition, int]:
-        """Where each partition goes on: what there is to commit when everything that was handed out is done.
+        """The offset of the next record of each partition whose position is known. It never passes a record that was not received.
 
         >>> record = await consumer.get()
         >>> consumer.positions()
         {TopicPartition(topic='orders', partition=0): 1}
         """
-        return {partition: state.position for partition, state in self._positions.items() if state.position is not None}
+        return {partition: position for partition, state in self._positions.items() if (position := state.position) is not None}
 
     def lag(self) -> dict[TopicPartition, int]:
-        """How many offsets lie between the next record and the end of each partition, as far as is known.
+        """The number of offsets between the position and the end of each partition, as of the latest fetch.
+
+        The end is the high watermark, or with `isolation.level=read_committed` the last stable offset.
 
         >>> record = await consumer.get()
         >>> consumer.lag()
         {TopicPartition(topic='orders', partition=0): 2}
         """
-        return {
-            partition: max(state.high_watermark - state.position, 0)
-            for partition, state in self._positions.items()
-            if state.high_watermark is not None and state.position is not None
-        }
+        found = {}
+        for partition, state in self._positions.items():
+            end = state.last_stable_offset if self._is_committed_only else state.high_watermark
+            if end is not None and (position := state.position) is not None:
+                found[partition] = max(end - position, 0)
+        return found
+
+    # Committing
+
+    @property
+    def is_auto_committing(self) -> bool:
+        """Whether this consumer commits automatically: `enable.auto.commit` is on, and there is a `group.id`.
+
+        >>> consumer.is_auto_committing
+        False
+        """
+        return self._committer.interval_s is not None
+
+    def offsets_to_commit(self) -> dict[TopicPartition, OffsetAndMetadata]:
+        """The positions with their leader epochs: what `commit()` sends, and what `send_offsets_to_transaction` should get.
+
+        >>> record = await consumer.get()
+        >>> consumer.offsets_to_commit()
+        {TopicPartition(topic='orders', partition=0): OffsetAndMetadata(offset=1, metadata='', leader_epoch=0)}
+        """
+        return self._positions.offsets()
+
+    async def commit(self, offsets: Mapping[TopicPartition, int | OffsetAndMetadata] | None = None) -> None:
+        """Commit the offsets of the next records to read; by default the positions, which cover every record that was received.
+
+        Raises:
+            CommitFailed: the partitions have moved to other members, which read the records again.
+            ClientError: the commit was rejected for another reason, or timed out.
+
+        >>> record = await consumer.get()
+        >>> await consumer.commit()
+        >>> await consumer.commit({TopicPartition("orders", 0): OffsetAndMetadata(1, "checkpoint 7")})
+        """
+        if self._group_id is None:
+            raise Misuse("this consumer has no group.id")
+        if offsets is None:
+            self._delivery.confirm()
+            given = self._positions.offsets()
+        else:
+            given = {partition: self._with_epoch(partition, as_offset(offset)) for partition, offset in offsets.items()}
+        if given:
+            await self._request(self._committer.commit(given))
+
+    def _with_epoch(self, partition: TopicPartition, offset: OffsetAndMetadata) -> OffsetAndMetadata:
+        state = self._positions.get(partition)
+        if offset.leader_epoch is None and state is not None and state.position == offset.offset and state.leader_epoch != NO_EPOCH:
+            return OffsetAndMetadata(offset.offset, offset.metadata, state.leader_epoch)
+        return offset
 
     async def committed(self, partitions: Iterable[TopicPartition] | None = None) -> dict[TopicPartition, int]:
-        """What the group remembers of these partitions, or of those that are read.
+        """The group's committed offsets of these partitions, or of the assigned ones. Waits for transactions that are committing them.
 
         >>> await consumer.commit({TopicPartition("orders", 0): 2})
         >>> await consumer.committed()
         {TopicPartition(topic='orders', partition=0): 2}
         """
-        return await self._finder.committed(list(self._positions) if partitions is None else partitions)
+        return {partition: found.offset for partition, found in (await self.committed_offsets(partitions)).items()}
+
+    async def committed_offsets(self, partitions: Iterable[TopicPartition] | None = None) -> dict[TopicPartition, OffsetAndMetadata]:
+        """Like `committed`, with the metadata and the leader epoch of each offset.
+
+        >>> await consumer.commit({TopicPartition("orders", 0): OffsetAndMetadata(2, "checkpoint 7")})
+        >>> await consumer.committed_offsets()
+        {TopicPartition(topic='orders', partition=0): OffsetAndMetadata(offset=2, metadata='checkpoint 7', leader_epoch=None)}
+        """
+        wanted = dict.fromkeys(self._positions if partitions is None else partitions)
+        found = await self._request(self._finder.committed(wanted))
+        return {one: OffsetAndMetadata(found[one].offset, found[one].metadata, found[one].leader_epoch) for one in wanted if one in found}
 
     def _state(self, partition: TopicPartition) -> PartitionState:
         state = self._positions.get(partition)

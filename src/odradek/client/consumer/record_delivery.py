@@ -1,29 +1,32 @@
-"""Hands out what a consumer has fetched, in the form that its user asks for: records, values, lines or a table.
+"""Delivers fetched data in the form that the application requests: records, values, lines or tables.
 
-The position of a partition follows what was taken. A record that cannot be read is not passed over: what stands before it comes first, and
-the next call tells of it.
+A position moves only past what was delivered. A record that cannot be read is never skipped: the records before it are delivered first,
+and the next call raises.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, final
+from typing import TYPE_CHECKING, Final, final
 
 from odradek.base.errors import CorruptRecords
-from odradek.base.identifiers import TopicPartition
 from odradek.client.consumer.core.fetched_part import TAKEN_BYTES_MAX, ConsumerRecord, FetchedPart
 from odradek.client.consumer.core.positions import Positions
+from odradek.client.consumer.core.record_window import RecordWindow
 from odradek.client.consumer.fetcher import Fetcher
 from odradek.client.serialization import Deserializer, RecordDeserializer, UnreadableRecord, WouldWait, deserializing, without_waiting
 
 if TYPE_CHECKING:
     import pyarrow as pa
 
+# The size of a window after one was closed early, by `pause` or `seek` for example. Each window that is used up doubles the size.
+READ_AHEAD_MIN: Final = 8
+
 
 @final
-class HandingOut:
-    """Every method takes only what has come, and raises first what partitions have to tell."""
+class RecordDelivery:
+    """No method waits for the network, and each first raises the pending error of a partition, if there is one."""
 
     def __init__(
         self,
@@ -31,60 +34,115 @@ class HandingOut:
         fetcher: Fetcher,
         key_deserializer: Deserializer | RecordDeserializer | None,
         value_deserializer: Deserializer | RecordDeserializer | None,
+        *,
+        read_ahead_max: int,
     ) -> None:
+        """A window has up to `read_ahead_max` records, unless a call requests more."""
         self._positions = positions
         self._fetcher = fetcher
         self._is_deserializing = key_deserializer is not None or value_deserializer is not None
         self._key_of = deserializing(key_deserializer, is_key=True)
         self._value_of = deserializing(value_deserializer, is_key=False)
+        self._read_ahead = self._read_ahead_max = read_ahead_max
+        self._filling = asyncio.Lock()
+        self.window = RecordWindow(fetcher.counters, fetcher.on_consumed)
 
-    async def records(self, count_max: int) -> list[ConsumerRecord]:
-        """At most so many records, deserialized; none, where only markers have come.
+    def confirm(self) -> None:
+        """The application has finished with all records that it received."""
+        self.window.confirmed = self.window.index
+        self.window.sync()
+        self._positions.confirm()
+
+    def rewind(self) -> None:
+        """Deliver the records of the latest call again: the application did not finish with them."""
+        self.window.close()
+        self._positions.rewind()
+        self._fetcher.wake()
+
+    async def fill(self, count: int) -> bool:
+        """Have `window` offer `count` records, as far as they are buffered. Return False if it has none, as when only markers were.
 
         Raises:
-            UnreadableRecord: a deserializer has failed with the first.
+            CorruptRecords: the first batch is damaged.
+            UnreadableRecord: a deserializer failed on the first record.
         """
-        records = self._records(count_max)
-        return await self._deserialized(records) if self._is_deserializing else records
+        # Deserializers may run in a thread, and another task may poll meanwhile.
+        async with self._filling:
+            self._raise_error()
+            if self.window.end - self.window.index < count:
+                window = self._next_window(count)
+                if window.records:
+                    window.open(await self._deserialized(window.records) if self._is_deserializing else window.records)
+            return self.window.index < self.window.end
+
+    def _next_window(self, count: int) -> RecordWindow:
+        previous = self.window
+        previous.close()
+        # This bounds the work that is wasted on records that are deserialized and then not taken.
+        is_used_up = previous.index == len(previous.records)
+        self._read_ahead = min(2 * self._read_ahead if is_used_up else READ_AHEAD_MIN, self._read_ahead_max)
+        count_max, size = max(count, self._read_ahead - self._read_ahead % count), 0
+        window = self.window = RecordWindow(self._fetcher.counters, self._fetcher.on_consumed)
+        for state in self._positions.in_turn():
+            part = state.parts[0]
+            try:
+                records = part.peek(count_max - len(window.records))
+            except CorruptRecords:
+                if not window.records:
+                    raise
+                # The records of other partitions come first; a later call raises.
+                break
+            if records:
+                window.add(state, part, records)
+            else:
+                part.advance(0)
+                if state.took(part):
+                    self._fetcher.on_consumed(state)
+            size += part.opened_bytes
+            if len(window.records) == count_max or size >= TAKEN_BYTES_MAX:
+                break
+        return window
 
     def parts(self, take: Callable[[FetchedPart], int]) -> int:
-        """Give `take` all that has come; how many records it has taken.
+        """Pass all buffered parts to `take`, and return the number of records that it took.
 
         Raises:
             CorruptRecords: the first batch is damaged.
         """
-        self._raise_errors()
+        self._raise_error()
+        self.window.close()
         count = 0
-        for state in self._positions.states():
+        for state in self._positions.with_records():
             while state.has_records:
                 part = state.parts[0]
+                first_offset = part.next_offset
                 try:
                     count += take(part)
                 except CorruptRecords:
                     if not count:
                         raise
-                    # What others have given counts; the next call tells of this.
+                    # The records of other partitions come first; the next call raises.
                     break
-                state.took(part)
-                if not part.is_empty:
-                    # A damaged batch, of which the next call tells.
+                state.mark_in_progress(first_offset)
+                if not state.took(part):
+                    # The rest starts with a damaged batch; the next call raises.
                     break
-                state.parts.popleft()
         self._fetcher.counters.records += count
         self._fetcher.wake()
         return count
 
     def tables(self) -> list[pa.Table]:
-        """All that has come, one table for each fetched part.
+        """All buffered records, as one table for each fetched part.
 
         Raises:
             CorruptRecords: the first part is damaged.
         """
         from odradek.client.consumer.arrow_batches import part_as_table
 
-        self._raise_errors()
+        self._raise_error()
+        self.window.close()
         tables: list[pa.Table] = []
-        for state in self._positions.states():
+        for state in self._positions.with_records():
             while state.has_records:
                 part = state.parts[0]
                 try:
@@ -92,71 +150,34 @@ class HandingOut:
                 except CorruptRecords:
                     if not any(map(len, tables)):
                         raise
-                    # As with `parts`: the next call tells of this.
+                    # As in `parts`, the next call raises.
                     break
-                state.parts.popleft()
                 self._fetcher.counters.records += len(tables[-1])
-                state.position, state.leader_epoch = part.end_offset, part.end_epoch
+                state.mark_in_progress(part.next_offset)
+                state.took_all(part)
         self._fetcher.wake()
         return tables
 
-    def put_back(self, records: Sequence[ConsumerRecord]) -> None:
-        """Nobody has seen these: they come again."""
-        for record in reversed(records):
-            state = self._positions.get(TopicPartition(record.topic, record.partition))
-            if state is not None and state.position is not None and state.position > record.offset:
-                state.seek(record.offset)
-        self._fetcher.wake()
-
-    def _records(self, count_max: int) -> list[ConsumerRecord]:
-        self._raise_errors()
-        found: list[ConsumerRecord] = []
-        size = 0
-        while len(found) < count_max and size < TAKEN_BYTES_MAX and (next_one := self._positions.next_with_records()) is not None:
-            _, state = next_one
-            part = state.parts[0]
-            try:
-                found += part.take(count_max - len(found))
-            except CorruptRecords:
-                if found:
-                    # As with `parts`: the next call tells of this.
-                    break
-                raise
-            size += part.taken_bytes
-            state.took(part)
-            if part.is_empty:
-                state.parts.popleft()
-                self._fetcher.wake()
-        self._fetcher.counters.records += len(found)
-        return found
-
-    def _raise_errors(self) -> None:
-        for state in self._positions.states():
-            if state.error is not None:
-                error, state.error = state.error, None
-                # What is wrong may have passed, or is found again.
-                self._fetcher.wake()
-                raise error
+    def _raise_error(self) -> None:
+        error = self._positions.take_error()
+        if error is not None:
+            # The partition is fetched again, so an error that persists is raised again.
+            self._fetcher.wake()
+            raise error
 
     async def _deserialized(self, records: Sequence[ConsumerRecord]) -> list[ConsumerRecord]:
-        """The records up to one that cannot be read, which is the first of the next call."""
+        """The records before the first one that a deserializer fails on."""
         try:
             with without_waiting():
                 done, error = self._deserialized_here(records)
         except WouldWait:
-            try:
-                done, error = await asyncio.to_thread(self._deserialized_here, records)
-            except asyncio.CancelledError:
-                self.put_back(records)
-                raise
-        if error is not None:
-            self.put_back(records[len(done) :])
-            if not done:
-                raise UnreadableRecord(records[0], error) from error
+            done, error = await asyncio.to_thread(self._deserialized_here, records)
+        if error is not None and not done:
+            raise UnreadableRecord(records[0], error) from error
         return done
 
     def _deserialized_here(self, records: Sequence[ConsumerRecord]) -> tuple[list[ConsumerRecord], Exception | None]:
-        """In the loop or in a thread: as many as can be read, and what is wrong with the next."""
+        """Runs in the loop or in a thread. Return the records that could be deserialized, and the error of the next one."""
         done: list[ConsumerRecord] = []
         for record in records:
             topic, headers = record.topic, record.headers
@@ -164,7 +185,7 @@ class HandingOut:
                 key, value = self._key_of(topic, record.key, headers), self._value_of(topic, record.value, headers)
             except WouldWait:
                 raise
-            except Exception as error:  # the user's code, or what a serde says
+            except Exception as error:  # from the application's code or from a serde
                 return done, error
             done.append(ConsumerRecord(topic, record.partition, record.offset, record.timestamp_ms, key, value, headers))
         return done, None

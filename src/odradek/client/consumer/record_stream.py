@@ -1,4 +1,8 @@
-"""The ways in which a consumer gives out records: one by one, many, as bytes, or as a table."""
+"""The consumer's methods for polling: single records, batches, bytes or tables.
+
+Each call counts as a poll: it confirms the records of the previous call, and auto-commits and rebalances happen inside it. As long as
+`core.record_window` is fresh, a call skips that work and only takes the next records.
+"""
 
 from __future__ import annotations
 
@@ -9,49 +13,95 @@ from typing import TYPE_CHECKING
 
 from odradek.base.errors import Misuse
 from odradek.client.consumer.core.fetched_part import ConsumerRecord, FetchedPart
-from odradek.client.consumer.record_delivery import HandingOut
-from odradek.config.client import consumer_settings as setting
-from odradek.config.settings import Settings
+from odradek.client.consumer.errors import ConsumerClosed
+from odradek.client.consumer.record_delivery import RecordDelivery
 
 if TYPE_CHECKING:
     import pyarrow as pa
 
 
 class RecordStream(ABC):
-    """What `Consumer` is to those who want records."""
+    """A part of `Consumer`."""
 
-    _settings: Settings
-    _out: HandingOut
+    _delivery: RecordDelivery
+    _max_poll_records: int
+    # The time of the event loop, and how long a window stays fresh.
+    _clock: Callable[[], float]
+    _fresh_s: float
 
     @abstractmethod
-    async def _await_records(self, deadline: float | None) -> bool:
-        """Whether there are records, or an error, before `deadline`."""
+    def _check_open(self) -> None:
+        """Raise Misuse unless the consumer is open."""
 
-    async def get_many(self, count_max: int | None = None, *, timeout_s: float | None = None) -> list[ConsumerRecord]:
-        """The next records, as soon as there are some: at most `max.poll.records`, and none when `timeout_s` is over.
+    @abstractmethod
+    async def _await_records(self, deadline_s: float | None) -> bool:
+        """Do the work of a poll until a partition has records or an error. Return False if the deadline passes first."""
+
+    async def get(self, *, timeout_s: float | None = None) -> ConsumerRecord | None:
+        """The next record, or None after `timeout_s`.
 
         Raises:
-            NoOffset: nobody has said where to begin.
-            RecordsLost: a new leader lacks records that were handed out, and `auto.offset.reset` is none; `seek` goes on.
-            Refused: the cluster does not let this consumer read, or the group does not want it.
-            CorruptRecords: a batch is damaged; `seek` behind it goes on.
-            UnreadableRecord: a deserializer has failed; likewise.
+            What `get_many` raises.
+
+        >>> record = await consumer.get(timeout_s=10)
+        >>> record.value
+        b'tea'
+        """
+        window = self._delivery.window
+        if not (window.index < window.end and self._clock() < window.fresh_until_s):
+            if not await self._poll(1, timeout_s):
+                return None
+            window = self._delivery.window
+        index = window.confirmed = window.index
+        window.index = index + 1
+        return window.records[index]
+
+    async def __aiter__(self) -> AsyncGenerator[ConsumerRecord, None]:
+        """Every record, until the consumer is closed. Each step is a `get`, so the loop can be left at any record."""
+        self._check_open()
+        delivery, clock = self._delivery, self._clock
+        while True:
+            window = delivery.window
+            if not (window.index < window.end and clock() < window.fresh_until_s):
+                try:
+                    await self._poll(1, None)
+                except ConsumerClosed:
+                    return
+                window = delivery.window
+            index = window.confirmed = window.index
+            window.index = index + 1
+            yield window.records[index]
+
+    async def get_many(self, count_max: int | None = None, *, timeout_s: float | None = None) -> list[ConsumerRecord]:
+        """The next records, as soon as there are any: at most `count_max` or `max.poll.records`. Empty after `timeout_s`.
+
+        Raises:
+            NoOffset: a partition has no valid position, and `auto.offset.reset` is none.
+            RecordsLost: a new leader lacks records that were delivered, and `auto.offset.reset` is none; `seek` to continue.
+            Refused: the cluster denies access, or the group rejects this member.
+            CorruptRecords: a batch is damaged; `seek` past it to continue.
+            UnreadableRecord: a deserializer failed; `seek` past the record to continue.
+            ConsumerClosed: the consumer was closed, possibly during the call.
+            BaseException: whatever a rebalance callback raised. The rebalance has completed.
 
         >>> [record.value for record in await consumer.get_many(2)]
         [b'tea', b'coffee']
         """
-        deadline = _deadline(timeout_s)
-        while await self._await_records(deadline):
-            records = await self._out.records(count_max or self._settings[setting.MAX_POLL_RECORDS])
-            # What came may have been markers, or records of aborted transactions.
-            if records:
-                return records
-        return []
+        count = self._batch_size(count_max)
+        window = self._delivery.window
+        if not (window.index + count <= window.end and self._clock() < window.fresh_until_s):
+            if not await self._poll(count, timeout_s):
+                return []
+            window = self._delivery.window
+        index = window.confirmed = window.index
+        window.index = min(index + count, window.end)
+        window.sync()
+        return window.records[index : window.index]
 
     async def get_values(self, *, timeout_s: float | None = None) -> list[bytes | None]:
-        """The values of all records that have come, as soon as there are some; none when `timeout_s` is over.
+        """The values of all buffered records, as soon as there are any. Empty after `timeout_s`.
 
-        No object is made for a record, so this is the fastest way to bytes. Deserializers are not asked.
+        This is the fastest way to get bytes, because it creates no record objects. Deserializers are not applied.
 
         Raises:
             What `get_many` raises.
@@ -70,7 +120,7 @@ class RecordStream(ABC):
         return found
 
     async def get_lines(self, *, timeout_s: float | None = None) -> tuple[int, list[bytes]]:
-        """The same values, each with a line end behind it, in pieces for a file or a pipe; and how many. A tombstone is an empty line.
+        """Like `get_values`, but return the count and chunks of lines for a file or a pipe. A tombstone is an empty line.
 
         Raises:
             What `get_many` raises.
@@ -82,19 +132,11 @@ class RecordStream(ABC):
         count = await self._take_parts(lambda part: part.take_lines(pieces), timeout_s)
         return count, pieces
 
-    async def _take_parts(self, take: Callable[[FetchedPart], int], timeout_s: float | None) -> int:
-        """Give `take` all that has come, as soon as there are records; how many it has taken."""
-        deadline = _deadline(timeout_s)
-        count = 0
-        while not count and await self._await_records(deadline):
-            count = self._out.parts(take)
-        return count
-
     async def get_table(self, *, timeout_s: float | None = None) -> pa.Table:
-        """All records that have come, as an Arrow table, as soon as there are some.
+        """All buffered records as an Arrow table, as soon as there are any. Empty after `timeout_s`.
 
-        The columns are topic, partition, offset, timestamp, key, value and headers. No object is made for a record, so this is the fastest
-        way to pandas, polars and DuckDB. It needs pyarrow (`odradek[tables]`). Deserializers are not asked.
+        The columns are topic, partition, offset, timestamp, key, value and headers. This is the fastest way into pandas, polars and
+        DuckDB, because it creates no record objects. It needs pyarrow (the extra `tables`). Deserializers are not applied.
 
         Raises:
             What `get_many` raises.
@@ -106,36 +148,39 @@ class RecordStream(ABC):
         try:
             from odradek.client.consumer.arrow_batches import joined
         except ImportError as error:
-            raise Misuse("get_table needs pyarrow: pip install 'odradek[tables]'") from error
+            raise Misuse("get_table needs pyarrow: install the extra `tables` (see docs/install.md)") from error
 
-        deadline = _deadline(timeout_s)
+        deadline_s = self._begin_poll(timeout_s)
         tables: list[pa.Table] = []
-        while not any(map(len, tables)) and await self._await_records(deadline):
-            tables += self._out.tables()
+        while not any(map(len, tables)) and await self._await_records(deadline_s):
+            tables += self._delivery.tables()
         return joined(tables)
 
-    async def get(self, *, timeout_s: float | None = None) -> ConsumerRecord | None:
-        """The next record; None when `timeout_s` is over.
+    def _batch_size(self, count_max: int | None) -> int:
+        if count_max is not None and count_max < 0:
+            raise Misuse(f"count_max must not be negative, but is {count_max}")
+        return count_max or self._max_poll_records
 
-        >>> record = await consumer.get(timeout_s=10)
-        >>> record.value
-        b'tea'
-        """
-        records = await self.get_many(1, timeout_s=timeout_s)
-        return records[0] if records else None
+    async def _poll(self, count: int, timeout_s: float | None) -> bool:
+        """Fill the window with up to `count` records; return False after `timeout_s`. No position moves until the caller takes them."""
+        deadline_s = self._begin_poll(timeout_s)
+        while await self._await_records(deadline_s):
+            # The buffer may hold only markers and aborted records.
+            if await self._delivery.fill(count):
+                self._delivery.window.fresh_until_s = self._clock() + self._fresh_s
+                return True
+        return False
 
-    async def __aiter__(self) -> AsyncGenerator[ConsumerRecord, None]:
-        """Every record, for ever. What was not taken of a batch of records comes again in the next loop."""
-        while True:
-            records = await self.get_many()
-            for index, record in enumerate(records):
-                try:
-                    yield record
-                except GeneratorExit:
-                    self._out.put_back(records[index + 1 :])
-                    raise
+    async def _take_parts(self, take: Callable[[FetchedPart], int], timeout_s: float | None) -> int:
+        """Pass all buffered parts to `take`, as soon as they have records, and return how many it took."""
+        deadline_s = self._begin_poll(timeout_s)
+        count = 0
+        while not count and await self._await_records(deadline_s):
+            count = self._delivery.parts(take)
+        return count
 
-
-def _deadline(timeout_s: float | None) -> float | None:
-    """In the time of the running loop."""
-    return None if timeout_s is None else asyncio.get_running_loop().time() + timeout_s
+    def _begin_poll(self, timeout_s: float | None) -> float | None:
+        """Confirm the previous records, and return the deadline in the time of the running loop."""
+        self._check_open()
+        self._delivery.confirm()
+        return None if timeout_s is None else asyncio.get_running_loop().time() + timeout_s

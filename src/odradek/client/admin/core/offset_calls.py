@@ -16,12 +16,14 @@ from odradek.client.connection.core.cluster import NO_LEADER_EPOCH
 from odradek.client.connection.core.keyed_call import AT_COORDINATOR, ApiResult, Ask, RetryDecision, RetryRule, in_parts
 from odradek.client.connection.core.lookups import CoordinatorKind, CoordinatorLookup, LeaderLookup
 from odradek.client.consumer.core.group_membership import GroupMembership
+from odradek.client.consumer.core.offsets import OffsetAndMetadata
 from odradek.client.errors import Refused
 from odradek.protocol.field_versions import (
     OFFSET_COMMIT_NAME_UNTIL,
     OFFSET_FETCH_GROUPS_SINCE,
     OFFSET_FETCH_REQUEST_TOPICS_NAME_UNTIL,
     OFFSET_FETCH_REQUEST_TOPICS_NULLABLE_SINCE,
+    OFFSET_FETCH_REQUIRE_STABLE_SINCE,
 )
 from odradek.protocol.message import Message
 from odradek.protocol.messages.list_offsets import ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic
@@ -40,6 +42,8 @@ from odradek.protocol.messages.offset_delete import (
 from odradek.protocol.messages.offset_fetch import (
     OffsetFetchRequest,
     OffsetFetchRequestGroup,
+    OffsetFetchRequestTopic,
+    OffsetFetchRequestTopics,
     OffsetFetchResponse,
     OffsetFetchResponseTopic,
     OffsetFetchResponseTopics,
@@ -74,34 +78,46 @@ ErrorByPartition = dict[TopicPartition, Refused | None]
 
 @final
 class FetchOffsets:
-    """All committed offsets of groups; none for a group that does not exist."""
+    """The committed offsets of groups; none for a group that does not exist."""
 
-    def __init__(self, *, is_stable: bool = False) -> None:
-        """With `is_stable`, offsets that an open transaction commits are waited for (KIP-447)."""
+    def __init__(self, *, is_stable: bool = False, partitions: Collection[TopicPartition] | None = None) -> None:
+        """With `is_stable`, the call waits for offsets that an open transaction is committing (KIP-447). `partitions` defaults to all."""
         self.lookup = CoordinatorLookup(CoordinatorKind.GROUP)
         self._is_stable = is_stable
+        self._indexes = None
+        if partitions is not None:
+            by_topic = groupby(sorted(partitions), key=lambda partition: partition.topic)
+            self._indexes = {name: [one.partition for one in found] for name, found in by_topic}
         self._rule = AT_COORDINATOR.also_again(ErrorCode.UNSTABLE_OFFSET_COMMIT)
 
     def asks(self, keys: Collection[str]) -> Iterator[Ask[str]]:
+        topics = None
+        if self._indexes is not None:
+            topics = [OffsetFetchRequestTopics(name=name, partition_indexes=indexes) for name, indexes in self._indexes.items()]
         for part in in_parts(keys):
-            groups = [OffsetFetchRequestGroup(group_id=group_id, topics=None) for group_id in part]
+            groups = [OffsetFetchRequestGroup(group_id=group_id, topics=topics) for group_id in part]
             yield Ask(
                 OffsetFetchRequest(groups=groups, require_stable=self._is_stable),
                 OffsetFetchResponse,
                 part,
                 version_min=OFFSET_FETCH_GROUPS_SINCE,
                 version_max=OFFSET_FETCH_REQUEST_TOPICS_NAME_UNTIL,
-                instead=partial(self._one_at_a_time, part),
+                instead=partial(self._one_at_a_time, part, is_stable=self._is_stable),
             )
 
-    def _one_at_a_time(self, group_ids: Collection[str]) -> Iterator[Ask[str]]:
+    def _one_at_a_time(self, group_ids: Collection[str], *, is_stable: bool) -> Iterator[Ask[str]]:
+        topics = None
+        if self._indexes is not None:
+            topics = [OffsetFetchRequestTopic(name=name, partition_indexes=indexes) for name, indexes in self._indexes.items()]
         for group_id in group_ids:
             yield Ask(
-                OffsetFetchRequest(group_id=group_id, topics=None),
+                OffsetFetchRequest(group_id=group_id, topics=topics, require_stable=is_stable),
                 OffsetFetchResponse,
                 [group_id],
-                version_min=OFFSET_FETCH_REQUEST_TOPICS_NULLABLE_SINCE,
+                version_min=OFFSET_FETCH_REQUIRE_STABLE_SINCE if is_stable else OFFSET_FETCH_REQUEST_TOPICS_NULLABLE_SINCE,
                 version_max=OFFSET_FETCH_GROUPS_SINCE - 1,
+                # Apache Kafka before 2.5 cannot wait for stable offsets.
+                instead=partial(self._one_at_a_time, [group_id], is_stable=False) if is_stable else None,
             )
 
     def read(self, node_id: int, ask: Ask[str], response: Message) -> ApiResult[str, CommittedByPartition]:
@@ -145,16 +161,12 @@ class FetchOffsets:
 class CommitOffsets:
     """Sets the committed offsets of a group: as one of its members, or without one if it has none."""
 
-    def __init__(
-        self,
-        offsets: Mapping[TopicPartition, int],
-        member: GroupMembership | None = None,
-        leader_epochs: Mapping[TopicPartition, int] | None = None,
-    ) -> None:
-        """`leader_epochs` are those of the last records before the offsets: who goes on there sees whether a new leader lacks them."""
+    def __init__(self, offsets: Mapping[TopicPartition, int | OffsetAndMetadata], member: GroupMembership | None = None) -> None:
         self.lookup = CoordinatorLookup(CoordinatorKind.GROUP)
-        self._offsets = dict(sorted(offsets.items()))
-        self._leader_epochs = leader_epochs or {}
+        self._offsets = {
+            partition: offset if isinstance(offset, OffsetAndMetadata) else OffsetAndMetadata(offset)
+            for partition, offset in sorted(offsets.items())
+        }
         self._member = member
         # A member has to take part in the rebalance before it can commit again.
         self._rule = AT_COORDINATOR.also_again(ErrorCode.REBALANCE_IN_PROGRESS) if member is None else AT_COORDINATOR
@@ -167,8 +179,9 @@ class CommitOffsets:
                     partitions=[
                         OffsetCommitRequestPartition(
                             partition_index=partition.partition,
-                            committed_offset=offset,
-                            committed_leader_epoch=self._leader_epochs.get(partition, NO_LEADER_EPOCH),
+                            committed_offset=offset.offset,
+                            committed_leader_epoch=NO_LEADER_EPOCH if offset.leader_epoch is None else offset.leader_epoch,
+                            committed_metadata=offset.metadata,
                         )
                         for partition, offset in offsets
                     ],

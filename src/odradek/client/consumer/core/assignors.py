@@ -1,18 +1,21 @@
-"""How the leader of a classic group shares partitions out: `partition.assignment.strategy`.
+"""The built-in assignors of classic groups, which `partition.assignment.strategy` selects.
 
-The algorithms are those of our coordinator. `sticky` and `cooperative-sticky` keep what members have; with the second, a partition that
-moves is given up in one rebalance and handed over in the next (KIP-429).
+The algorithms are those of our coordinator. `sticky` and `cooperative-sticky` keep partitions with their previous owners. With the
+latter, a partition that moves is revoked in one rebalance and assigned in the next (KIP-429).
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from itertools import cycle
 from typing import Final, final
 
 from odradek.base.errors import Misuse
 from odradek.base.identifiers import TopicPartition, Uuid
-from odradek.base.quick_dataclass import dataclass
+from odradek.client.consumer.core.group_membership import GroupMembership
+from odradek.client.consumer.core.partition_assignor import Assignment, PartitionAssignor, Subscriber
+from odradek.client.consumer.core.sticky_user_data import decode_previous, encode_previous
 from odradek.coordinator.group.assignors.assignor import AssignedMember, Assignor
 from odradek.coordinator.group.assignors.range_assignor import assign_ranges
 from odradek.coordinator.group.assignors.uniform_assignor import assign_uniformly
@@ -29,19 +32,36 @@ _JAVA_CLASSES: Final = {
 }
 
 
-@final
-@dataclass(frozen=True, slots=True)
-class Subscriber:
-    """A member of the group as its leader sees it. `owned` counts only from members of the newest generation that anybody has seen."""
-
-    member_id: str
-    instance_id: str | None
-    topics: frozenset[str]
-    owned: frozenset[TopicPartition] = frozenset()
-    generation: int = -1
-
-
 Assigned = dict[str, frozenset[TopicPartition]]
+
+
+@final
+class BuiltInAssignor(PartitionAssignor):
+    """One of the strategies that Kafka's own consumer has."""
+
+    def __init__(self, strategy: str) -> None:
+        """Raises Misuse if there is no such strategy."""
+        self.name = strategy_named(strategy)
+        self.is_cooperative = self.name == COOPERATIVE
+        self._previous: bytes | None = None
+
+    def subscription_user_data(self, topics: frozenset[str]) -> bytes | None:
+        return self._previous
+
+    def assign(self, subscribers: Sequence[Subscriber], partition_counts: Mapping[str, int]) -> dict[str, Assignment]:
+        if self.name == STICKY:
+            subscribers = [_with_previous(one) for one in subscribers]
+        return {member_id: Assignment(partitions) for member_id, partitions in assign(self.name, subscribers, partition_counts).items()}
+
+    def on_assignment(self, assignment: Assignment, membership: GroupMembership) -> None:
+        # `sticky` is eager: its members own nothing when they join, so they report their previous assignment as user data.
+        if self.name == STICKY:
+            self._previous = encode_previous(assignment.partitions, membership.generation)
+
+
+def _with_previous(subscriber: Subscriber) -> Subscriber:
+    owned, generation = decode_previous(subscriber.user_data)
+    return replace(subscriber, owned=owned, generation=generation)
 
 
 def strategy_named(name: str) -> str:
@@ -58,7 +78,7 @@ def strategy_named(name: str) -> str:
 
 
 def assign(strategy: str, subscribers: Sequence[Subscriber], partition_counts: Mapping[str, int]) -> Assigned:
-    """What each member is to have. `partition_counts` has the topics that exist."""
+    """The partitions of each member. `partition_counts` has the topics that exist."""
     return _ASSIGN[strategy](subscribers, partition_counts)
 
 
@@ -68,13 +88,13 @@ def _by(assignor: Assignor, *, keeps: bool) -> Callable[[Sequence[Subscriber], M
         names = sorted(partition_counts)
         id_by_name = {name: Uuid(number.to_bytes(16, "big")) for number, name in enumerate(names, 1)}
         name_by_id = {topic_id: name for name, topic_id in id_by_name.items()}
-        newest = max((one.generation for one in subscribers), default=-1)
+        owners = _owners(subscribers) if keeps else {}
         members = [
             AssignedMember(
                 one.member_id,
                 one.instance_id,
                 frozenset(id_by_name[name] for name in one.topics if name in id_by_name),
-                _grouped(one.owned, id_by_name) if keeps and one.generation == newest else {},
+                _grouped(frozenset(found for found in one.owned if owners.get(found) == one.member_id), id_by_name),
             )
             for one in subscribers
         ]
@@ -85,6 +105,12 @@ def _by(assignor: Assignor, *, keeps: bool) -> Callable[[Sequence[Subscriber], M
         }
 
     return assigned
+
+
+def _owners(subscribers: Sequence[Subscriber]) -> dict[TopicPartition, str]:
+    """The owner of each claimed partition. Of two claims, that of the later generation wins."""
+    ordered = sorted(subscribers, key=lambda one: (one.generation, one.member_id))
+    return {partition: one.member_id for one in ordered for partition in one.owned}
 
 
 def _grouped(partitions: frozenset[TopicPartition], id_by_name: Mapping[str, Uuid]) -> dict[Uuid, frozenset[int]]:
@@ -110,8 +136,8 @@ def _in_turn(subscribers: Sequence[Subscriber], partition_counts: Mapping[str, i
 
 def _cooperatively(subscribers: Sequence[Subscriber], partition_counts: Mapping[str, int]) -> Assigned:
     target = _by(assign_uniformly, keeps=True)(subscribers, partition_counts)
-    owner = {partition: one.member_id for one in subscribers for partition in one.owned}
-    # What another member still has is not handed over before it has been given up.
+    owner = _owners(subscribers)
+    # A partition that another member still owns stays unassigned until that member has revoked it.
     return {
         member_id: frozenset(one for one in partitions if owner.get(one, member_id) == member_id)
         for member_id, partitions in target.items()

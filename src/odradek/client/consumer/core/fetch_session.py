@@ -1,7 +1,8 @@
-"""The requests that read from one broker, and what their responses mean for the partitions (KIP-227).
+"""Builds the fetch requests for one broker and tracks its fetch session (KIP-227).
 
-A session remembers the partitions on the broker's side: a request names only what has changed, and a response only what has something new.
-A broker that knows no sessions, or has no room for one, is asked about everything each time.
+The broker remembers the partitions of a session, so a request lists only what has changed, and a response only what is new. A broker
+that has no session for this client gets a full request each time. Requests carry topic ids where they are known (KIP-516), so that a
+recreated topic is never read at the offsets of its predecessor.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ from itertools import groupby
 from typing import Final, final
 
 from odradek.base.error_codes import ErrorCode
-from odradek.base.identifiers import TopicPartition
+from odradek.base.identifiers import ZERO_UUID, TopicPartition, Uuid
 from odradek.base.quick_dataclass import dataclass
 from odradek.client.connection.core.cluster import NO_LEADER_EPOCH
 from odradek.protocol.messages.fetch import FetchPartition, FetchRequest, FetchResponse, FetchTopic, ForgottenTopic
@@ -29,7 +30,7 @@ _SESSION_ERRORS: Final = frozenset(
 @final
 @dataclass(frozen=True, slots=True)
 class FetchSettings:
-    """What the settings of a consumer say of its fetches."""
+    """The consumer settings that shape a fetch request."""
 
     wait_ms: int
     bytes_min: int
@@ -41,7 +42,7 @@ class FetchSettings:
 
 @final
 class FetchSession:
-    """One broker's. `request` and `take` alternate; after a request that failed comes `lose`."""
+    """The session with one broker. Call `request` and `take` in turn, and `lose` after a failed request."""
 
     def __init__(self, settings: FetchSettings) -> None:
         self._settings = settings
@@ -50,14 +51,24 @@ class FetchSession:
         # The offset and the leader epoch of each partition.
         self._known: dict[TopicPartition, tuple[int, int]] = {}
         self._asked: dict[TopicPartition, tuple[int, int]] = {}
+        self._topic_ids: Mapping[str, Uuid] = {}
 
-    def request(self, offsets: Mapping[TopicPartition, int], leader_epochs: Mapping[TopicPartition, int] | None = None) -> FetchRequest:
-        """Ask for records of these partitions, each from an offset on.
+    def request(
+        self,
+        offsets: Mapping[TopicPartition, int],
+        leader_epochs: Mapping[TopicPartition, int] | None = None,
+        topic_ids: Mapping[str, Uuid] | None = None,
+    ) -> FetchRequest:
+        """Request records of these partitions from the given offsets. The broker fills its response in the order of `offsets`.
 
-        With the epoch of the leader that the client believes in, a former one that has not heard of its successor says so (KIP-320).
-        Without, it takes an offset that only its successor has for one that was never there.
+        The leader epoch lets a deposed leader notice that it is one (KIP-320). Without it, that broker would report an offset that only
+        its successor has as out of range. `topic_ids` has either all topics of `offsets` or none.
         """
-        epochs = leader_epochs or {}
+        epochs, ids = leader_epochs or {}, topic_ids or {}
+        if bool(ids) != bool(self._topic_ids) or any(self._topic_ids.get(name, topic_id) != topic_id for name, topic_id in ids.items()):
+            self.lose()
+        # Partitions that leave the session are identified by the ids with which they entered it.
+        all_ids, self._topic_ids = {**self._topic_ids, **ids}, ids
         self._asked = asked = {one: (offset, epochs.get(one, NO_LEADER_EPOCH)) for one, offset in offsets.items()}
         is_whole = self._epoch == FIRST_EPOCH
         changed = {one: found for one, found in asked.items() if is_whole or self._known.get(one) != found}
@@ -71,11 +82,11 @@ class FetchSession:
             session_id=self._session_id,
             session_epoch=self._epoch,
             topics=[
-                FetchTopic(topic=name, partitions=[self._partition(one, *changed[one]) for one in partitions])
-                for name, partitions in groupby(sorted(changed), key=_topic_of)
+                FetchTopic(name, ids.get(name, ZERO_UUID), [self._partition(one, *changed[one]) for one in partitions])
+                for name, partitions in groupby(changed, key=_topic_of)
             ],
             forgotten_topics_data=[
-                ForgottenTopic(topic=name, partitions=[one.partition for one in partitions])
+                ForgottenTopic(name, all_ids.get(name, ZERO_UUID), [one.partition for one in partitions])
                 for name, partitions in groupby(forgotten, key=_topic_of)
             ],
             rack_id=settings.rack,
@@ -90,7 +101,7 @@ class FetchSession:
         )
 
     def take(self, response: FetchResponse) -> bool:
-        """Whether the response counts; if not, the same is asked again, without a session."""
+        """Whether the response is usable. If it is not, the next request starts a new session."""
         if response.error_code in _SESSION_ERRORS:
             self.lose()
             return False
@@ -103,7 +114,7 @@ class FetchSession:
         return True
 
     def lose(self) -> None:
-        """Begin anew: nobody knows what the broker remembers."""
+        """Start a new session, because the state of the old one on the broker is unknown."""
         self._session_id, self._epoch, self._known = NO_SESSION, FIRST_EPOCH, {}
 
 

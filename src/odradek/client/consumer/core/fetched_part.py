@@ -87,8 +87,8 @@ class FetchedPart:
         "end_offset",
         "leader_epoch",
         "next_offset",
+        "opened_bytes",
         "partition",
-        "taken_bytes",
     )
 
     def __init__(
@@ -118,10 +118,10 @@ class FetchedPart:
         self.aborted = tuple(aborted)
         self._visibility = Visibility(self.aborted)
         self._batches: deque[BatchAt] = batches
-        # Those of the batch that is open, of which so many were taken.
+        # The records of the batches that are open, and how many of them were delivered.
         self._records: list[ConsumerRecord] = []
         self._taken = 0
-        self.taken_bytes = 0
+        self.opened_bytes = 0
         self._batch_end = first_offset
         self.end_offset = max(first_offset, self._batches[-1].header.last_offset() + 1) if self._batches else first_offset
         self.end_epoch = self._batches[-1].header.partition_leader_epoch if self._batches else -1
@@ -143,38 +143,40 @@ class FetchedPart:
         data = bytes(self.data)
         return data, iterate_batches(data)
 
-    def take(self, count_max: int) -> list[ConsumerRecord]:
-        """The next records; none when there is nothing more for the user. `taken_bytes` is about how large they are.
+    def peek(self, count_max: int) -> list[ConsumerRecord]:
+        """The next records, which stay here until `advance`. `opened_bytes` is the size of the batches that this call decoded.
+
+        All of them have the same leader epoch. The list is empty if only markers and aborted records are left.
 
         Raises:
-            CorruptRecords: the next batch fails its checksum or cannot be read. It stays where it is.
+            CorruptRecords: the next batch fails its checksum or cannot be decoded. It stays in place.
         """
-        found = self._take_opened(count_max)
         size: i64 = 0
-        while self._batches and len(found) < count_max and size < TAKEN_BYTES_MAX:
-            size += self._batches[0].header.size
+        while self._batches and len(self._records) - self._taken < count_max and size < TAKEN_BYTES_MAX:
+            header = self._batches[0].header
+            has_records = self._taken < len(self._records)
+            if has_records and header.partition_leader_epoch != self.leader_epoch:
+                break
             try:
                 self._open_batch()
             except CorruptRecords:
-                if found:
-                    # Those before it count; the next call says what is wrong.
+                if has_records:
+                    # The records before the damaged batch come first; a later call raises.
                     break
                 raise
-            found += self._take_opened(count_max - len(found))
-        self.taken_bytes = size
-        return found
+            size += header.size
+        self.opened_bytes = size
+        return self._records[self._taken : self._taken + count_max]
 
-    def _take_opened(self, count_max: int) -> list[ConsumerRecord]:
-        end = min(self._taken + count_max, len(self._records))
-        taken = self._records if self._taken == 0 and end == len(self._records) else self._records[self._taken : end]
-        if end == len(self._records):
+    def advance(self, count: int) -> None:
+        """Move `next_offset` past `count` of the records that `peek` has returned."""
+        self._taken += count
+        if self._taken == len(self._records):
             self._records, self._taken = [], 0
-            # Offsets that compaction or markers have left without a record are passed over with the batch.
+            # This also skips offsets that compaction or markers have left without a record.
             self.next_offset = self._batch_end
-        else:
-            self._taken = end
-            self.next_offset = taken[-1].offset + 1 if taken else self.next_offset
-        return taken
+        elif count:
+            self.next_offset = self._records[self._taken - 1].offset + 1
 
     def take_values(self) -> list[bytes | None]:
         """The values of all records that are left, without an object for a record.
@@ -232,7 +234,13 @@ class FetchedPart:
     def _open_batch(self) -> None:
         data, position, header = self._next_batch()
         if self._is_shown(data, position, header):
-            self._records, self._taken = self._decoded(data, position, header), 0
+            decoded = self._decoded(data, position, header)
+            if self._taken:
+                self._records, self._taken = self._records[self._taken :], 0
+            if self._records:
+                self._records.extend(decoded)
+            else:
+                self._records = decoded
         self._done_with(header)
 
     def _next_batch(self) -> tuple[bytes, int, BatchHeader]:
@@ -267,7 +275,7 @@ class FetchedPart:
 
     def _decoded(self, data: bytes, position: int, header: BatchHeader) -> list[ConsumerRecord]:
         topic, index = self.partition
-        first = self.next_offset
+        first = self._batch_end
         if header.magic == CURRENT_MAGIC:
             is_in_place = header.codec() == 0
             body = data if is_in_place else batch_body(data, position, header)

@@ -1,4 +1,4 @@
-"""What a consumer subscribes to, and who is told when its partitions change."""
+"""What a consumer subscribes to, and the interfaces through which a group member reaches the rest of the consumer."""
 
 from __future__ import annotations
 
@@ -16,34 +16,41 @@ OnPartitions = Callable[[Collection[TopicPartition]], Awaitable[None] | None]
 @final
 @dataclass(frozen=True, slots=True)
 class Subscription:
-    """Names, or an expression that whole names match."""
+    """Topic names, or a pattern that must match the whole name."""
 
     names: frozenset[str] = frozenset()
     pattern: re.Pattern[str] | None = None
 
     def topics_of(self, existing: Iterable[str]) -> frozenset[str]:
-        """The topics that are meant, among those that exist."""
+        """The subscribed topics; a pattern selects from `existing`."""
         if self.pattern is None:
             return self.names
         return frozenset(name for name in existing if self.pattern.fullmatch(name))
 
 
 class Rebalancing(Protocol):
-    """What a member does with its partitions (`Consumer`): each call is done when the user's callbacks are."""
+    """Applies the partition changes of a member. Each method returns when the application's callback has, and never raises its error."""
 
     async def take(self, partitions: Collection[TopicPartition], added: Collection[TopicPartition]) -> None:
-        """`partitions` are the member's now; `added` are new."""
+        """`partitions` is the member's whole assignment; `added` is the new part of it."""
         ...
 
     async def revoke(self, partitions: Collection[TopicPartition]) -> None:
-        """They go to others: what was read of them is committed before."""
+        """Hand these partitions over, after an auto-commit."""
         ...
 
     async def lose(self, partitions: Collection[TopicPartition]) -> None:
-        """Others may have them already."""
+        """Drop these partitions without a commit: other members may already own them."""
         ...
 
 
-def counts_of(topics: Mapping[str, int], wanted: Iterable[str]) -> dict[str, int]:
-    """The partition counts of the topics that are wanted and exist."""
-    return {name: topics[name] for name in wanted if name in topics}
+class GroupTopics(Protocol):
+    """The topics that any member subscribes to, which the leader of a classic group has to know."""
+
+    async def watch(self, topics: Collection[str]) -> dict[str, int]:
+        """Start watching these topics instead of the previous ones; return the current partition counts of those that exist."""
+        ...
+
+    def have_changed(self, partition_counts: Mapping[str, int]) -> bool:
+        """Whether the latest metadata of the watched topics contradicts these counts."""
+        ...

@@ -1,0 +1,162 @@
+"""What the members of both group protocols have in common: the partitions they own, eviction, and failures.
+
+Partitions change only in `settle`, which runs as part of a poll. Heartbeats run in a separate task and only record what has to change.
+"""
+
+from __future__ import annotations
+
+import logging
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import replace
+from typing import Final, final
+
+from odradek.base.error_codes import ErrorCode
+from odradek.base.identifiers import TopicPartition
+from odradek.base.quick_dataclass import dataclass
+from odradek.client.consumer.core.group_membership import GroupMembership
+from odradek.client.consumer.core.partition_assignor import PartitionAssignor
+from odradek.client.consumer.core.subscription import Rebalancing
+from odradek.client.consumer.group_coordinator import GroupCoordinator
+from odradek.client.errors import Refused, UnsupportedByBroker
+from odradek.client.runtime.signals import Signal
+
+log = logging.getLogger("odradek.client")
+
+STALLED: Final = "the application did not poll within max.poll.interval.ms"
+# An operator can fix these while the consumer runs, so it reports them and then tries to join again.
+_FIXABLE: Final = frozenset({ErrorCode.GROUP_AUTHORIZATION_FAILED, ErrorCode.TOPIC_AUTHORIZATION_FAILED, ErrorCode.GROUP_MAX_SIZE_REACHED})
+
+
+@final
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MemberSettings:
+    """The consumer settings that concern group membership."""
+
+    assignors: Sequence[PartitionAssignor]
+    session_timeout_ms: int
+    rebalance_timeout_ms: int
+    heartbeat_ms: int
+    instance_id: str | None = None
+    rack: str = ""
+    server_assignor: str | None = None
+
+
+class GroupMember(ABC):
+    """`run` is a task of the consumer; `changed` is set when `settle` has something to do."""
+
+    def __init__(self, coordinator: GroupCoordinator, settings: MemberSettings, rebalancing: Rebalancing) -> None:
+        self.changed = Signal()
+        self.topics: frozenset[str] = frozenset()
+        self.owned: frozenset[TopicPartition] = frozenset()
+        # Partitions that this member lost and was not assigned again. It must not commit their offsets.
+        self.lost: frozenset[TopicPartition] = frozenset()
+        self._coordinator = coordinator
+        self._settings = settings
+        self._rebalancing = rebalancing
+        # True from an eviction until the application has dropped its partitions.
+        self._is_lost = False
+        self._evicted: GroupMembership | None = None
+        self._failure: Exception | None = None
+
+    @property
+    def membership(self) -> GroupMembership:
+        """The identity that commits carry. It stays the stale one from an eviction until the member has rejoined."""
+        if self._evicted is not None and (self._is_lost or not self._is_member):
+            return self._evicted
+        return self._identity
+
+    @property
+    @abstractmethod
+    def _identity(self) -> GroupMembership:
+        """The identity that the coordinator last confirmed."""
+
+    @property
+    @abstractmethod
+    def _is_member(self) -> bool:
+        """Whether the coordinator has admitted this member, as far as is known."""
+
+    @abstractmethod
+    def on_topics(self) -> None:
+        """The metadata was refreshed."""
+
+    @abstractmethod
+    async def run(self, is_alive: Callable[[], bool]) -> None:
+        """Send heartbeats until cancelled. Leave the group when `is_alive` reports that the application has stopped polling."""
+
+    @abstractmethod
+    async def leave(self, *, is_for_good: bool) -> None:
+        """Leave the group, after `release` and after `run` has ended. A static member keeps its partitions unless `is_for_good`."""
+
+    @abstractmethod
+    async def _reconcile(self) -> None:
+        """Take the steps of a rebalance that are due."""
+
+    async def settle(self) -> None:
+        """Apply what has changed since the previous poll. The caller must not cancel this, except to close the consumer.
+
+        Raises:
+            Exception: the member cannot join. A fatal error is raised by every call; after any other, the next call retries.
+        """
+        self.changed.clear()
+        await self._drop_lost()
+        if self._failure is None:
+            await self._reconcile()
+        if (failure := self._failure) is not None:
+            if not self._has_failed_for_good:
+                self._failure = None
+            self.changed.set()
+            raise failure
+
+    async def release(self) -> None:
+        """Give up all partitions."""
+        await self._drop_lost()
+        await self._revoke(self.owned)
+
+    async def _drop_lost(self) -> None:
+        if self._is_lost:
+            if self.owned:
+                self.lost |= self.owned
+                await self._rebalancing.lose(self.owned)
+            self.owned, self._is_lost = frozenset(), False
+
+    async def _revoke(self, partitions: frozenset[TopicPartition]) -> None:
+        if partitions:
+            await self._rebalancing.revoke(partitions)
+            # Only now, because the coordinator reassigns a partition as soon as a heartbeat omits it.
+            self.owned -= partitions
+            if self._is_lost:
+                self.lost |= partitions
+
+    async def _take(self, assigned: frozenset[TopicPartition]) -> None:
+        added = assigned - self.owned
+        self.owned = assigned
+        self.lost -= assigned
+        log.info("received an assignment", extra=self._described() | {"partitions": _listed(assigned), "added": _listed(added)})
+        await self._rebalancing.take(assigned, added)
+
+    def _evict(self, reason: str) -> None:
+        """Record that the member is out of the group. The caller then resets the identity."""
+        if self._is_member:
+            log.warning("evicted from the group", extra=self._described() | {"reason": reason, "partitions": _listed(self.owned)})
+            self._evicted = replace(self._identity, is_lost=True)
+        self._is_lost = True
+        self.changed.set()
+
+    def _fail(self, error: Exception) -> None:
+        """Have the next poll raise `error`."""
+        self._failure = error
+        self.changed.set()
+
+    @property
+    def _has_failed_for_good(self) -> bool:
+        failure = self._failure
+        return isinstance(failure, UnsupportedByBroker) or (isinstance(failure, Refused) and failure.code not in _FIXABLE)
+
+    def _described(self) -> dict[str, object]:
+        identity = self._identity
+        return {"group": identity.group_id, "member_id": identity.member_id, "generation": identity.generation}
+
+
+def _listed(partitions: Collection[TopicPartition]) -> str:
+    return ",".join(map(str, sorted(partitions)))
