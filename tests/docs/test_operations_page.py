@@ -84,7 +84,8 @@ def test_every_warning_and_error_is_explained(page: str) -> None:
 @pytest.mark.parametrize("room", list(OWN_PAGES))
 def test_every_warning_of_another_room_is_on_its_page(room: str) -> None:
     lines = logged(room)
-    text = re.sub(r"\s+", " ", (PROJECT / "docs" / OWN_PAGES[room]).read_text(encoding="utf-8")) if lines else ""
+    pages = [OWN_PAGES[room], *(["consumer.md"] if room == "client" else [])] if lines else []
+    text = re.sub(r"\s+", " ", " ".join((PROJECT / "docs" / page).read_text(encoding="utf-8") for page in pages))
 
     assert sorted(line for line in lines if line not in text) == []
 

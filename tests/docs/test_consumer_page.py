@@ -1,0 +1,17 @@
+"""The examples of docs/consumer.md run as they are, and commit what they printed."""
+
+from odradek.testing import Kafka
+from tests.docs.test_client_page import EXAMPLE, PROJECT, run
+
+
+def test_examples_of_the_consumer_page_run():
+    examples = EXAMPLE.findall((PROJECT / "docs" / "consumer.md").read_text(encoding="utf-8"))
+
+    with Kafka() as kafka:
+        topic = kafka.create_topic("orders")
+        for value in ("tea", "coffee", "milk"):
+            topic.send(value)
+        printed = [run(example.replace("127.0.0.1:9092", kafka.bootstrap)) for example in examples]
+
+        assert printed == ["0 b'tea'\n1 b'coffee'\n", "0\n"]
+        assert (kafka.group("billing").lag(), kafka.group("reports").lag()) == (1, 2)
