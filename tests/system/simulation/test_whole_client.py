@@ -11,13 +11,14 @@ from pathlib import Path
 
 import pytest
 
-from tests.simulator.client_simulation import simulate_client
+from tests.simulator.client_simulation import simulate_application, simulate_client
 from tests.simulator.cluster_simulation import plan_of
 from tests.simulator.simulate import KeptSeed, read_kept_seeds
 
 SECONDS = 4
 # A group that reads, and one that copies in transactions.
 SEEDS = (140, 137)
+APPLICATION_SEED = 1
 KEPT_SEEDS = Path(__file__).parent / "kept_seeds_of_client.txt"
 DONE = {"acknowledged": 80, "read": 300, "copies": 5, "offsets committed": 10}
 
@@ -31,6 +32,15 @@ def test_clients_keep_their_promises_for_any_seed() -> None:
     gc.collect()
 
     assert {what: number for what, number in DONE.items() if counts[what] < number} == {}, "the seeds were too unkind"
+
+
+def test_guarantees_hold_for_applications_that_misbehave() -> None:
+    """More seeds: `--scenario application`."""
+    outcome = simulate_application(APPLICATION_SEED, plan_of(APPLICATION_SEED, SECONDS))
+
+    assert outcome.failure is None, outcome.scenario()
+    assert outcome.counts["asyncio applications"] > 0
+    assert outcome.counts["blocking applications"] > 0
 
 
 # Each takes seconds.

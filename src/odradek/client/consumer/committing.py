@@ -45,6 +45,7 @@ class OffsetCommitter:
         tasks: ClientTasks,
         member: Callable[[], GroupMember | None],
         *,
+        is_deleted: Callable[[str], bool],
         group_id: str,
         interval_s: float | None,
         timeout_s: float,
@@ -56,6 +57,7 @@ class OffsetCommitter:
         self._requester = requester
         self._tasks = tasks
         self._member = member
+        self._is_deleted = is_deleted
         self._group_id = group_id
         self._timeout_s = timeout_s
         self._turn = asyncio.Lock()
@@ -81,16 +83,24 @@ class OffsetCommitter:
         if self.interval_s is None or now_s < self._due_s or (self._background is not None and not self._background.done()):
             return
         self.restart_interval()
-        if offsets := self._positions.offsets():
+        if offsets := self._automatic_offsets():
             self._background = self._tasks.begin(self._commit_or_log(offsets, self._states_of(offsets)), "auto-commit")
             wait_s = AUTO_COMMIT_WAIT_S if deadline_s is None else min(AUTO_COMMIT_WAIT_S, max(deadline_s - now_s, 0))
             await asyncio.wait([self._background], timeout=wait_s)
 
     async def commit_before_revoking(self) -> None:
         """Auto-commit if that is on. In any case, let commits that are in progress finish while the partitions are still owned."""
-        offsets = self._positions.offsets() if self.interval_s is not None else {}
+        offsets = self._automatic_offsets() if self.interval_s is not None else {}
         if offsets or self._turn.locked():
             await self._commit_or_log(offsets, self._states_of(offsets))
+
+    def _automatic_offsets(self) -> dict[TopicPartition, OffsetAndMetadata]:
+        # Commits identify topics by name, so a position in a deleted topic would be applied to a new topic of that name.
+        return {
+            partition: offset
+            for partition, offset in self._positions.offsets().items()
+            if not self._is_deleted(partition.topic) and not self._positions[partition].is_in_former_topic
+        }
 
     def _states_of(self, offsets: Mapping[TopicPartition, OffsetAndMetadata]) -> list[PartitionState]:
         return [state for partition in offsets if (state := self._positions.get(partition)) is not None]

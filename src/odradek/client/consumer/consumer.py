@@ -19,6 +19,7 @@ from contextlib import AbstractContextManager, nullcontext
 from types import TracebackType
 from typing import Any, Final, Self, TypeVar, final
 
+from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import Misuse
 from odradek.client.connection.broker_connection import VERSION, ClientIdentity
 from odradek.client.connection.connector import Connector, TokenSource, connector_for
@@ -187,6 +188,7 @@ class Consumer(RecordStream, ReadingPositions, PartitionSharing):
             self._offset_requester,
             self._tasks,
             lambda: self._member,
+            is_deleted=lambda topic: self._leaders.error_of(topic) == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
             group_id=self._group_id or "",
             interval_s=interval_s,
             timeout_s=self._timeout_s,
@@ -415,7 +417,7 @@ class Consumer(RecordStream, ReadingPositions, PartitionSharing):
         self._subscribe_member()
         if self._member is not None:
             self._member.on_topics()
-        self._fetcher.wake()
+        self._fetcher.on_metadata()
         if self._telemetry is not None:
             self._telemetry.on_connected()
 

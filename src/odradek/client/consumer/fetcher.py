@@ -79,6 +79,14 @@ class Fetcher:
         """Positions or leaders have changed."""
         self._work.set()
 
+    def on_metadata(self) -> None:
+        """Reset the positions in recreated topics now, so that they are not committed. Paused partitions are not planned."""
+        known = self._leaders.partition_counts()
+        for partition, state in self._positions.items():
+            if partition.topic in known and (topic_id := self._topic_id(partition.topic)) not in state.former_topic_ids:
+                self._is_same_topic(state, topic_id)
+        self._work.set()
+
     def on_consumed(self, state: PartitionState) -> None:
         """A fetched part of this partition was used up. Planning visits every partition, so it runs only if a fetch was held back."""
         if self._is_buffer_full or len(state.parts) == PARTS_MAX - 1:

@@ -210,6 +210,11 @@ class PartitionState:
         self._indexes.in_progress.setdefault(self, offset)
 
     @property
+    def is_in_former_topic(self) -> bool:
+        """Whether the position belongs to a deleted topic, and waits for the application to seek."""
+        return self.topic_id in self.former_topic_ids
+
+    @property
     def wants_records(self) -> bool:
         """Whether the partition belongs in the next fetch request."""
         return self._position is not None and not self._is_paused and len(self.parts) < PARTS_MAX and self._error is None
