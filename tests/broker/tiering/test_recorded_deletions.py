@@ -18,7 +18,7 @@ from tests.broker.small_node import partition_record
 from tests.broker.tiering.small_tiering import INTERVAL_MS, TOPIC, SmallTiering
 from tests.simulator.machine.disk import CrashKind, SimulatedDisk
 from tests.storage.building import LOG_PATH, PARTITION, START_MS, Shelf, batch
-from tests.storage.tiered.segments import remote_log, remote_segment
+from tests.storage.tiered.segments import bring_to, remote_log, remote_segment
 
 TIERED = LogConfiguration(remote_storage_enable=True, retention_ms=-1)
 
@@ -153,3 +153,15 @@ def test_deletion_of_records_that_were_never_copied_leaves_no_gap_after_a_power_
     for recovered in after_power_losses(disk, TIERED):
         start = find_log_start(RemoteLog(), recovered.leader_epochs, recovered.log_start_offset, recovered.local_log_start_offset)
         assert start.recorded == start.readable
+
+
+def test_stale_high_watermark_checkpoint_does_not_keep_the_log_start_at_a_deleted_segment(tiering):
+    """New followers could never start: they need the segment that precedes the leader's local log."""
+    held = log_of(tiering)
+    for segment in tiering.remote.segments()[:3]:
+        bring_to(tiering.remote, segment, SegmentState.DELETE_STARTED, SegmentState.DELETE_FINISHED)
+    held.high_watermark = 1
+
+    tiering.run_for(2 * INTERVAL_MS)
+
+    assert held.log_start_offset == 3

@@ -75,7 +75,8 @@ class ReadableLog:
     @high_watermark.setter
     def high_watermark(self, offset: int) -> None:
         """Set the high watermark from a checkpoint or from the leader. It is clamped to the log and may decrease."""
-        self.tail.high_watermark = max(self.log_start_offset, min(offset, self.log_end_offset))
+        # Only committed records leave the local disk, but a checkpoint can be older than their removal.
+        self.tail.high_watermark = max(self.local_log_start_offset, min(offset, self.log_end_offset))
 
     def advance_high_watermark(self, offset: int) -> bool:
         """Advance the high watermark to `offset`, which must be in the log. Returns whether it moved."""
