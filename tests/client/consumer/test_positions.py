@@ -200,6 +200,18 @@ def test_missing_partition_does_not_block_the_others(node):
     run(scenario())
 
 
+def test_metadata_refresh_does_not_move_the_position(node):
+    group = Group(node, 1)
+
+    async def scenario():
+        async with group.consumer({"metadata.max.age.ms": 50}) as consumer:
+            await consumer.assign([group.first])
+            await consumer.get()
+            assert await consumer.get(timeout_s=0.4) is None
+
+    run(scenario())
+
+
 async def recreate(group, records):
     async with group.admin() as admin:
         (await admin.delete_topics([group.name])).all()

@@ -123,7 +123,7 @@ class Fetcher:
         for leader, partitions in by_node.items():
             for partition in partitions:
                 state = self._positions[partition]
-                if state.topic_id != topic_ids[partition.topic] and not self._is_same_topic(state, topic_ids[partition.topic]):
+                if not self._is_same_topic(state, topic_ids[partition.topic]):
                     continue
                 if state.replica_id != NO_REPLICA and Doubt.about(state, self._leaders.leader_epoch(partition)) is not None:
                     # Only the leader can answer a truncation check, and a new one may recommend another replica.
@@ -155,7 +155,7 @@ class Fetcher:
             # The metadata came from a broker that lags.
             self._leaders.doubt([state.partition.topic])
             return False
-        if ZERO_UUID in (state.topic_id, topic_id):
+        if state.topic_id == topic_id or ZERO_UUID in (state.topic_id, topic_id):
             return True
         self._on_recreated(state.partition)
         return False
