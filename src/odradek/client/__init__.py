@@ -13,7 +13,8 @@ if TYPE_CHECKING:
     from odradek.client.consumer.core.fetched_part import ConsumerRecord
     from odradek.client.consumer.core.group_membership import GroupMembership
     from odradek.client.consumer.core.offsets import OffsetAndMetadata
-    from odradek.client.consumer.position_finder import NoOffset, RecordsLost
+    from odradek.client.consumer.core.partition_assignor import Assignment, PartitionAssignor, Subscriber
+    from odradek.client.consumer.errors import CommitFailed, ConsumerClosed, NoOffset, RecordsLost
     from odradek.client.errors import (
         BrokerError,
         BufferFull,
@@ -37,12 +38,15 @@ else:
         __name__,
         {
             "Admin": "odradek.client.admin.admin",
+            "Assignment": "odradek.client.consumer.core.partition_assignor",
             "BrokerError": "odradek.client.errors",
             "BufferFull": "odradek.client.errors",
             "ClientBroken": "odradek.client.runtime.client_tasks",
             "ClientError": "odradek.client.errors",
+            "CommitFailed": "odradek.client.consumer.errors",
             "ConnectionLost": "odradek.client.errors",
             "Consumer": "odradek.client.consumer.consumer",
+            "ConsumerClosed": "odradek.client.consumer.errors",
             "ConsumerRecord": "odradek.client.consumer.core.fetched_part",
             "Delivery": "odradek.client.producer.delivery",
             "Fenced": "odradek.client.errors",
@@ -51,14 +55,16 @@ else:
             "Misuse": "odradek.base.errors",
             "NewTopic": "odradek.client.admin.core.topic_calls",
             "NoBrokersAvailable": "odradek.client.errors",
-            "NoOffset": "odradek.client.consumer.position_finder",
+            "NoOffset": "odradek.client.consumer.errors",
             "OffsetAndMetadata": "odradek.client.consumer.core.offsets",
             "OperationTimedOut": "odradek.client.errors",
+            "PartitionAssignor": "odradek.client.consumer.core.partition_assignor",
             "Producer": "odradek.client.producer.producer",
             "RecordMetadata": "odradek.client.producer.delivery",
-            "RecordsLost": "odradek.client.consumer.position_finder",
+            "RecordsLost": "odradek.client.consumer.errors",
             "RequestTimedOut": "odradek.client.errors",
             "SettingError": "odradek.base.errors",
+            "Subscriber": "odradek.client.consumer.core.partition_assignor",
             "TopicPartition": "odradek.base.identifiers",
             "TransactionAborted": "odradek.client.errors",
             "UnknownBroker": "odradek.client.errors",
@@ -69,12 +75,15 @@ else:
 
 __all__ = [
     "Admin",
+    "Assignment",
     "BrokerError",
     "BufferFull",
     "ClientBroken",
     "ClientError",
+    "CommitFailed",
     "ConnectionLost",
     "Consumer",
+    "ConsumerClosed",
     "ConsumerRecord",
     "Delivery",
     "Fenced",
@@ -86,11 +95,13 @@ __all__ = [
     "NoOffset",
     "OffsetAndMetadata",
     "OperationTimedOut",
+    "PartitionAssignor",
     "Producer",
     "RecordMetadata",
     "RecordsLost",
     "RequestTimedOut",
     "SettingError",
+    "Subscriber",
     "TopicPartition",
     "TransactionAborted",
     "UnknownBroker",

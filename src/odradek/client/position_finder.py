@@ -1,5 +1,5 @@
 """A released import path of two consumer errors."""
 
-from odradek.client.consumer.position_finder import NoOffset, RecordsLost
+from odradek.client.consumer.errors import NoOffset, RecordsLost
 
 __all__ = ["NoOffset", "RecordsLost"]

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from concurrent.futures import Future
 from contextlib import contextmanager
 from types import TracebackType
-from typing import Any, Final, Self, final
+from typing import TYPE_CHECKING, Any, Final, Self, final
 
 from odradek.base.identifiers import TopicPartition
 from odradek.client.blocking.delivery_future import DeliveryFuture
@@ -18,8 +18,12 @@ from odradek.client.consumer.core.offsets import OffsetAndMetadata
 from odradek.client.errors import BufferFull, ClientError
 from odradek.client.metrics.core.statistics import Statistics
 from odradek.client.producer import producer as asynchronous_producer
+from odradek.client.producer.consumed_batch import ConsumedBatch, check_source
 from odradek.client.producer.core.record_parts import Headers
 from odradek.client.producer.delivery import RecordMetadata
+
+if TYPE_CHECKING:
+    from odradek.client.blocking.consumer import Consumer
 
 # How long the interpreter's exit waits for the records of a producer that was not closed.
 AT_EXIT_S: Final = 30.0
@@ -157,6 +161,41 @@ class Producer:
             if self._thread.is_usable:
                 self._thread.run(self._producer._abort_after(error))
             raise
+
+    @contextmanager
+    def transaction_from(
+        self, consumer: Consumer, count_max: int | None = None, *, timeout_s: float | None = None
+    ) -> Iterator[ConsumedBatch]:
+        """Read the next records from `consumer`, and commit their offsets in one transaction with everything that the block sends.
+
+        It aborts, rewinds and retries like the asyncio `transaction_from`.
+
+        >>> from odradek.client.blocking import Consumer
+        >>> settings = {"group.id": "blocking-copy", "auto.offset.reset": "earliest", "enable.auto.commit": False}
+        >>> with Consumer("127.0.0.1:9092", settings) as consumer:
+        ...     consumer.subscribe("orders")
+        ...     with producer.transaction_from(consumer) as records:
+        ...         for record in records:
+        ...             delivery = producer.send("drinks", record.value.upper())
+        >>> records.is_committed
+        True
+        """
+        check_source(is_auto_committing=consumer.is_auto_committing, group_id=consumer.membership.group_id)
+        self._thread.run(self._producer._prepare_next())
+        has_begun = False
+        try:
+            # Inside the `try`, because Ctrl-C can arrive just after the records were returned.
+            batch = ConsumedBatch(consumer.get_many(count_max, timeout_s=timeout_s))
+            offsets, membership = consumer.offsets_to_commit() if batch else {}, consumer.membership
+            with self.transaction():
+                has_begun = True
+                yield batch
+                self.send_offsets_to_transaction(offsets, batch.committer(membership, consumer.membership))
+            batch.is_committed = True
+        except BaseException as error:
+            consumer.seek_to_committed()
+            if not (has_begun and batch.will_be_retried(error)):
+                raise
 
     def begin_transaction(self) -> None:
         """Begin a transaction.

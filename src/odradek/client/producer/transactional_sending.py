@@ -6,15 +6,19 @@ import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from odradek.base.errors import Misuse
 from odradek.base.identifiers import TopicPartition
 from odradek.client.consumer.core.group_membership import GroupMembership
 from odradek.client.consumer.core.offsets import OffsetAndMetadata
 from odradek.client.errors import ClientError, Fenced, TransactionAborted
+from odradek.client.producer.consumed_batch import ConsumedBatch, check_source
 from odradek.client.producer.placement import RecordPlacement
 from odradek.client.producer.transactions import ProducerIdentity
+
+if TYPE_CHECKING:
+    from odradek.client.consumer.consumer import Consumer
 
 # How long a program that is cancelled or has failed waits for its buffered records, or for an abort.
 CLEANUP_S: Final = 5.0
@@ -53,6 +57,42 @@ class TransactionalSending(ABC):
         except BaseException as error:
             await self._abort_after(error)
             raise
+
+    @asynccontextmanager
+    async def transaction_from(
+        self, consumer: Consumer, count_max: int | None = None, *, timeout_s: float | None = None
+    ) -> AsyncIterator[ConsumedBatch]:
+        """Read the next records from `consumer`, and commit their offsets in one transaction with everything that the block sends.
+
+        If anything fails, the transaction is aborted and the consumer is rewound to the committed offsets. A rebalance or a retriable
+        error is logged and not raised, because the next call reads the records again. The block must process all records, and must not
+        read from the consumer. The arguments are those of `Consumer.get_many`.
+
+        >>> from odradek.client import Consumer
+        >>> settings = {"group.id": "copy", "auto.offset.reset": "earliest", "enable.auto.commit": False}
+        >>> async with Consumer("127.0.0.1:9092", settings) as consumer:
+        ...     await consumer.subscribe("orders")
+        ...     async with producer.transaction_from(consumer) as records:
+        ...         for record in records:
+        ...             delivery = producer.send("drinks", record.value.upper())
+        >>> records.is_committed
+        True
+        """
+        check_source(is_auto_committing=consumer.is_auto_committing, group_id=consumer.membership.group_id)
+        await self._prepare_next()
+        batch = ConsumedBatch(await consumer.get_many(count_max, timeout_s=timeout_s))
+        has_begun = False
+        try:
+            offsets, membership = consumer.offsets_to_commit() if batch else {}, consumer.membership
+            async with self.transaction():
+                has_begun = True
+                yield batch
+                await self.send_offsets_to_transaction(offsets, batch.committer(membership, consumer.membership))
+            batch.is_committed = True
+        except BaseException as error:
+            await consumer.seek_to_committed()
+            if not (has_begun and batch.will_be_retried(error)):
+                raise
 
     async def _prepare_next(self) -> None:
         """Retry an abort that failed before."""
