@@ -9,6 +9,7 @@ their own, and a change forgets which replicas were eligible under the old numbe
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Mapping, Sequence
 
 from odradek.base.decision import Decision
@@ -216,12 +217,17 @@ def _value_after(resource: ConfigResource, operation: Operation, before: str | N
 
 
 def _changed_list(elements: list[str], operands: Sequence[str], *, is_append: bool) -> str:
-    for operand in operands:
-        if is_append and operand not in elements:
-            elements.append(operand)
-        elif not is_append and operand in elements:
-            elements.remove(operand)
-    return ",".join(elements)
+    if is_append:
+        present = set(elements)
+        return ",".join([*elements, *(operand for operand in dict.fromkeys(operands) if operand not in present)])
+    # Each operand removes the first occurrence of its value.
+    to_remove, kept = Counter(operands), []
+    for element in elements:
+        if to_remove[element]:
+            to_remove[element] -= 1
+        else:
+            kept.append(element)
+    return ",".join(kept)
 
 
 def _records_of(resource: ConfigResource, name: str, before: str | None, after: str | None) -> list[ConfigRecord]:

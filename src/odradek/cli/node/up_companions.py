@@ -20,6 +20,7 @@ from typing import Final, final
 from odradek.base.own_program import own_program
 from odradek.broker.authentication.own_clients import own_client_settings
 from odradek.broker.metrics.address import MetricsAddress
+from odradek.broker.ready_report import ReadyReport
 from odradek.cli.node.client_listener import HOST_DEFAULT
 from odradek.cli.node.cluster_run import ClusterRun, NodePlan, ServingNode
 from odradek.cli.node.companion_choice import connect_port, registry_port, wants_connect, wants_registry
@@ -185,9 +186,12 @@ def run_with_companions(
         if logins is not None:
             last += f"\n{how_clients_connect(logins, node.client_addresses[0])}"
         companions.start(bootstrap_of(settings, node.client_addresses), (first, last))
-        if grows_quorum:
-            from odradek.cli.node.quorum_growth import grow_quorum_beside
 
-            grow_quorum_beside(settings, bootstrap_of(settings, node.client_addresses))
+    def grow_quorum(report: ReadyReport) -> None:
+        from odradek.cli.node.quorum_growth import grow_quorum_beside
 
-    return ClusterRun({node_id: NodePlan(settings, metrics, partial(start_logging, options))}, on_serving, companions).run()
+        grow_quorum_beside(settings, bootstrap_of(settings, report.client_addresses))
+
+    # The thread that grows the quorum runs in the node's process, because this process forks again when the node restarts.
+    plan = NodePlan(settings, metrics, partial(start_logging, options), grow_quorum if grows_quorum else None)
+    return ClusterRun({node_id: plan}, on_serving, companions).run()
