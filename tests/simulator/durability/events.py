@@ -68,6 +68,7 @@ class Events:
         for event in self._rng.choices(list(weights), list(weights.values()), k=count):
             if not self._cluster.check():
                 return
+            self._verifier.check_strays()
             await self._actions[event]()
             await asyncio.sleep(self._rng.choice(PAUSES_MS) / 1000)
 

@@ -28,6 +28,8 @@ RECOVERY_S_MAX = 40
 # Shorter than the recovery: a high watermark that lags, or a segment that is being swapped, is right again within this time.
 CONTENT_S_MAX = 5
 RETRY_S = 0.2
+# A running broker removes a replica within this time of learning that it has moved away.
+STRAY_MS_MAX = 1_000
 EARLIEST = -2
 FETCH_BYTES = 1 << 20
 
@@ -38,6 +40,25 @@ class Verifier:
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
         self._client = cluster.scene.client("verifier")
+        self._stray_since_ms: dict[tuple[str, str], int] = {}
+
+    def check_strays(self) -> None:
+        """Check for stray replicas between two events, since a later reassignment back to the broker would hide them.
+
+        Raises:
+            BrokenPromise: a broker has kept one for too long.
+        """
+        now_ms = self._cluster.scene.now_ms
+        strays = [
+            (broker.node.name, str(ledger))
+            for broker in self._cluster.brokers
+            for ledger in self._cluster.ledgers
+            if _knows_it_is_no_replica(broker, ledger) and _base_offsets(broker, ledger)
+        ]
+        self._stray_since_ms = {stray: self._stray_since_ms.get(stray, now_ms) for stray in strays}
+        for (name, partition), since_ms in self._stray_since_ms.items():
+            if now_ms - since_ms > STRAY_MS_MAX:
+                raise BrokenPromise("no stray replicas", f"{name} keeps a log of {partition}, which is not assigned to it")
 
     async def verify(self) -> None:
         """Wait for the cluster to recover and check it.
@@ -128,6 +149,12 @@ class Verifier:
             for offset, record in found.items():
                 if last_offset is not None and offset <= last_offset and agreed.setdefault(offset, record) != record:
                     raise BrokenPromise("equal replicas", f"{name} differs from another replica at offset {offset} of {ledger}")
+
+
+def _knows_it_is_no_replica(broker: Machine, ledger: RecordLedger) -> bool:
+    image = broker.node.image if broker.is_ready and broker.failed_directory is None else None
+    partition = None if image is None else image.topics.partition(ledger.topic, ledger.index)
+    return partition is not None and broker.node_id not in partition.replicas
 
 
 def _records_of(pieces: Iterable[bytes]) -> dict[int, KeyValue]:

@@ -1,0 +1,47 @@
+"""Clusters keep their acknowledged records through lost disks, reassignments, unclean elections and operator errors.
+
+For more seeds, run `python -m tests.simulator.simulate --scenario durability`.
+"""
+
+from __future__ import annotations
+
+import gc
+from collections import Counter
+from pathlib import Path
+
+import pytest
+
+from tests.simulator.durability.simulation import simulate_durability
+from tests.simulator.simulate import KeptSeed, read_kept_seeds
+
+SECONDS = 20
+SAMPLE = (0, 1, 2, 3)
+# What the sample must have done, or it shows nothing.
+REQUIRED = ("acknowledged", "verifications")
+KEPT_SEEDS = read_kept_seeds(Path(__file__).parent / "kept_seeds_of_durability.txt")
+
+
+def test_sample_of_seeds_loses_nothing() -> None:
+    counts: Counter[str] = Counter()
+    for seed in SAMPLE:
+        outcome = simulate_durability(seed, SECONDS)
+        assert outcome.failure is None, outcome.scenario()
+        counts.update(outcome.counts)
+    gc.collect()
+
+    assert [what for what in REQUIRED if not counts[what]] == []
+
+
+@pytest.mark.sampled(one_in=3)
+@pytest.mark.parametrize("kept", KEPT_SEEDS, ids=lambda kept: f"{kept.seed}-{kept.seconds}")
+def test_seed_that_failed_once_passes(kept: KeptSeed) -> None:
+    outcome = simulate_durability(kept.seed, kept.seconds)
+    gc.collect()
+
+    assert outcome.failure is None, outcome.scenario()
+
+
+def test_same_seed_gives_the_same_trace() -> None:
+    first, second = (simulate_durability(SAMPLE[0], 5, lines_max=1) for _ in range(2))
+
+    assert first.digest == second.digest
