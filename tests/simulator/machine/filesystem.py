@@ -25,7 +25,6 @@ class Volume:
     """What all mounts of a disk share: the tree of names, the room, the locks, and the journal (None: not kept)."""
 
     __slots__ = (
-        "boots_count",
         "capacity_bytes",
         "changes_count",
         "journal",
@@ -43,7 +42,6 @@ class Volume:
         self.used_bytes = 0
         self.root = StoredDirectory()
         self.locked: set[str] = set()
-        self.boots_count = 1
         self.operations_count = 0
         self.changes_count = 0
         self.journal: list[Step] | None = None

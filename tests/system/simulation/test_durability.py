@@ -15,9 +15,9 @@ from tests.simulator.durability.simulation import simulate_durability
 from tests.simulator.simulate import KeptSeed, read_kept_seeds
 
 SECONDS = 20
-SAMPLE = (0, 1, 2, 3)
+SAMPLE = (13, 20, 39)
 # What the sample must have done, or it shows nothing.
-REQUIRED = ("acknowledged", "verifications")
+REQUIRED = ("acknowledged", "wiped disk", "failed disk", "blackout", "start with different settings", "verifications")
 KEPT_SEEDS = read_kept_seeds(Path(__file__).parent / "kept_seeds_of_durability.txt")
 
 
