@@ -13,7 +13,7 @@ from odradek.client.errors import ClientError
 from odradek.client.producer.core.accumulator import Accumulator
 from odradek.client.producer.core.pending_batch import PendingBatch
 from odradek.records.builder import NO_SEQUENCE
-from tests.simulator.client_simulation import simulate_client
+from tests.simulator.client_simulation import simulate_application, simulate_client
 from tests.simulator.cluster_faults import ClusterFaultBudget, ClusterFaultKind
 from tests.simulator.cluster_simulation import ClusterPlan
 from tests.simulator.fault_schedule import FaultKind
@@ -56,7 +56,21 @@ def offsets_are_committed_before_records_are_handed_out() -> Iterator[None]:
         yield
 
 
+def of_misbehaving_applications(seed: int) -> Outcome:
+    """The applications cause most of the trouble."""
+    budget = ClusterFaultBudget(((ClusterFaultKind.LOST_CONNECTIONS, 1),), pause_ms_max=200)
+    return simulate_application(seed, ClusterPlan(seconds=2 * SECONDS, budget=budget))
+
+
+@contextmanager
+def records_whose_processing_raised_are_committed() -> Iterator[None]:
+    """An exception that leaves the consumer's block does not move the positions back."""
+    with patch.object(Positions, "rewind", lambda positions: None):
+        yield
+
+
 PLANTED_CLIENT_BUGS: Mapping[Plant, Scenario] = {
     batches_are_numbered_anew_when_they_are_tried_again: of_lost_connections,
     offsets_are_committed_before_records_are_handed_out: of_lost_connections,
+    records_whose_processing_raised_are_committed: of_misbehaving_applications,
 }

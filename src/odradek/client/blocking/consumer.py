@@ -142,6 +142,8 @@ class Consumer:
                 try:
                     self._poll(partial(self._consumer._poll, 1, None))
                 except ConsumerClosed:
+                    if self._consumer._closing is None:
+                        raise
                     return
                 window = delivery.window
             if window.index < window.end:
@@ -434,6 +436,7 @@ class Consumer:
         try:
             return bridge.run(poll, runs_callbacks=True, undo=undo)
         except ConsumerClosed:
-            # A callback may have started closing, and then no other thread finishes it.
-            self.close()
+            if self._consumer._closing is not None:
+                # A callback may have started closing, and then no other thread finishes it.
+                self.close()
             raise

@@ -101,7 +101,12 @@ class GroupMember(ABC):
         self.changed.clear()
         await self._drop_lost()
         if self._failure is None:
-            await self._reconcile()
+            try:
+                await self._reconcile()
+            except Exception:
+                # The application's assignor has raised. The next poll takes the remaining steps.
+                self.changed.set()
+                raise
         if (failure := self._failure) is not None:
             if not self._has_failed_for_good:
                 self._failure = None

@@ -22,6 +22,9 @@ if TYPE_CHECKING:
 
 # The size of a window after one was closed early, by `pause` or `seek` for example. Each window that is used up doubles the size.
 READ_AHEAD_MIN: Final = 8
+# A window for single records is this many times larger if no deserializer has to run on it. Each window costs the blocking consumer a
+# thread switch, which takes as long as delivering several hundred records.
+SINGLE_RECORDS_FACTOR: Final = 4
 
 
 @final
@@ -37,7 +40,7 @@ class RecordDelivery:
         *,
         read_ahead_max: int,
     ) -> None:
-        """A window has up to `read_ahead_max` records, unless a call requests more."""
+        """`read_ahead_max` is the usual size of a window. A call can request more."""
         self._positions = positions
         self._fetcher = fetcher
         self._is_deserializing = key_deserializer is not None or value_deserializer is not None
@@ -81,7 +84,8 @@ class RecordDelivery:
         # This bounds the work that is wasted on records that are deserialized and then not taken.
         is_used_up = previous.index == len(previous.records)
         self._read_ahead = min(2 * self._read_ahead if is_used_up else READ_AHEAD_MIN, self._read_ahead_max)
-        count_max, size = max(count, self._read_ahead - self._read_ahead % count), 0
+        read_ahead = self._read_ahead * (SINGLE_RECORDS_FACTOR if count == 1 and not self._is_deserializing else 1)
+        count_max, size = max(count, read_ahead - read_ahead % count), 0
         window = self.window = RecordWindow(self._fetcher.counters, self._fetcher.on_consumed)
         for state in self._positions.in_turn():
             part = state.parts[0]

@@ -28,6 +28,7 @@ class RecordStream(ABC):
     # The time of the event loop, and how long a window stays fresh.
     _clock: Callable[[], float]
     _fresh_s: float
+    _closing: asyncio.Task[None] | None
 
     @abstractmethod
     def _check_open(self) -> None:
@@ -66,6 +67,9 @@ class RecordStream(ABC):
                 try:
                     await self._poll(1, None)
                 except ConsumerClosed:
+                    if self._closing is None:
+                        # A callback raised it about another consumer.
+                        raise
                     return
                 window = delivery.window
             index = window.confirmed = window.index
