@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
-from io import BytesIO
+from io import BytesIO, TextIOWrapper
 from pathlib import Path
+from uuid import uuid4
 
 import pytest
 
@@ -202,3 +203,51 @@ def test_name_that_no_topic_can_have_is_refused_at_once(odradek: Shell, tmp_path
     file.write_text("one\n")
 
     assert "[INVALID_TOPIC_EXCEPTION 17]" in odradek("produce", "no/topic", str(file), code=ExitCode.REFUSED)[1]
+
+
+@pytest.fixture
+def numbers(odradek, tmp_path):
+    """A new topic with the values 0 to 19, and the options to consume it in a new group."""
+    name = f"numbers-{uuid4().hex}"
+    (tmp_path / "numbers").write_text("".join(f"{number}\n" for number in range(20)))
+    odradek("produce", name, str(tmp_path / "numbers"))
+    return "consume", name, "-g", name, "--set", "group.protocol=consumer"
+
+
+@pytest.mark.parametrize("limit", [("--until", "5"), ("--until", "-15"), ("--until", "10", "-n", "5")])
+def test_group_commits_only_the_records_that_were_printed(odradek, numbers, limit):
+    assert odradek(*numbers, *limit)[0].split() == [str(number) for number in range(5)]
+    assert odradek(*numbers, "-e")[0].split() == [str(number) for number in range(5, 20)]
+
+
+def test_group_commits_nothing_when_the_output_fails(odradek, numbers, monkeypatch):
+    with monkeypatch.context() as patch, open("/dev/full", "wb", buffering=0) as full:
+        patch.setattr("sys.stdout", TextIOWrapper(full))
+        odradek(*numbers, "-n", "20", code=1)
+
+    assert len(odradek(*numbers, "-e")[0].split()) == 20
+
+
+def test_from_applies_until_the_group_has_committed(odradek, numbers):
+    assert odradek(*numbers, "--from", "-3", "-n", "1") == ("17\n", "")
+
+    out, err = odradek(*numbers, "--from", "beginning", "-e")
+
+    assert out == "18\n19\n"
+    assert "committed offsets override --from" in err
+
+
+def test_exit_waits_for_the_position_when_the_coordinator_is_slow(capsys):
+    with Kafka() as kafka:
+        odradek = Shell(kafka.bootstrap, capsys)
+        odradek("generate", "people", "--to", "people", "-n", "3")
+        kafka.faults.delay("OffsetFetch", 0.5)
+
+        assert len(odradek("consume", "people", "-g", "slow", "-e")[0].splitlines()) == 3
+
+
+def test_console_consumer_does_not_commit_the_records_after_one_that_it_cannot_print(odradek, numbers, bootstrap):
+    words = ["kafka-console-consumer", "--bootstrap-server", bootstrap, "--topic", numbers[1], "--group", numbers[1], "--from-beginning"]
+
+    assert main([*words, "--value-deserializer", "org.apache.kafka.common.serialization.LongDeserializer"]) == 1
+    assert len(odradek(*numbers, "-e")[0].split()) == 20

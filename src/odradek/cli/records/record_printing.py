@@ -9,7 +9,6 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, final
 
 from odradek.cli.common.cluster_registry import registry_of
-from odradek.cli.common.offset_argument import OffsetArgument
 from odradek.cli.output.colours import is_coloured
 from odradek.cli.output.status_line import PlainLines, StatusLine
 from odradek.cli.records.message_pack import NoMessagePack, unpacked
@@ -38,7 +37,6 @@ class RecordPrinting:
         is_terminal = sys.stdout.isatty()
         has_colour = is_coloured(options.color, sys.stdout)
         self._printed = printer(options.output, options.format, is_terminal=is_terminal, is_coloured=has_colour)
-        self._until: OffsetArgument | None = options.until
         self._is_wanted = _wanted(options.grep, options.where)
         # The last record that was not wanted, and how many were not, as long as none was.
         self._unwanted: ConsumerRecord | None = None
@@ -57,8 +55,6 @@ class RecordPrinting:
         """What is printed of `records`, and of how many; and those behind the last one, where there were enough."""
         printed: list[bytes] = []
         for index, record in enumerate(records, 1):
-            if _is_beyond(record, self._until):
-                continue
             shown = record
             for step in self._steps:
                 shown = step(shown)
@@ -110,15 +106,6 @@ def _without_message_pack(record: ConsumerRecord) -> ConsumerRecord:
     except NoMessagePack:
         return record
     return ConsumerRecord(record.topic, record.partition, record.offset, record.timestamp_ms, record.key, value, record.headers)
-
-
-def _is_beyond(record: ConsumerRecord, until: OffsetArgument | None) -> bool:
-    """Whether a record came after the end that was asked for; of the end itself, new records are welcome."""
-    if until is None:
-        return False
-    if until.timestamp_ms is not None:
-        return record.timestamp_ms >= until.timestamp_ms
-    return until.offset is not None and 0 <= until.offset <= record.offset
 
 
 def _wanted(grep: re.Pattern[str] | None, where: Callable[[Mapping[str, Any]], bool] | None) -> Callable[[ConsumerRecord], bool]:

@@ -110,7 +110,7 @@ class RecordWriting:
             for record in records:
                 delivery = self._send(record)
                 while delivery is None:
-                    await self._producer.room()
+                    await self._producer.wait_for_buffer_space()
                     delivery = self._send(record)
                 under_way.append(delivery)
                 self._count += 1

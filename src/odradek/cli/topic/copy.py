@@ -66,7 +66,7 @@ async def _copy(options: argparse.Namespace, there: Mapping[str, str]) -> int:
         count = await consumer.partition_count(options.source)
         partitions = [TopicPartition(options.source, index) for index in range(count)]
         await consumer.assign(partitions)
-        begins, ends = await offsets_of(consumer, options.begin), await offsets_of(consumer, END)
+        begins, ends = await offsets_of(consumer, options.begin, partitions), await offsets_of(consumer, END, partitions)
         total = sum(max(0, ends[partition] - begins[partition]) for partition in partitions)
         if options.dry_run:
             print(f"{total:,} offsets of {count} partitions would be copied to {options.target}")
@@ -105,7 +105,7 @@ async def _pump(
     copied = 0
     under_way: list[Delivery] = []
     with interruption() as stopped:
-        while not stopped.is_set() and any(consumer.positions().get(partition, 0) < end for partition, end in ends.items()):
+        while not stopped.is_set() and not _has_reached(consumer.positions(), ends):
             for record in await consumer.get_many(TAKEN_MAX, timeout_s=LOOK_S):
                 if record.offset >= ends[TopicPartition(record.topic, record.partition)]:
                     continue
@@ -121,7 +121,7 @@ async def _pump(
                         )
                         break
                     except BufferFull:
-                        await producer.room()
+                        await producer.wait_for_buffer_space()
                 under_way.append(sent)
                 copied += 1
             under_way = _still_under_way(under_way)
@@ -134,6 +134,10 @@ async def _pump(
         line.clear()
     print(f"{copied:,} record{'s' * (copied != 1)} copied to {options.target}", file=sys.stderr)
     return ExitCode.INTERRUPTED if stopped.is_set() else ExitCode.DONE
+
+
+def _has_reached(positions: Mapping[TopicPartition, int], ends: Mapping[TopicPartition, int]) -> bool:
+    return all(positions.get(partition, 0) >= end for partition, end in ends.items())
 
 
 def _still_under_way(deliveries: list[Delivery]) -> list[Delivery]:

@@ -204,9 +204,13 @@ class _Printing:
             records = await consumer.get_many(wanted, timeout_s=self._timeout_s)
             if not records:
                 break
-            if not all(map(self._is_printed, records)):
-                return False
+            failed = next((index for index, record in enumerate(records) if not self._is_printed(record)), None)
             sys.stdout.buffer.flush()
+            if failed is not None:
+                from odradek.cli.common.offset_lookup import rewind
+
+                rewind(consumer, records[failed:])
+                return False
         return True
 
     def _is_printed(self, record: ConsumerRecord) -> bool:

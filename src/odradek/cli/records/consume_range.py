@@ -1,0 +1,68 @@
+"""Where `odradek consume` starts and stops in each partition: `--from`, `--until` and `-e`, with or without a group."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Collection, Sequence
+from typing import final
+
+from odradek.base.identifiers import TopicPartition
+from odradek.cli.common.offset_argument import BEGINNING, OffsetArgument
+from odradek.cli.common.offset_lookup import offsets_of, rewind
+from odradek.client.consumer.consumer import Consumer
+from odradek.client.consumer.core.fetched_part import ConsumerRecord
+
+
+@final
+class ConsumeRange:
+    """The range of offsets to print. The end of a partition is looked up once, when the partition is first assigned."""
+
+    def __init__(self, consumer: Consumer, start: OffsetArgument | None, until: OffsetArgument | None) -> None:
+        self._consumer = consumer
+        self._start = start
+        self._until = until
+        self._ends: dict[TopicPartition, int] = {}
+        self._is_note_printed = False
+
+    async def assign(self, partitions: Collection[TopicPartition]) -> None:
+        """Read these partitions without a group."""
+        await self._consumer.assign(partitions)
+        await self._seek(self._start or BEGINNING, partitions)
+        await self._find_ends(partitions)
+
+    async def on_assigned(self, partitions: Collection[TopicPartition]) -> None:
+        """In a group, `--from` applies only to partitions without a committed offset, like `auto.offset.reset`."""
+        if self._start is not None and partitions:
+            committed = await self._consumer.committed(partitions)
+            await self._seek(self._start, [partition for partition in partitions if partition not in committed])
+            if committed and not self._is_note_printed:
+                self._is_note_printed = True
+                print("note: the group's committed offsets override --from; `odradek group reset-offsets` moves them", file=sys.stderr)
+        await self._find_ends(partitions)
+
+    def within(self, records: Sequence[ConsumerRecord]) -> Sequence[ConsumerRecord]:
+        """The records before the end. Their partitions are rewound to the others and paused, so that those are not committed."""
+        if self._until is None:
+            return records
+        inside: list[ConsumerRecord] = []
+        beyond: list[ConsumerRecord] = []
+        for record in records:
+            (inside if record.offset < self._ends[TopicPartition(record.topic, record.partition)] else beyond).append(record)
+        self._consumer.pause(rewind(self._consumer, beyond))
+        return inside
+
+    def is_finished(self) -> bool:
+        """Whether every assigned partition is at its end. A partition whose position is not known yet is not."""
+        assignment = self._consumer.assignment
+        if self._until is None or not assignment:
+            return False
+        positions = self._consumer.positions()
+        return all(one in positions and one in self._ends and positions[one] >= self._ends[one] for one in assignment)
+
+    async def _seek(self, start: OffsetArgument, partitions: Collection[TopicPartition]) -> None:
+        for partition, offset in (await offsets_of(self._consumer, start, partitions)).items():
+            self._consumer.seek(partition, offset)
+
+    async def _find_ends(self, partitions: Collection[TopicPartition]) -> None:
+        if self._until is not None:
+            self._ends |= await offsets_of(self._consumer, self._until, [one for one in partitions if one not in self._ends])
