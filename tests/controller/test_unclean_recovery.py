@@ -231,3 +231,14 @@ def test_replica_cannot_join_the_isr_while_its_directory_is_offline():
     assign_new_disk(cluster, 2)
     catch_up(cluster)
     assert partition(cluster).isr == (1, 2)
+
+
+def test_unclean_election_of_an_operator_prefers_a_silent_replica_to_an_empty_one():
+    cluster = crashed_cluster(order=(2, 3, 1))
+    come_back_wiped(cluster, 1)
+    come_back(cluster, 2, was_clean=False)
+    assert recover(cluster, {1: EMPTY}) == NO_LEADER
+
+    cluster.decide(ElectLeadersRequest(election_type=1, topic_partitions=[TopicPartitions(topic="orders", partitions=[0])]))
+
+    assert partition(cluster).leader == 2

@@ -121,6 +121,9 @@ class PartitionChange:
             return
         # Whoever falls out of the in-sync set while it is below its minimum stays eligible: no record was acknowledged without it since.
         candidates = sorted({*self._target_elr, *self._registration.isr})
+        if self._rules.compares_logs:
+            # A removed replica deletes its log. Kafka keeps it eligible, and can elect it empty after a reassignment has added it again.
+            candidates = [broker for broker in candidates if broker in self.target_replicas and broker in self._registration.replicas]
         excluded = (*self.target_isr, self._rules.unclean_shutdown_broker, self.lost_replica)
         self._target_elr = tuple(broker for broker in candidates if broker not in excluded)
 

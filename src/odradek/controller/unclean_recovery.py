@@ -205,4 +205,6 @@ def _best_of(registration: PartitionRegistration, candidates: Sequence[int], end
     if last_leader in candidates and last_leader not in ends:
         return last_leader
     reported = {broker: ends[broker] for broker in candidates if broker in ends}
-    return longest_log(reported) if reported else candidates[0]
+    silent = [broker for broker in candidates if broker not in ends]
+    # A replica that has not reported may have records. One that has reported an empty log has none.
+    return silent[0] if silent and not any(end.offset > 0 for end in reported.values()) else longest_log(reported)

@@ -33,9 +33,9 @@ class ThreeBrokers(DedicatedCluster):
     broker_ids = (1, 2, 3)
 
 
-def run(scenario, *, expects_errors=False):
+def run(scenario, *, expects_errors=False, cluster_type=ThreeBrokers):
     world = World(seed=1)
-    cluster = ThreeBrokers(world)
+    cluster = cluster_type(world)
 
     async def started():
         await cluster.start()

@@ -291,7 +291,10 @@ def read_one(
     if offset < log_start_offset or offset > log.log_end_offset:
         result.error = ErrorCode.OFFSET_OUT_OF_RANGE
         return result
-    if parameters.replica_id >= 0:
+    if parameters.replica_id >= 0 and _lacks_log_start(partition, fetch, parameters.replica_id):
+        # Every response of the session repeats our log start offset until the follower has acted on it.
+        fetch.sent_log_start_offset = UNKNOWN_OFFSET
+    elif parameters.replica_id >= 0:
         partition.on_follower_fetch(parameters.replica_id, offset, parameters.replica_epoch, fetch.log_start_offset)
     high_watermark = log.high_watermark
     result.high_watermark = high_watermark
@@ -345,6 +348,17 @@ def _follower_refusal(partition: Partition, fetch: PartitionFetch, replica_id: i
         return NO_ERROR
     # The epoch is right and the replica is none of ours: the news of a reassignment has reached it first.
     return ErrorCode.UNKNOWN_LEADER_EPOCH if fetch.current_leader_epoch >= 0 else ErrorCode.NOT_LEADER_OR_FOLLOWER
+
+
+def _lacks_log_start(partition: Partition, fetch: PartitionFetch, replica_id: int) -> bool:
+    """Whether the follower is about to restart its empty log at our log start offset (`Partition.starts_after`).
+
+    Its fetch offset must not bring it into the ISR: it could be elected while it is still copying.
+    """
+    if fetch.last_fetched_epoch >= 0 or fetch.offset != fetch.log_start_offset or fetch.offset <= partition.log.log_start_offset:
+        return False
+    registration = partition.registration
+    return registration is not None and replica_id not in registration.isr
 
 
 def _agrees_on_epoch(partition: Partition, fetch: PartitionFetch, result: PartitionResult) -> bool:

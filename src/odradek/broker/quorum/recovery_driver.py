@@ -27,13 +27,15 @@ log = logging.getLogger("odradek.broker.unclean_recovery")
 # A broker opens its port and applies new metadata shortly after the controller has committed it, so the first retries are quick.
 RETRY_S_MIN: Final = 0.05
 RETRY_S_MAX: Final = 1.0
+# Queries that fail for this long are logged as a warning. By then a broker that has died is fenced and no longer queried.
+FAILING_MS_MAX: Final = 15_000
 
 
 @final
 class RecoveryDriver:
     """A subscriber of the metadata on every controller. Only the active controller sends requests."""
 
-    __slots__ = ("_brokers", "_clock", "_driver", "_has_leaderless", "_logged_overdue", "_retry_s", "_wake")
+    __slots__ = ("_brokers", "_clock", "_driver", "_failing_since_ms", "_has_leaderless", "_logged_overdue", "_retry_s", "_wake")
 
     def __init__(self, driver: ControllerDriver, brokers: BrokerPeers, clock: Clock) -> None:
         self._driver = driver
@@ -43,6 +45,8 @@ class RecoveryDriver:
         self._retry_s = RETRY_S_MIN
         self._has_leaderless = False
         self._logged_overdue: dict[str, list[int]] = {}
+        # By broker id. None once the failure has been logged.
+        self._failing_since_ms: dict[int, int | None] = {}
 
     def on_metadata_update(self, delta: MetadataDelta, image: MetadataImage) -> None:
         """Start a round when a partition loses its leader, or when a change may let a waiting partition recover."""
@@ -74,8 +78,9 @@ class RecoveryDriver:
         """Query every active broker once for the log ends that are still missing."""
         controller = self._driver.controller
         self._has_leaderless = self._driver.is_active and controller.track_leaderless()
-        if self._has_leaderless:
-            queries = controller.recovery.queries(controller.image)
+        queries = controller.recovery.queries(controller.image) if self._has_leaderless else {}
+        self._failing_since_ms = {broker_id: since for broker_id, since in self._failing_since_ms.items() if broker_id in queries}
+        if queries:
             await asyncio.gather(*(self._query(broker_id, of_broker) for broker_id, of_broker in queries.items()))
 
     async def _query(self, broker_id: int, queries: Sequence[LogQuery]) -> None:
@@ -84,9 +89,21 @@ class RecoveryDriver:
         try:
             ends = await query_log_ends(self._brokers, broker_id, queries)
         except (OSError, ProtocolViolation) as error:
-            log.debug("log end query failed", extra={"broker": broker_id, "reason": str(error) or type(error).__name__})
+            self._note_failure(broker_id, str(error) or type(error).__name__)
             return
         self._driver.controller.recovery.note_log_ends(broker_id, ends)
+        if ends:
+            self._failing_since_ms.pop(broker_id, None)
+        else:
+            self._note_failure(broker_id, "the replicas are offline, or the controller lacks the Describe and Read ACLs on their topics")
+
+    def _note_failure(self, broker_id: int, reason: str) -> None:
+        log.debug("log end query failed", extra={"broker": broker_id, "reason": reason})
+        now_ms = self._clock.monotonic_ms()
+        since_ms = self._failing_since_ms.setdefault(broker_id, now_ms)
+        if since_ms is not None and now_ms - since_ms >= FAILING_MS_MAX:
+            self._failing_since_ms[broker_id] = None
+            log.warning("unclean recovery cannot query a broker for its log ends", extra={"broker": broker_id, "reason": reason})
 
     def _elect(self) -> None:
         controller, now_ms = self._driver.controller, self._clock.monotonic_ms()

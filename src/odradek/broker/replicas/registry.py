@@ -74,6 +74,7 @@ class PartitionRegistry:
         "_follow_up",
         "_image",
         "_logs",
+        "_maybe_stale",
         "_node_id",
         "_offline",
         "_on_placement",
@@ -108,6 +109,8 @@ class PartitionRegistry:
         self._offline: set[tuple[str, int]] = set()
         # Those of the offline ones that only wait for room.
         self._waiting: set[tuple[str, int]] = set()
+        # Replicas of a running reassignment whose logs may be left from an earlier assignment. They are checked once there is a leader.
+        self._maybe_stale: set[tuple[str, int]] = set()
         # Where an operator wants replicas to lie that this node does not have yet.
         self.chosen_directories: dict[tuple[str, int], Uuid] = {}
         # Called with the topic id and index of a partition whose log directory has failed.
@@ -217,6 +220,13 @@ class PartitionRegistry:
                 elif is_first:
                     self._set_stray_aside(TopicPartition(topic.name, index))
                 continue
+            if self._node_id in registration.adding_replicas and self._is_stale(topic.name, index, registration, image, is_first=is_first):
+                self._remove(topic.name, index, has_moved=True)
+                self._set_stray_aside(TopicPartition(topic.name, index))
+                if self._logs.holds(TopicPartition(topic.name, index)):
+                    self._maybe_stale.add((topic.name, index))
+                    self._note_offline(topic.name, index, "its log may be left from an earlier assignment and could not be set aside")
+                    continue
             partition = self.get(topic.name, index)
             if partition is None:
                 if configuration is None:
@@ -227,6 +237,26 @@ class PartitionRegistry:
                 partition = self._open(topic.name, topic.id, index, configuration, registration.directory_of(self._node_id))
             if partition is not None:
                 self._apply(partition, registration)
+
+    def _is_stale(self, topic: str, index: int, registration: PartitionRegistration, image: MetadataImage, *, is_first: bool) -> bool:
+        """Whether a replica that is being added has a compacted log, and may have been removed earlier while this node was down.
+
+        Such a log has missed tombstones that the leader has since removed. The metadata cannot tell it from a copy that a restart has
+        interrupted, so that copy starts again too. An uncompacted log is a valid prefix in both cases.
+        """
+        key = (topic, index)
+        partition = self.get(topic, index)
+        before = None if partition is None else partition.registration
+        if is_first or (before is not None and self._node_id not in before.adding_replicas):
+            self._maybe_stale.add(key)
+        # Without a leader, this log may be the last copy.
+        if key not in self._maybe_stale or not registration.has_leader:
+            return False
+        self._maybe_stale.discard(key)
+        held = self._logs.get(TopicPartition(topic, index))
+        if held is None or held.log_end_offset == held.log_start_offset or not self._configuration_of(topic, image).is_compacted:
+            return False
+        return self._node_id not in registration.isr + registration.eligible_leader_replicas
 
     def _is_out_of_reach(self, topic: TopicDelta, index: int, registration: PartitionRegistration, *, is_first: bool) -> bool:
         """Whether the log lies in a failed directory, or may: made anew elsewhere, it would have forgotten its records."""
@@ -310,6 +340,7 @@ class PartitionRegistry:
 
     def _drop(self, topic: str, index: int, *, has_moved: bool = False) -> None:
         self._forget_offline(topic, index)
+        self._maybe_stale.discard((topic, index))
         self._remove(topic, index, has_moved=has_moved)
         name = TopicPartition(topic, index)
         if not self._logs.holds(name):
