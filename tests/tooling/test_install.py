@@ -195,7 +195,7 @@ def test_install_goes_on_when_the_types_of_a_hot_module_are_wrong(tree: Tree) ->
 
     assert built.returncode == 0, built.stdout
     assert "Incompatible types in assignment" in built.stdout
-    assert tree.note().startswith("interpreted, because mypyc refuses the sources")
+    assert tree.note().startswith("interpreted, because mypyc rejected the sources")
     assert tree.doubled() == (42, ".py")
 
 
@@ -206,7 +206,7 @@ def test_listed_name_without_a_file_is_left_out_with_a_message(tree: Tree) -> No
 
     built = tree.build()
 
-    assert "odradek.wire.planned is to be compiled but has no source file; it is left out" in built.stdout
+    assert "odradek.wire.planned is listed for compilation but has no source file; skipping it" in built.stdout
     assert tree.version()["compiled"] == [HOT_MODULE]
 
 
