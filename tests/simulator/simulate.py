@@ -17,7 +17,7 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from tests.simulator.client_simulation import simulate_client
+from tests.simulator.client_simulation import simulate_application, simulate_client
 from tests.simulator.cluster_coordinators import simulate_cluster_coordinators
 from tests.simulator.cluster_moments import simulate_cluster_moments
 from tests.simulator.cluster_simulation import plan_of, simulate_cluster, tiered_plan_of
@@ -46,6 +46,7 @@ SCENARIOS: Mapping[str, Callable[[int, int, int | None], Outcome]] = {
     "cluster-moments": lambda seed, seconds, lines_max: simulate_cluster_moments(seed, seconds, lines_max=lines_max),
     "durability": lambda seed, seconds, lines_max: simulate_durability(seed, seconds, lines_max=lines_max),
     "client": lambda seed, seconds, lines_max: simulate_client(seed, plan_of(seed, seconds), lines_max=lines_max),
+    "application": lambda seed, seconds, lines_max: simulate_application(seed, plan_of(seed, seconds), lines_max=lines_max),
 }
 
 
