@@ -140,3 +140,14 @@ def test_follower_does_not_join_on_an_old_fetch() -> None:
     leader.on_fetch(NEAR, 10, 52, log_end_offset=10, now_ms=1)
 
     assert propose(leader, LAG_MAX_MS + 2) is None
+
+
+def test_older_parked_fetch_does_not_move_the_log_start_back() -> None:
+    leader = replicas()
+
+    def fetch(end_offset: int, log_start_offset: int) -> bool:
+        return leader.on_fetch(NEAR, end_offset, 1, log_end_offset=10, now_ms=0, log_start_offset=log_start_offset)
+
+    assert [fetch(10, 8), fetch(10, 2), fetch(10, 8)] == [True, False, False]
+    # The follower has reset its log to an earlier offset.
+    assert [fetch(2, 2), fetch(10, 8)] == [False, True]

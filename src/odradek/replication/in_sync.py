@@ -96,7 +96,10 @@ class InSyncReplicas:
             # here.
             return False
         has_start_moved = log_start_offset > follower.log_start_offset
-        follower.log_start_offset = log_start_offset
+        # A log start moves back only if the broker has restarted or the log was reset to an earlier offset. Otherwise a lower one comes
+        # from an older fetch that is still parked, and two such fetches would wake each other without end.
+        if has_start_moved or broker_epoch != follower.broker_epoch or end_offset < follower.log_start_offset:
+            follower.log_start_offset = log_start_offset
         if end_offset >= log_end_offset:
             follower.caught_up_at_ms = now_ms
         elif end_offset >= follower.leader_end_at_fetch != UNKNOWN:
