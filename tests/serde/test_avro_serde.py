@@ -253,9 +253,9 @@ def test_damaged_record_is_told_with_its_schema(registry: ScriptedRegistry) -> N
 @pytest.mark.parametrize(
     ("schema", "complaint"),
     [
-        ("{", "a schema of Avro is JSON"),
-        ({"type": "record"}, '"name" is a required field'),
-        ({"type": "array", "items": "Foo"}, "the type Foo is neither Avro's nor defined here"),
+        ("{", "The schema is not JSON"),
+        ({"type": "record"}, 'has no "name"'),
+        ({"type": "array", "items": "Foo"}, 'Nothing defines the type "Foo"'),
     ],
 )
 def test_schema_that_is_none_is_refused_at_once(registry: ScriptedRegistry, schema: Any, complaint: str) -> None:

@@ -104,5 +104,5 @@ def test_what_is_no_json_is_told(registry: ScriptedRegistry) -> None:
     serde.serialize("orders", 1)
     with pytest.raises(SerdeError, match="a record with schema 1 is no JSON"):
         serde.deserialize("orders", b"\0\0\0\0\1{")
-    with pytest.raises(SerdeError, match=r"this is no JSON Schema: \$\.type: 'text' is not valid"):
+    with pytest.raises(SerdeError, match="invalid JSON Schema: 'type' at #/ has to be"):
         JsonSchemaSerde(registry.url, {"type": "text"})

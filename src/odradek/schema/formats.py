@@ -20,6 +20,16 @@ class _HasPolicies(Protocol):
     def lenient(self) -> ParsedSchema: ...
 
 
+@runtime_checkable
+class _HasLookupKey(Protocol):
+    def lookup_key(self) -> str: ...
+
+
+@runtime_checkable
+class _HasFormerNormalForm(Protocol):
+    def former_normal_text(self) -> str: ...
+
+
 def parse(schema_type: str, text: str, references: Mapping[str, str], *, is_new: bool = True) -> ParsedSchema:
     """Understand a schema of the format that `schemaType` names; `SchemaFormat` says what the other arguments are.
 
@@ -30,6 +40,16 @@ def parse(schema_type: str, text: str, references: Mapping[str, str], *, is_new:
         raise InvalidSchema(f'There is no schemaType "{schema_type}"; there are {", ".join(_MODULES)}.')
     parse_format: SchemaFormat = import_module(_MODULES[SchemaType(schema_type)]).parse
     return parse_format(text, references, is_new=is_new)
+
+
+def lookup_key(schema: ParsedSchema) -> str:
+    """Equal for two schemas of one format if a lookup of one finds the other. Only Avro is more tolerant than its canonical text."""
+    return schema.lookup_key() if isinstance(schema, _HasLookupKey) else schema.canonical_text
+
+
+def former_normal_text(schema: ParsedSchema) -> str | None:
+    """The normalized text that earlier Odradek releases stored for the schema; None if its format's normal form never changed."""
+    return schema.former_normal_text() if isinstance(schema, _HasFormerNormalForm) else None
 
 
 def under_policy(schema: ParsedSchema, policy: str | None) -> ParsedSchema:

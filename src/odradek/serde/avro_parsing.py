@@ -1,21 +1,45 @@
-"""Schemas of Avro as fastavro wants them: with the types that they refer to, and with defaults that it can write."""
+"""Prepares Avro schemas for fastavro.
+
+The registry's own parser reads the text and inlines its references, so the serializer accepts what the registry accepts. Defaults are then
+converted from their JSON form, because fastavro uses them as they are.
+"""
 
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Mapping
+import math
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
+from dataclasses import replace
 from typing import Any, Final, NamedTuple
 
-from fastavro.repository import AbstractSchemaRepository
-from fastavro.schema import SchemaParseException, UnknownType, load_schema
+from fastavro.read import LOGICAL_READERS
+from fastavro.schema import SchemaParseException, UnknownType, parse_schema
 
+from odradek.schema.avro.avro_schema import parse
+from odradek.schema.avro.canonical_text import canonical_text
+from odradek.schema.avro.defaults import Fitting
+from odradek.schema.avro.json_text import read_json
+from odradek.schema.avro.nodes import (
+    ArrayType,
+    EnumType,
+    FixedType,
+    MapType,
+    NamedType,
+    NamedTypes,
+    Node,
+    Primitive,
+    RecordType,
+    UnionType,
+    resolved,
+)
+from odradek.schema.parsed_schema import InvalidSchema
 from odradek.serde.avro_fit import fit_check
 from odradek.serde.errors import SerdeError
 
 _JAVA_PROPERTIES: Final = frozenset({"avro.java.string", "java-class", "java-key-class", "java-element-class"})
-# Under which name a schema is parsed; no type of Avro can have it.
-_ROOT: Final = "$root"
 _NAMED_TYPES: Final = "__named_schemas"
+_IS_PARSED: Final = "__fastavro_parsed"
 
 
 class ParsedAvro(NamedTuple):
@@ -35,14 +59,17 @@ def parse_avro(text: str, referenced: Mapping[str, str], *, is_strict: bool) -> 
     Raises:
         SerdeError: it is none.
     """
-    types = _Referenced({name: _loaded(one) for name, one in {**referenced, _ROOT: text}.items()})
     try:
-        parsed: Any = load_schema(_ROOT, repo=types)
+        schema = parse(text, referenced, is_new=False)
+        fitting = Fitting(schema.types)
+        types = {name: _with_usable_defaults(defined, fitting) for name, defined in schema.types.items()}
+        inlined = canonical_text(schema.root, types, ())
+        parsed, for_writing = (_for_fastavro(inlined, _Defaults(types, is_logical=one)) for one in (True, False))
         name = parsed.get("name") if isinstance(parsed, dict) else None
         is_bytes = parsed == "bytes" or (isinstance(parsed, dict) and parsed["type"] == "bytes" and "logicalType" not in parsed)
-        return ParsedAvro(parsed, _with_bytes(load_schema(_ROOT, repo=types), {}), fit_check(parsed, is_strict=is_strict), name, is_bytes)
-    except (SchemaParseException, UnknownType, LookupError, TypeError, ValueError) as error:
-        raise SerdeError(f"this is no schema of Avro: {error}") from error
+        return ParsedAvro(parsed, for_writing, fit_check(parsed, is_strict=is_strict), name, is_bytes)
+    except (InvalidSchema, SchemaParseException, UnknownType, LookupError, TypeError, ValueError) as error:
+        raise SerdeError(f"invalid Avro schema: {error}") from error
 
 
 def without_java_properties(text: str) -> str:
@@ -50,59 +77,101 @@ def without_java_properties(text: str) -> str:
     return json.dumps(_without_java(_loaded(text)), ensure_ascii=False)
 
 
-def _with_bytes(schema: Any, named: dict[str, Any]) -> Any:
-    """The schema with defaults of bytes as bytes: fastavro reads them as JSON has them, and cannot write them so."""
+def _with_usable_defaults(defined: NamedType, fitting: Fitting) -> NamedType:
+    """Drop the defaults that are not values of their types. Registries hold such schemas, and their records are readable."""
+    if isinstance(defined, EnumType) and defined.default not in defined.symbols:
+        return replace(defined, default=None)
+    if not isinstance(defined, RecordType):
+        return defined
+    fields = (replace(one, has_default=one.has_default and fitting.fits(one.default, one.type)) for one in defined.fields)
+    return replace(defined, fields=tuple(fields))
+
+
+def _for_fastavro(text: str, defaults: _Defaults) -> Any:
+    schema = json.loads(text)
+    for one in _types_in(schema):
+        # The specification has readers ignore an invalid logical type, but fastavro rejects the schema.
+        if one.get("logicalType") == "decimal" and not _is_valid_decimal(one):
+            del one["logicalType"]
+    named: dict[str, Any] = {}
+    parsed = parse_schema(schema, named)
+    for one in (*_types_in(parsed), *named.values()):
+        for field in one.get("fields", ()):
+            if "default" in field:
+                field["default"] = defaults.of_field(one["name"], field["name"])
+    # fastavro marks only records as parsed. It would parse an array or a map again on each use, and reject the converted defaults.
+    for top in parsed if isinstance(parsed, list) else [parsed]:
+        if isinstance(top, dict) and top["type"] in ("array", "map"):
+            top |= {_IS_PARSED: True, _NAMED_TYPES: named}
+    return parsed
+
+
+def _types_in(schema: Any) -> Iterator[dict[str, Any]]:
+    """Every type in a schema that is written as an object."""
     if isinstance(schema, list):
         for branch in schema:
-            _with_bytes(branch, named)
-    if isinstance(schema, dict):
-        if "name" in schema:
-            named[schema["name"]] = schema
-        for field in schema.get("fields", ()):
-            _with_bytes(field["type"], named)
-            if "default" in field:
-                field["default"] = _default(field["default"], field["type"], named)
-        for part in (schema.get("items"), schema.get("values"), schema["type"], *schema.get(_NAMED_TYPES, {}).values()):
-            _with_bytes(part, named)
-    return schema
+            yield from _types_in(branch)
+    elif isinstance(schema, dict):
+        yield schema
+        yield from _types_in([schema.get("items"), schema.get("values"), *(field["type"] for field in schema.get("fields", ()))])
 
 
-def _default(value: Any, schema: Any, named: Mapping[str, Any]) -> Any:
-    if isinstance(schema, list):
-        schema = schema[0]
-    kind = schema["type"] if isinstance(schema, dict) else schema
-    if kind in named:
-        return _default(value, named[kind], named)
-    if isinstance(value, str) and kind in ("bytes", "fixed"):
-        return value.encode("iso-8859-1")
-    if isinstance(value, list) and kind == "array":
-        return [_default(one, schema["items"], named) for one in value]
-    if isinstance(value, dict) and kind == "map":
-        return {name: _default(one, schema["values"], named) for name, one in value.items()}
-    if isinstance(value, dict) and kind == "record":
-        types = {field["name"]: field["type"] for field in schema["fields"]}
-        return {name: _default(one, types[name], named) if name in types else one for name, one in value.items()}
-    return value
+def _is_valid_decimal(schema: Mapping[str, Any]) -> bool:
+    precision, scale = schema.get("precision"), schema.get("scale", 0)
+    if not isinstance(precision, int) or not isinstance(scale, int) or not 0 <= scale <= precision or not precision:
+        return False
+    return str(schema["type"]) != "fixed" or precision <= (8 * int(schema["size"]) - 1) * math.log10(2)
 
 
-class _Referenced(AbstractSchemaRepository):
-    """Types that a schema does not define itself."""
+class _Defaults:
+    """The Python values of field defaults. With `is_logical` they are dates, decimals and so on, like the values that were written."""
 
-    def __init__(self, schemas: Mapping[str, Any]) -> None:
-        self._schemas = schemas
+    def __init__(self, types: NamedTypes, *, is_logical: bool) -> None:
+        self._types = types
+        self._is_logical = is_logical
+        self._fitting = Fitting(types)
+        records = (one for one in types.values() if isinstance(one, RecordType))
+        self._fields = {(str(record.name), field.name): field for record in records for field in record.fields}
 
-    def load(self, name: str) -> Any:
-        if name not in self._schemas:
-            raise LookupError(f"the type {name} is neither Avro's nor defined here, and no reference leads to it")
-        return self._schemas[name]
+    def of_field(self, record: str, name: str) -> Any:
+        field = self._fields[record, name]
+        try:
+            return self._value(field.default, field.type)
+        except RecursionError:
+            raise ValueError(f"the default of {record}.{name} contains itself") from None
+
+    def _value(self, value: Any, node: Node) -> Any:
+        match found := resolved(node, self._types):
+            case UnionType():
+                return self._value(value, next(branch for branch in found.branches if self._fitting.fits(value, branch)))
+            case ArrayType():
+                return [self._value(one, found.items) for one in value]
+            case MapType():
+                return {name: self._value(one, found.values) for name, one in value.items()}
+            case RecordType():
+                known = (one for one in found.fields if one.name in value or one.has_default)
+                return {one.name: self._value(value.get(one.name, one.default), one.type) for one in known}
+            case EnumType():
+                return value
+        return self._scalar(value, found)
+
+    def _scalar(self, value: Any, found: Primitive | FixedType) -> Any:
+        kind = found.name.value if isinstance(found, Primitive) else "fixed"
+        if kind in ("bytes", "fixed"):
+            value = value.encode("iso-8859-1")
+        convert = LOGICAL_READERS.get(f"{kind}-{found.attributes.get('logicalType')}") if self._is_logical else None
+        if convert is not None:
+            # A default such as "" for a UUID has no logical value, and stays as it is.
+            with suppress(ValueError, TypeError, LookupError, ArithmeticError):
+                return convert(value, dict(found.attributes), None)
+        return value
 
 
 def _loaded(text: str) -> Any:
-    """Raises SerdeError when the text is not JSON."""
     try:
-        return json.loads(text)
-    except ValueError as error:
-        raise SerdeError(f"a schema of Avro is JSON, and this is not: {text[:80]!r} ({error})") from error
+        return read_json(text)
+    except InvalidSchema as error:
+        raise SerdeError(f"invalid Avro schema: {error}") from error
 
 
 def _without_java(schema: Any) -> Any:

@@ -7,7 +7,7 @@
 A class of `dataclasses` or pydantic takes the schema's place: `AvroSerde(registry, Order)` writes and reads instances of it.
 
 The schema that a record was written with comes from the registry; the serde's own is what the reader wants to see, and fields that came
-later get their defaults. Needs `pip install 'odradek[serde]'`.
+later get their defaults. Needs the `serde` extra.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ from dataclasses import replace
 from typing import Any, Final, final
 
 from odradek.base.errors import Misuse
+from odradek.base.install_hint import install_command
 from odradek.config.client import serde_settings as setting
 from odradek.config.client.load import Given
 from odradek.records.record import Header
@@ -39,7 +40,7 @@ try:
 
     from odradek.serde.avro_parsing import ParsedAvro, parse_avro, without_java_properties
 except ImportError as error:
-    raise ImportError("records in Avro need fastavro: pip install 'odradek[serde]'") from error
+    raise ImportError(f"Avro records need fastavro: {install_command('serde')}") from error
 
 _PRIMITIVES: Final = frozenset({"null", "boolean", "int", "long", "float", "double", "bytes", "string"})
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import final
 
 from odradek.base.errors import OdradekError
+from odradek.base.install_hint import install_command
 from odradek.serde.registered_schema import Refusal
 
 
@@ -28,7 +29,7 @@ class MissingLibrary(SerdeError):
     """What carries out rules of a type is not installed."""
 
     def __init__(self, type_: str) -> None:
-        super().__init__(f"rules of the type {type_} need a library: pip install 'odradek[rules]'")
+        super().__init__(f"rules of the type {type_} need a library: {install_command('rules')}")
 
 
 class RegistryError(SerdeError):

@@ -6,18 +6,19 @@
 
 A class of `dataclasses` or pydantic takes the schema's place: `JsonSchemaSerde(registry, Order)` writes and reads instances of it.
 
-Schemas never make this client call other hosts: a `$ref` leads into the schema itself, or to one of its references in the registry. Needs
-`pip install 'odradek[serde]'`.
+Schemas never make this client call other hosts: a `$ref` leads into the schema itself, or to one of its references in the registry.
+Needs the `serde` extra.
 """
 
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, NamedTuple, final
-from urllib.parse import urljoin
 
 from odradek.base.errors import Misuse
+from odradek.base.install_hint import install_command
 from odradek.config.client import serde_settings as setting
 from odradek.config.client.load import Given
 from odradek.records.record import Header
@@ -33,14 +34,12 @@ from odradek.serde.schema_choice import SchemaChoice
 from odradek.serde.subject_names import SubjectNames
 
 try:
-    from jsonschema import Draft7Validator
-    from jsonschema.exceptions import SchemaError, best_match
-    from jsonschema.validators import validator_for
-    from referencing import Registry, Resource
+    from jsonschema.exceptions import best_match
     from referencing.exceptions import Unresolvable
-    from referencing.jsonschema import DRAFT7
+
+    from odradek.serde.json_validation import check_schema, validator_of
 except ImportError as error:
-    raise ImportError("records with JSON Schema need jsonschema: pip install 'odradek[serde]'") from error
+    raise ImportError(f"JSON Schema records need jsonschema: {install_command('serde')}") from error
 
 
 class _Parsed(NamedTuple):
@@ -146,6 +145,11 @@ class JsonSchemaSerde:
             error = best_match(schema.validator.iter_errors(value))
         except Unresolvable as missing:
             raise SerdeError(f"{topic}: the schema refers to {missing.ref}, which is neither in it nor one of its references") from missing
+        except re.error as failure:
+            hint = "set validate=false to skip validation"
+            raise SerdeError(
+                f"{topic}: a pattern in the schema uses syntax that Python does not support ({failure.msg}); {hint}"
+            ) from failure
         if error is not None:
             raise UnfitValue(error.json_path.removeprefix("$").removeprefix("."), error.message, schema.name)
 
@@ -156,6 +160,7 @@ class JsonSchemaSerde:
             own = Schema(schema if isinstance(schema, str) else json.dumps(schema, ensure_ascii=False), SchemaType.JSON)
         if own.schema_type is not SchemaType.JSON:
             raise Misuse(f"this is a schema of {own.schema_type}, and JsonSchemaSerde writes JSON")
+        check_schema(own.text)
         if not own.references:
             self._schemas.parsed(own)  # a mistake shows at once, and not with the first record
         return own
@@ -163,24 +168,5 @@ class JsonSchemaSerde:
     def _parse(self, schema: Schema) -> _Parsed:
         if schema.schema_type is not SchemaType.JSON:
             raise SerdeError(f"the schema is one of {schema.schema_type}, not JSON Schema: another serde reads it")
-        content = _loaded(schema.text)
-        base = content.get("$id") or content.get("id") or "" if isinstance(content, dict) else ""
-        resources = []
-        for name, referred in self._registry.referenced(schema).items():
-            resource = Resource.from_contents(_loaded(referred.text), default_specification=DRAFT7)
-            # A relative `$ref` is asked for by its whole address.
-            resources += [(address, resource) for address in {name, urljoin(str(base), name)}]
-        validator = validator_for(content, default=Draft7Validator)
-        try:
-            validator.check_schema(content)
-        except SchemaError as error:
-            raise SerdeError(f"this is no JSON Schema: {error.json_path}: {error.message}") from error
-        title = content.get("title") if isinstance(content, dict) else None
-        return _Parsed(validator(content, registry=Registry().with_resources(resources)), title)
-
-
-def _loaded(text: str) -> Any:
-    try:
-        return json.loads(text)
-    except ValueError as error:
-        raise SerdeError(f"a JSON Schema is JSON, and this is not: {text[:80]!r} ({error})") from error
+        validator = validator_of(schema.text, {name: one.text for name, one in self._registry.referenced(schema).items()})
+        return _Parsed(validator, validator.schema.get("title") if isinstance(validator.schema, dict) else None)

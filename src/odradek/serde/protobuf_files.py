@@ -76,7 +76,8 @@ class FileOfMessages:
         for name in file.dependency:
             if name not in added:
                 added.add(name)
-                text = self._texts.get(name) or WELL_KNOWN_FILES[name]
+                # A schema may import a file of options without a reference to it. An empty file takes its place.
+                text = self._texts.get(name) or WELL_KNOWN_FILES.get(name, 'syntax = "proto3";')
                 self._add(pool, _descriptor(self._parsed(text), name), added)
         pool.Add(file)
 

@@ -6,7 +6,7 @@
         await producer.send("orders", Order(id=7))
 
 The file of a message and those that it imports are registered as descriptors, as confluent-kafka does. Records of several messages in one
-topic are read with several classes, or with none: then the classes come out of the registry. Needs `pip install 'odradek[serde]'`.
+topic are read with several classes, or with none: then the classes come out of the registry. Needs the `serde` extra.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any, Final, NamedTuple, final
 
 from odradek.base.errors import Misuse, ProtocolViolation
+from odradek.base.install_hint import install_command
 from odradek.config.client import serde_settings as setting
 from odradek.config.client.load import Given
 from odradek.records.record import Header
@@ -34,7 +35,7 @@ try:
 
     from odradek.serde.protobuf_files import FileOfMessages
 except ImportError as error:
-    raise ImportError("records in Protobuf need protobuf: pip install 'odradek[serde]'") from error
+    raise ImportError(f"Protobuf records need protobuf: {install_command('serde')}") from error
 
 MESSAGES_MAX: Final = 1_000
 # What every registry and every library knows.

@@ -96,9 +96,9 @@ STRICT = {
     "too much for an int": (field('"int"', "2147483648"), "no value of its type, int"),
     "a fraction for a long": (field('"long"', "1.0"), "no value of its type, long"),
     "true for a number": (field('"double"', "true"), "no value of its type, double"),
-    "a character that is no byte": (field('"bytes"', '"\\u0100"'), "no value of its type, bytes"),
-    "a symbol that the enum lacks": (field('{"type":"enum","name":"E","symbols":["A"]}', '"B"'), "no value of its type, the enum shop.E"),
-    "a fixed of another length": (field('{"type":"fixed","name":"F","size":2}', '"a"'), "no value of its type, the fixed shop.F"),
+    "a number for bytes": (field('"bytes"', "1"), "no value of its type, bytes"),
+    "a number for an enum": (field('{"type":"enum","name":"E","symbols":["A"]}', "0"), "no value of its type, the enum shop.E"),
+    "null for a fixed": (field('{"type":"fixed","name":"F","size":2}', "null"), "no value of its type, the fixed shop.F"),
     "an item that does not fit": (field('{"type":"array","items":"int"}', '[1,"2"]'), "no value of its type, an array"),
     "a value that does not fit": (field('{"type":"map","values":"int"}', '{"a":null}'), "no value of its type, a map"),
     "a record that lacks a field": (

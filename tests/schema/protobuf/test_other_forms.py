@@ -34,11 +34,11 @@ message Order {
 
   map<string, .shop.Limits> by_name = 1;
   optional .money.Money net = 5 [
+    deprecated = true,
     (shop.limits) = {
       lower: 2,
       upper: 1
-    },
-    deprecated = true
+    }
   ];
 
   oneof early {

@@ -21,7 +21,8 @@ REFUSED = {
     "/* no end": "line 1, column 1: the comment that begins here has no end",
     'import "a\n";': "line 1, column 8: the string that begins here has no end in its line",
     "message M {} %": "line 1, column 14: '%' means nothing here",
-    'import "gone.proto";': 'line 1, column 1: "gone.proto" is imported, but no reference has this name',
+    'import "gone.proto"; message M { optional Gone a = 1; }': "line 1, column 34: a has the type Gone, which is neither in this schema "
+    'nor in what it imports; "gone.proto" is imported, but no reference has this name',
     "message M { optional Gone a = 1; }": "line 1, column 13: a has the type Gone, which is neither in this schema nor in what it imports",
     "message M { optional int32 a = 1; optional int32 b = 1; }": "line 1, column 35: b and a of M both have the number 1",
     "message M { optional int32 a = 1; optional int32 a = 2; }": "line 1, column 35: M.a is there already, at line 1, column 13",

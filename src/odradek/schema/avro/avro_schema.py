@@ -7,7 +7,8 @@ from dataclasses import dataclass
 
 from odradek.schema.avro.canonical_text import canonical_text
 from odradek.schema.avro.defaults import check_defaults
-from odradek.schema.avro.nodes import FullName, NamedType, NamedTypes, Node, RecordType, Reference, resolved
+from odradek.schema.avro.equivalence import definition_key, lookup_key
+from odradek.schema.avro.nodes import FullName, NamedTypes, Node, RecordType, Reference, resolved
 from odradek.schema.avro.normalization import normalized_node, normalized_types
 from odradek.schema.avro.parsing import ParsedText, parse_text
 from odradek.schema.avro.resolution import differences
@@ -38,6 +39,14 @@ class AvroSchema:
 
     def normalized(self) -> AvroSchema:
         return _schema(normalized_node(self.root), normalized_types(self.types), self.referenced)
+
+    def lookup_key(self) -> str:
+        """See `odradek.schema.formats.lookup_key`."""
+        try:
+            return lookup_key(self.root, self.types)
+        except InvalidSchema:
+            # Too deep to inline, so no client can send it in that form.
+            return self.canonical_text
 
     def formatted(self, form: str) -> str:
         """`resolved` has the referenced types written out.
@@ -78,11 +87,7 @@ def _schema(root: Node, types: NamedTypes, referenced: frozenset[FullName]) -> A
 
 
 def _check_repeated(parsed: ParsedText) -> None:
-    """Generated schemas often have a type in full wherever it is used; that is fine as long as it is the same type."""
+    """Generated schemas often repeat a type's definition wherever it is used. The copies may differ only in docs and aliases."""
     for repeated in parsed.repeated:
-        if _definition_text(repeated, parsed.types) != _definition_text(parsed.types[repeated.name], parsed.types):
+        if definition_key(repeated, parsed.types) != definition_key(parsed.types[repeated.name], parsed.types):
             raise InvalidSchema(f'"{repeated.name}" is defined twice, and not the same way. Give one of them another name or namespace.')
-
-
-def _definition_text(defined: NamedType, types: NamedTypes) -> str:
-    return canonical_text(Reference(defined.name), {**types, defined.name: defined}, ())

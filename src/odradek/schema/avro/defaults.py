@@ -35,7 +35,7 @@ def check_defaults(defined: Iterable[NamedType], types: NamedTypes) -> None:
     Raises:
         InvalidSchema: a default does not fit.
     """
-    fitting = Fitting(types)
+    fitting = Fitting(types, accepts_any_string=True)
     for record in defined:
         if not isinstance(record, RecordType):
             continue
@@ -49,16 +49,22 @@ def check_defaults(defined: Iterable[NamedType], types: NamedTypes) -> None:
 
 
 class Fitting:
-    """Remembers what fits: where unions are nested, every value is asked about once for each way to it."""
+    """Checks values against types. Results are cached, because nested unions reach the same value on many paths.
 
-    __slots__ = ("_known", "_types")
+    With `accepts_any_string`, any string is a valid enum, fixed or bytes value. Java's Avro validates defaults that way.
+    """
 
-    def __init__(self, types: NamedTypes) -> None:
+    __slots__ = ("_accepts_any_string", "_known", "_types")
+
+    def __init__(self, types: NamedTypes, *, accepts_any_string: bool = False) -> None:
         self._types = types
+        self._accepts_any_string = accepts_any_string
         self._known: dict[tuple[int, int], bool] = {}
 
     def fits(self, value: JsonValue, node: Node) -> bool:
         match node:
+            case Primitive(name=PrimitiveName.BYTES) if self._accepts_any_string:
+                return isinstance(value, str)
             case Primitive():
                 return _fits_primitive(value, node.name)
             case UnionType():
@@ -69,7 +75,7 @@ class Fitting:
                 return isinstance(value, dict) and all(self.fits(item, node.values) for item in value.values())
         defined = self._types[node.name]
         if not isinstance(defined, RecordType):
-            return _fits_enum_or_fixed(value, defined)
+            return isinstance(value, str) if self._accepts_any_string else _fits_enum_or_fixed(value, defined)
         if not isinstance(value, dict):
             return False
         question = id(value), id(defined)

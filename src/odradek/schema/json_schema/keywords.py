@@ -38,6 +38,7 @@ class Form(Enum):
     SCHEMAS = auto()
     SCHEMA_OR_SCHEMAS = auto()
     SCHEMAS_BY_NAME = auto()
+    DEFINITIONS = auto()
     DEPENDENCIES = auto()
     NAMES_BY_NAME = auto()
     NAMES = auto()
@@ -72,7 +73,8 @@ _TABLE = (
     _Keywords(Form.SCHEMA_OR_SCHEMAS, "items", last=Draft.DRAFT_2019_09),
     _Keywords(Form.SCHEMAS, "allOf anyOf oneOf"),
     _Keywords(Form.SCHEMAS, "prefixItems", first=Draft.DRAFT_7),
-    _Keywords(Form.SCHEMAS_BY_NAME, "properties patternProperties definitions $defs"),
+    _Keywords(Form.SCHEMAS_BY_NAME, "properties patternProperties"),
+    _Keywords(Form.DEFINITIONS, "definitions $defs"),
     _Keywords(Form.SCHEMAS_BY_NAME, "dependentSchemas", first=Draft.DRAFT_7),
     # Later drafts split it in two, but go on to understand it.
     _Keywords(Form.DEPENDENCIES, "dependencies"),
@@ -126,6 +128,8 @@ def complaint(form: Form, value: JsonValue) -> str | None:
             return None if is_right else "a schema or a list of schemas"
         case Form.SCHEMAS_BY_NAME:
             return None if _is_object_of(value, is_schema) else "an object whose values are schemas"
+        case Form.DEFINITIONS:
+            return None if isinstance(value, dict) else "an object whose values are schemas"
         case Form.DEPENDENCIES:
             is_right = _is_object_of(value, lambda inner: is_schema(inner) or is_names(inner))
             return None if is_right else "an object whose values are schemas or lists of names"

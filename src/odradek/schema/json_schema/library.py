@@ -6,12 +6,14 @@ schema by the bare name under which they list it in `references`. Nothing is eve
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from itertools import chain
 from typing import final
 from urllib.parse import unquote, urljoin
 
 from odradek.schema.json_schema.json_text import JsonValue
 from odradek.schema.json_schema.keywords import FORMS, Draft, Form, complaint, draft_of_metaschema, is_schema
+from odradek.schema.json_schema.patterns import syntax_error
 from odradek.schema.json_schema.subschema import Document, Resource, Subschema
 from odradek.schema.parsed_schema import InvalidSchema
 
@@ -26,41 +28,27 @@ class Library:
         self._places: dict[tuple[Document, tuple[str, ...]], Subschema] = {}
         self._unresolved: list[tuple[Subschema, str, str]] = []
 
-    def add(self, value: JsonValue, name: str, *, is_checked: bool) -> Subschema:
-        """Take in a document and all schemas in it.
+    def add(self, value: JsonValue, name: str) -> Subschema:
+        """Add a document and all schemas in it. `name` is its name in `references`, and empty for the schema itself.
 
-        Args:
-            name: the name in `references`; empty for the schema itself.
-            is_checked: whether a keyword with a wrong value is an error. Otherwise it counts as absent.
+        A keyword with an invalid value counts as absent.
 
         Raises:
-            InvalidSchema: a keyword has a wrong value, or there are too many schemas.
+            InvalidSchema: there are too many schemas.
         """
         draft = (draft_of_metaschema(value.get("$schema")) if isinstance(value, dict) else None) or Draft.DRAFT_7
         root = Subschema(value, draft, (), name)
         self._resources.setdefault(name, root.resource)
-        self._walk(root, is_checked=is_checked)
+        self._walk(root)
         return root
 
-    def resolve_references(self, root: Subschema, *, is_checked: bool) -> None:
-        """Find what every `$ref` of all documents leads to.
-
-        Raises:
-            InvalidSchema: one in the document of `root` leads nowhere.
-        """
+    def resolve_references(self) -> None:
+        """Find the target of every `$ref` in all documents."""
         while self._unresolved:
             schema, keyword, reference = self._unresolved.pop()
-            target = self._target(schema, reference)
-            schema.targets[keyword] = target
-            is_own = schema.resource.document == root.resource.document
-            if target is None and is_checked and is_own and draft_of_metaschema(reference) is None:
-                raise InvalidSchema(
-                    f"{keyword} {reference!r} at {schema.place} leads to no schema: it is neither a place in this text nor a name in"
-                    f" `references`"
-                    " (nothing is fetched from the network)"
-                )
+            schema.targets[keyword] = self._target(schema, reference)
 
-    def _walk(self, root: Subschema, *, is_checked: bool) -> None:
+    def _walk(self, root: Subschema) -> None:
         waiting = [root]
         while waiting:
             schema = waiting.pop()
@@ -71,13 +59,8 @@ class Library:
             forms = FORMS[schema.draft]
             for keyword, value in schema.keywords.items():
                 form = forms.get(keyword)
-                if form is None:
-                    continue
-                wrong = complaint(form, value)
-                if wrong is None:
+                if form is not None and complaint(form, value) is None:
                     waiting += self._below(schema, keyword, form, value)
-                elif is_checked:
-                    raise InvalidSchema(f"{keyword!r} at {schema.place} has to be {wrong}")
 
     def _name(self, schema: Subschema) -> None:
         """Note the URI and the anchors by which others may refer to it."""
@@ -103,7 +86,7 @@ class Library:
         elif form in (Form.SCHEMA, Form.SCHEMA_OR_SCHEMAS):
             schema.one[keyword] = _child(schema, value, keyword)
             return [schema.one[keyword]]
-        elif form in (Form.SCHEMAS_BY_NAME, Form.DEPENDENCIES) and isinstance(value, dict):
+        elif form in (Form.SCHEMAS_BY_NAME, Form.DEFINITIONS, Form.DEPENDENCIES) and isinstance(value, dict):
             named = {name: _child(schema, inner, keyword, name) for name, inner in value.items() if is_schema(inner)}
             schema.named[keyword] = named
             return list(named.values())
@@ -144,7 +127,7 @@ class Library:
         if known is None:
             # Schemas may also stand where no keyword expects them, such as `#/components/schemas/Order`.
             known = Subschema(value, root.draft, place, root.resource)
-            self._walk(known, is_checked=False)
+            self._walk(known)
         return known
 
 
@@ -167,8 +150,46 @@ def all_documents(root: JsonValue, references: Mapping[str, JsonValue], *, is_ch
         InvalidSchema: a keyword of the schema has a wrong value, or a reference leads nowhere.
     """
     library = Library()
-    schema = library.add(root, "", is_checked=is_checked)
+    schema = library.add(root, "")
     for name, value in references.items():
-        library.add(value, name, is_checked=False)
-    library.resolve_references(schema, is_checked=is_checked)
+        library.add(value, name)
+    library.resolve_references()
+    if is_checked:
+        for used in used_schemas(schema):
+            check_keywords(used)
+            _check_targets(used)
     return schema
+
+
+def used_schemas(root: Subschema) -> Iterator[Subschema]:
+    """The schemas in the root's document that can apply to a value. Like Confluent's registry, this skips unused definitions."""
+    seen, waiting = {root}, [root]
+    while waiting:
+        schema = waiting.pop()
+        yield schema
+        named = (one.values() for keyword, one in schema.named.items() if FORMS[schema.draft][keyword] is not Form.DEFINITIONS)
+        for inner in chain(schema.one.values(), schema.targets.values(), *schema.many.values(), *named):
+            if inner is not None and inner not in seen and inner.resource.document is root.resource.document:
+                seen.add(inner)
+                waiting.append(inner)
+
+
+def check_keywords(schema: Subschema) -> None:
+    """Raises InvalidSchema if a keyword of this one schema has an invalid value."""
+    forms = FORMS[schema.draft]
+    for keyword, value in schema.keywords.items():
+        if keyword in forms and (wanted := complaint(forms[keyword], value)) is not None:
+            raise InvalidSchema(f"{keyword!r} at {schema.place} has to be {wanted}")
+    for pattern in (schema.text("pattern") or "", *schema.named.get("patternProperties", ())):
+        if (reason := syntax_error(pattern)) is not None:
+            raise InvalidSchema(f"the pattern {pattern[:100]!r} at {schema.place} is not a regular expression: {reason}")
+
+
+def _check_targets(schema: Subschema) -> None:
+    for keyword, target in schema.targets.items():
+        reference = schema.text(keyword)
+        if target is None and draft_of_metaschema(reference) is None:
+            raise InvalidSchema(
+                f"{keyword} {reference!r} at {schema.place} leads to no schema: it is neither a place in this text nor a name in"
+                " `references` (nothing is fetched from the network)"
+            )

@@ -55,8 +55,7 @@ class _Checking:
     def file(self) -> None:
         file = self._file
         for each in file.imports:
-            if self._library.file(each.path) is None:
-                raise self._fault(each.offset, f'"{each.path}" is imported, but no reference has this name')
+            self._library.file(each.path)  # raises if a referenced file is invalid
         named: list[_Named] = [*file.messages, *file.enums, *file.services, *_constants(file.enums), *_extending(file.extends)]
         self._names(named, file.package)
         for message in file.messages:
@@ -138,7 +137,10 @@ class _Checking:
     def _type(self, name: str, scope: str, offset: int, user: str, *, is_message: bool = False) -> None:
         declaration = None if name in SCALARS else self._library.names_in(OWN_PATH).find(name, scope)
         if declaration is None and (is_message or name not in SCALARS):
-            raise self._fault(offset, f"{user} has the type {name}, which is neither in this schema nor in what it imports")
+            # An import without a reference is only an error if a type is missing. Files that define options are often imported that way.
+            missing = [each.path for each in self._file.imports if self._library.file(each.path) is None]
+            hint = f'; "{missing[0]}" is imported, but no reference has this name' if missing else ""
+            raise self._fault(offset, f"{user} has the type {name}, which is neither in this schema nor in what it imports{hint}")
         if declaration is not None and is_message and not isinstance(declaration.element, Message):
             raise self._fault(offset, f"{user} needs a message, and {name} is an enum")
 

@@ -38,13 +38,17 @@ from odradek.schema.protobuf.names import OWN_PATH, Library, joined
 from odradek.schema.protobuf.option_values import options_as_message, options_from_message
 
 
-def normalized_file(file: File, library: Library) -> File:
-    """`file`, the own one of `library`, in normal form. Names that are not known stay as they are."""
-    return _Normalizing(file.package, library).file(file)
+def normalized_file(file: File, library: Library, *, custom_options_first: bool = False) -> File:
+    """Normalize `file`, the library's own file. Unknown names are left as they are.
+
+    Options are sorted by name without parentheses, as in Confluent's registry. Earlier Odradek releases put `custom_options_first`.
+    """
+    return _Normalizing(file.package, library, custom_options_first).file(file)
 
 
 class _Normalizing:
-    def __init__(self, package: str, library: Library) -> None:
+    def __init__(self, package: str, library: Library, custom_options_first: bool) -> None:
+        self._parentheses = "" if custom_options_first else "()"
         self._package = package
         self._library = library
         self._names = library.names_in(OWN_PATH)
@@ -131,7 +135,7 @@ class _Normalizing:
         if not options:
             return ()
         merged = options_as_message(options, self._names, scope)
-        return tuple(sorted(options_from_message(_sorted(merged)), key=lambda option: option.name))
+        return tuple(sorted(options_from_message(_sorted(merged)), key=lambda option: option.name.strip(self._parentheses)))
 
 
 def _plain_default(option: Option, type_name: str) -> Option:

@@ -73,6 +73,10 @@ class ProtobufSchema:
         library = self._library.with_own_file(normal)
         return ProtobufSchema(library)
 
+    def former_normal_text(self) -> str:
+        """See `odradek.schema.formats.former_normal_text`."""
+        return print_file(normalized_file(self._file, self._library, custom_options_first=True))
+
     def formatted(self, form: str) -> str:
         if form == "serialized":
             return base64.b64encode(write_descriptor(self._file, self._library)).decode()

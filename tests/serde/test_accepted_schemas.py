@@ -1,0 +1,107 @@
+"""The serializers read whatever the registry accepts."""
+
+from __future__ import annotations
+
+import json
+import re
+from datetime import date
+from decimal import Decimal
+
+import pytest
+
+from odradek.schema.json_schema.patterns import python_pattern
+from odradek.serde.avro_serde import AvroSerde
+from odradek.serde.errors import UnfitValue
+from odradek.serde.json_schema_serde import JsonSchemaSerde
+from odradek.serde.protobuf_serde import ProtobufSerde
+from odradek.testing import Kafka
+from tests.registry.asking import Asking, record
+from tests.registry.registry_server import RegistryServer
+
+DATE = {"type": "int", "logicalType": "date"}
+
+
+@pytest.fixture(scope="module")
+def url():
+    with Kafka({"group.initial.rebalance.delay.ms": "0"}) as kafka, RegistryServer(kafka.bootstrap) as registry:
+        yield registry.url
+
+
+def framed(schema_id, payload):
+    return b"\0" + schema_id.to_bytes(4, "big") + payload
+
+
+def test_an_avro_reference_may_have_any_name_and_provides_its_inner_types(url):
+    ask = Asking(url)
+    ask.register("customer", record("shop.Customer", level={"type": "enum", "name": "Level", "symbols": ["NEW", "GOLD"]}))
+    references = [{"name": "customer.avsc", "subject": "customer", "version": 1}]
+    known = ask.register("orders-value", record("Order", least="shop.Level", buyer="shop.Customer"), references=references)
+
+    assert AvroSerde(url).deserialize("orders", framed(known, b"\x00\x02")) == {"least": "NEW", "buyer": {"level": "GOLD"}}
+
+
+@pytest.mark.parametrize(
+    ("topic", "serde", "text"),
+    [
+        ("commented", AvroSerde, "\ufeff/* license */" + json.dumps(record("A", a="int"))),
+        ("marked", JsonSchemaSerde, '\ufeff{"type": "object", "examples": "none", "definitions": {"remark": "text"}}'),
+    ],
+)
+def test_byte_order_marks_and_comments_are_accepted(url, topic, serde, text):
+    assert serde(url).deserialize(topic, serde(url, text).serialize(topic, {"a": 1})) == {"a": 1}
+
+
+def test_odd_avro_defaults_and_logical_types_do_not_prevent_reading(url):
+    color, price = (
+        {"type": "enum", "name": "Color", "symbols": ["RED"]},
+        {"type": "bytes", "logicalType": "decimal", "precision": 1, "scale": 2},
+    )
+    known = Asking(url).register("odd-value", record("A", a=(color, "UNKNOWN"), b=price))
+
+    assert AvroSerde(url).deserialize("odd", framed(known, b"\x00\x02x")) == {"a": "RED", "b": b"x"}
+
+
+@pytest.mark.parametrize("is_array", [False, True])
+def test_defaults_have_their_logical_types(url, is_array):
+    tax = {"type": "bytes", "logicalType": "decimal", "precision": 6, "scale": 2}
+    old = record("Bill", n="int")
+    new = record("Bill", n="int", due=([DATE, "null"], 1), tax=(tax, "\u0001"), terms=(record("Terms", end=(DATE, 0)), {}))
+    wanted = {"n": 1, "due": date(1970, 1, 2), "tax": Decimal("0.01"), "terms": {"end": date(1970, 1, 1)}}
+    topic, value = f"bills-{is_array}", {"n": 1}
+    if is_array:
+        old, new, value, wanted = {"type": "array", "items": old}, {"type": "array", "items": new}, [value], [wanted]
+
+    assert AvroSerde(url, new).deserialize(topic, AvroSerde(url, old).serialize(topic, value)) == wanted
+    assert AvroSerde(url, new).deserialize(topic, AvroSerde(url, new).serialize(topic, value)) == wanted
+
+
+def test_protobuf_with_an_unreferenced_import_of_options_is_read(url):
+    text = 'syntax = "proto3"; import "rules.proto"; message A { string a = 1 [(rules).string.min_len = 1]; }'
+    known = Asking(url)("POST /subjects/checked-value/versions", {"schema": text, "schemaType": "PROTOBUF"})[1]["id"]
+
+    assert ProtobufSerde(url).deserialize("checked", framed(known, b"\x00\x0a\x01x")).a == "x"
+
+
+def test_json_validation_uses_java_patterns_and_decimal_arithmetic(url):
+    properties = {"name": {"pattern": r"^\p{L}+$"}, "price": {"multipleOf": 0.01}, "next": {"$ref": "#"}}
+    serde = JsonSchemaSerde(url, {"$schema": "http://json-schema.org/draft-07/schema#", "properties": properties})
+    value = {"name": "Zoë", "price": 19.99, "next": {"price": 19.99}}
+
+    assert serde.deserialize("goods", serde.serialize("goods", value)) == value
+    with pytest.raises(UnfitValue, match=r"p\{L\}"):
+        serde.serialize("goods", {"name": "R2"})
+    with pytest.raises(UnfitValue, match="not a multiple"):
+        serde.serialize("goods", {"price": 19.995})
+
+
+@pytest.mark.parametrize(
+    ("pattern", "matching", "other"),
+    [
+        (r"^(?<year>\d{4})-\k<year>\z", "1999-1999", "1999-2000"),
+        (r"^[\w-.]+$", "a-b.c", "a b"),
+        (r"^[\p{Lu}\p{Digit}]\P{Lu}$", "Éa", "ÉA"),
+        (r"^\p{IsGreek}(?<!x)\Q.*\E\x{1F600}$", "λ.*😀", "λab😀"),
+    ],
+)
+def test_java_patterns_are_translated(pattern, matching, other):
+    assert [bool(re.search(python_pattern(pattern), one)) for one in (matching, other)] == [True, False]
