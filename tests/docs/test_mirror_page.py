@@ -24,7 +24,7 @@ def blocks(language: str) -> list[str]:
     return re.findall(rf"^```{language}\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
 
 
-def test_orders_arrive_in_the_second_cluster_by_the_commands_of_the_page(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_shipments_arrive_in_the_second_cluster_by_the_commands_of_the_page(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
     with Kafka() as east, Kafka() as west:
 
@@ -36,7 +36,7 @@ def test_orders_arrive_in_the_second_cluster_by_the_commands_of_the_page(tmp_pat
         assert run_line(produce).code == 0
         with subprocess.Popen([sys.executable, "-m", *shlex.split(run)], stdout=subprocess.DEVNULL) as mirror:
             try:
-                west.topic("east.orders").records(at_least=5, timeout_s=WAIT_S)
+                west.topic("east.shipments").records(at_least=5, timeout_s=WAIT_S)
                 copied, lag = run_line(consume), run_line(status)
             finally:
                 mirror.send_signal(signal.SIGTERM)
@@ -44,8 +44,8 @@ def test_orders_arrive_in_the_second_cluster_by_the_commands_of_the_page(tmp_pat
 
     assert (copied.code, copied.out.count("\n")) == (0, 5)
     rows = [line.split() for line in lag.out.splitlines()]
-    assert [row[1] for row in rows] == ["topic", "heartbeats", "orders"]
-    assert rows[2] == ["east->west", "orders", "east.orders", "1", "0", "-"]
+    assert [row[1] for row in rows] == ["topic", "heartbeats", "shipments"]
+    assert rows[2] == ["east->west", "shipments", "east.shipments", "1", "0", "-"]
 
 
 def test_the_file_of_the_page_has_its_flows_and_every_setting_a_row() -> None:
@@ -53,9 +53,9 @@ def test_the_file_of_the_page_has_its_flows_and_every_setting_a_row() -> None:
     plan = read_plan(parse_properties(file))
 
     assert ([str(flow) for flow in plan.flows], plan.ignored) == (["east->west", "west->east"], ())
-    assert [topic for topic in ("orders", "orders2", "payments", "other") if plan.flows[0].copies(topic)] == [
-        "orders",
-        "orders2",
+    assert [topic for topic in ("shipments", "shipments2", "payments", "other") if plan.flows[0].copies(topic)] == [
+        "shipments",
+        "shipments2",
         "payments",
     ]
     assert [name for name in DEFAULTS if f"`{name}`" not in PAGE] == []

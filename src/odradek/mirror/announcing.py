@@ -71,7 +71,7 @@ class _Topics:
         if not self._is_told:
             self._is_told = True
             extra = {"flow": str(self._flow), "cluster": self._alias, "reason": str(error)}
-            log.warning("a mirror cannot write what others read of it", extra=extra)
+            log.warning("cannot write offset syncs, checkpoints or heartbeats", extra=extra)
 
 
 @final

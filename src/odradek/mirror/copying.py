@@ -1,45 +1,73 @@
-"""Copies records, each exactly once.
+"""Copies records exactly once.
 
-Everything that belongs to some records is in one transaction of the target: their copies, how far the source has been read, and which
-offsets belong together. So a mirror that was killed, cut off or replaced goes on behind the last record that counts, and consumers in the
-target that read only what is committed see neither gaps nor repetitions.
-A second mirror of the same flow takes over; the first is `Fenced`.
+Copies and progress are committed together (`transactions`), so a mirror that was killed, disconnected or replaced resumes after the last
+committed record. A second mirror of the same flow takes over, and the first gets `Fenced`.
+
+Progress belongs to a topic id: a recreated source topic is copied from its start. Offsets that the source deleted before they were copied
+are reported. A record that the target rejects is never skipped; it blocks its own partition, which is retried, and no other.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections import defaultdict
+import logging
+from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from types import TracebackType
-from typing import Final, Self, final
+from typing import Final, NamedTuple, Self, final
 
-from odradek.base.identifiers import TopicPartition
+from odradek.base.identifiers import EARLIEST_TIMESTAMP, TopicPartition
+from odradek.client.admin.admin_client import AdminClient
 from odradek.client.consumer.consumer import Consumer
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
-from odradek.client.producer.delivery import Delivery
-from odradek.client.producer.producer import BufferFull, Producer
-from odradek.mirror.core.copied_offsets import CopiedOffsets, Run, runs_of
+from odradek.client.errors import ClientError
+from odradek.client.producer.producer import Producer
+from odradek.mirror.core.copied_offsets import CopiedOffsets
 from odradek.mirror.core.flow import Flow
-from odradek.mirror.core.internal_records import place_key, place_value, run_key, run_value
-from odradek.mirror.reading import copied_offsets_of, places_of
+from odradek.mirror.core.progress import Progress
+from odradek.mirror.metrics import FlowMetrics
+from odradek.mirror.reading import topic_id_of
+from odradek.mirror.transactions import RecordRejected, Transactions
+
+log = logging.getLogger("odradek.mirror")
 
 RECORDS_MAX: Final = 10_000
-# A transaction costs as much as some hundred records, and leaves a run of offsets behind: few records wait for others.
+# A transaction costs as much as several hundred records and adds a run to the offset mapping, so small batches wait for more records.
 TRANSACTION_INTERVAL_MS: Final = 100
 _RECORD_BYTES_MAX: Final = str(20 << 20)
+_LOOKUP_S: Final = 5.0
+RETRY_S_MIN: Final = 1.0
+RETRY_S_MAX: Final = 60.0
+
+
+class _Block(NamedTuple):
+    """A partition that is paused at a rejected record."""
+
+    offset: int
+    delay_s: float
+    retry_at_s: float
 
 
 @final
 class Copying:
-    """`async with` it; `step` copies what has come."""
+    """An async context manager. Each `step` copies the records that have arrived."""
 
-    def __init__(self, flow: Flow) -> None:
-        self.offsets: defaultdict[TopicPartition, CopiedOffsets] = defaultdict(CopiedOffsets)
+    def __init__(self, flow: Flow, source: AdminClient, metrics: FlowMetrics) -> None:
         self._flow = flow
-        self._pairs: dict[TopicPartition, tuple[int, int]] = {}
-        self._places: dict[TopicPartition, int] = {}
+        self._source = source
+        self._metrics = metrics
+        self._topic_ids: dict[str, str | None] = {}
+        self._former_ids: set[str | None] = set()
+        # No record before these offsets is missing. They can be ahead of the progress, past transaction markers and aborted records.
+        self._read_to: dict[TopicPartition, int] = {}
+        self._blocks: dict[TopicPartition, _Block] = {}
         self._next_s = 0.0
+        metrics.blocked = self._blocks.keys()
+
+    @property
+    def offsets(self) -> Mapping[TopicPartition, CopiedOffsets]:
+        """The mapping between source and target offsets."""
+        return self._target.offsets
 
     async def __aenter__(self) -> Self:
         """Take over the flow, and find out how far it has come.
@@ -60,9 +88,8 @@ class Copying:
         self._consumer = Consumer(settings=flow.source.consumer(reading) | {"auto.offset.reset": "earliest", "enable.auto.commit": "false"})
         await self._producer.start()
         try:
-            # Only now, when no transaction of a predecessor is open any more.
-            self._places = await places_of(flow)
-            self.offsets.update(await copied_offsets_of(flow))
+            self._target = Transactions(flow, self._producer)
+            await self._target.load()
             await self._consumer.start()
         except BaseException as error:
             await self._producer.__aexit__(type(error), error, None)
@@ -76,68 +103,163 @@ class Copying:
             await self._producer.__aexit__(kind, error, trace)
 
     async def use(self, partitions: Collection[TopicPartition]) -> None:
-        """Copy these partitions from now on, each from where it was left."""
-        new = set(partitions) - self._consumer.assignment
-        await self._consumer.assign(partitions)
-        for partition in new:
-            if partition in self._places:
-                self._consumer.seek(partition, self._places[partition])
+        """Copy these partitions from now on, each from its stored progress."""
+        positions = self._consumer.positions()
+        await self._assign(partitions, await self._current_ids({one.topic for one in partitions}))
+        started = {one: positions.get(one) for one in self._read_to}
+        starts = await self._log_starts(started)
+        # A position is trustworthy only if the consumer was not reset to the log start.
+        for one, start in starts.items():
+            if start <= self._read_to[one] and one not in self._blocks:
+                self._read_to[one] = max(self._read_to[one], started[one] or 0)
+        await self._report_gaps(starts)
 
     def lag(self) -> Mapping[TopicPartition, int]:
-        """How many offsets each partition is behind its source, as far as is known."""
+        """How many offsets each partition is behind its source, as of the last fetch."""
         return self._consumer.lag()
 
-    async def step(self, timeout_s: float) -> Sequence[ConsumerRecord]:
-        """Copy the next records, if some come in time; those that were copied.
+    async def step(self, timeout_s: float) -> None:
+        """Copy the next records, if any arrive in time.
 
         Raises:
-            Fenced: another mirror copies this flow now.
-            ClientError: they were not copied. Begin anew with another `Copying`, which knows how far this one came.
+            Fenced: another mirror has taken over this flow.
+            ClientError: copying failed. Continue with a new `Copying`, which reads the stored progress.
         """
+        now_s = asyncio.get_running_loop().time
+        if due := [one for one, block in self._blocks.items() if block.retry_at_s <= now_s()]:
+            self._consumer.resume(due)
         records = await self._consumer.get_many(RECORDS_MAX, timeout_s=timeout_s)
         if not records:
-            return records
-        await asyncio.sleep(max(self._next_s - asyncio.get_running_loop().time(), 0))
-        async with self._producer.transaction():
-            await self._write(records)
-        self._next_s = asyncio.get_running_loop().time() + TRANSACTION_INTERVAL_MS / 1_000
-        return records
+            return
+        await asyncio.sleep(max(self._next_s - now_s(), 0))
+        by_partition: dict[TopicPartition, list[ConsumerRecord]] = {}
+        for record in records:
+            by_partition.setdefault(_partition_of(record), []).append(record)
+        await self._check_source(by_partition)
+        # A rejected record is retried alone, so that it does not abort the records of other partitions again.
+        for partition in by_partition.keys() & self._blocks.keys():
+            if await self._copy(by_partition[partition][:1]):
+                del self._blocks[partition], by_partition[partition][0]
+            else:
+                del by_partition[partition]
+        await self._copy([record for several in by_partition.values() for record in several])
+        self._next_s = now_s() + TRANSACTION_INTERVAL_MS / 1_000
 
     def last_pairs(self) -> list[tuple[TopicPartition, int, int]]:
-        """The offsets in source and copy of the last record in each partition, since the last time that this was asked."""
-        pairs, self._pairs = self._pairs, {}
+        """The source and target offsets of the last record in each partition that was copied since the previous call."""
+        pairs, self._target.pairs = self._target.pairs, {}
         return [(partition, *offsets) for partition, offsets in pairs.items()]
 
-    async def _write(self, records: Sequence[ConsumerRecord]) -> None:
-        sent: defaultdict[TopicPartition, list[tuple[int, Delivery]]] = defaultdict(list)
-        for record in records:
-            while True:
-                try:
-                    delivery = self._copy(record)
-                    break
-                except BufferFull:
-                    await self._producer.room()
-            sent[TopicPartition(record.topic, record.partition)].append((record.offset, delivery))
-        await self._producer.flush()
-        for partition, deliveries in sent.items():
-            runs = runs_of((source, delivery.result().offset or 0) for source, delivery in deliveries)
-            if partition not in self._places and runs[0].source > 0:
-                # Nothing was there before: whoever has read less goes on at the first copy.
-                runs.insert(0, Run(0, runs[0].copy, 0))
-            self._pairs[partition] = runs[-1].source + runs[-1].length - 1, runs[-1].copy + runs[-1].length - 1
-            self._places[partition] = last = deliveries[-1][0] + 1
-            self._producer.send(self._flow.places_topic, place_value(last - 1), key=place_key(self._flow.source.alias, partition))
-            for dropped in self.offsets[partition].add(runs):
-                self._producer.send(self._flow.runs_topic, None, key=run_key(partition, dropped))
-            for run in runs:
-                self._producer.send(self._flow.runs_topic, run_value(run), key=run_key(partition, run))
+    # Recreated topics and deleted records
 
-    def _copy(self, record: ConsumerRecord) -> Delivery:
-        return self._producer.send(
-            self._flow.naming.in_target(record.topic),
-            record.value,
-            key=record.key,
-            partition=record.partition,
-            headers=record.headers,
-            timestamp_ms=record.timestamp_ms if record.timestamp_ms >= 0 else None,
+    async def _current_ids(self, topics: Collection[str]) -> dict[str, str | None]:
+        """The ids of those topics that exist."""
+        described = (await self._source.describe_topics(topics)).topics if topics else {}
+        ids = {name: topic_id_of(topic) for name, topic in described.items() if topic.partitions}
+        # A broker with stale metadata may still report a deleted topic. Its id must not look like another recreation.
+        return {name: self._topic_ids.get(name) if one in self._former_ids else one for name, one in ids.items()}
+
+    async def _assign(self, partitions: Collection[TopicPartition], ids: Mapping[str, str | None]) -> None:
+        progress = self._target.progress
+        stale = [one for one, stored in progress.items() if not stored.applies_to(ids.get(one.topic))]
+        for topic in sorted({one.topic for one in stale}):
+            log.warning("a source topic was recreated; copying it from its start", extra={"flow": str(self._flow), "topic": topic})
+        self._former_ids.update(progress[one].topic_id for one in stale)
+        await self._target.forget(stale)
+        wanted = {one for one in partitions if one.topic in ids}
+        kept = {one for one in wanted & self._consumer.assignment if self._topic_ids[one.topic] == ids[one.topic]}
+        self._topic_ids = dict(ids)
+        if dropped := self._consumer.assignment - kept:
+            # Unassigning discards the positions and the fetched records.
+            await self._consumer.assign(kept)
+            for one in dropped:
+                self._read_to.pop(one, None)
+                self._blocks.pop(one, None)
+        await self._consumer.assign(wanted)
+        resumed = {one: progress[one] for one in wanted - kept if one in progress}
+        for one, stored in resumed.items():
+            self._consumer.seek(one, stored.offset)
+            self._read_to[one] = stored.offset
+        # Progress from MirrorMaker 2 or an earlier release has no topic id. It is taken to belong to the current topic.
+        await self._target.store(
+            {one: Progress(old.offset, ids[one.topic]) for one, old in resumed.items() if old.topic_id is None and ids[one.topic]}
         )
+
+    async def _check_source(self, fetched: dict[TopicPartition, list[ConsumerRecord]]) -> None:
+        """Remove the records that may belong to a recreated topic, which are fetched again, and report gaps before the others."""
+        topics = {one.topic for one in fetched}
+        ids = await self._current_ids(topics)
+        # The last records of a topic that is deleted and not recreated are still copied.
+        if changed := {topic for topic, topic_id in ids.items() if topic_id != self._topic_ids[topic]}:
+            partitions = self._consumer.assignment
+            await self._assign(partitions, self._topic_ids | ids)
+            for one in [one for one in fetched if one.topic in changed]:
+                del fetched[one]
+        firsts = {one: records[0].offset for one, records in fetched.items() if one.topic in ids}
+        jumped = [one for one, first in firsts.items() if first > self._read_to.get(one, first)]
+        await self._report_gaps({one: min(start, firsts[one]) for one, start in (await self._log_starts(jumped)).items()})
+
+    async def _log_starts(self, partitions: Collection[TopicPartition]) -> Mapping[TopicPartition, int]:
+        """Omits partitions without a leader, which must not stop the others. They are checked again when they deliver records."""
+        if not partitions:
+            return {}
+        try:
+            return (await self._source.offsets_at(list(partitions), EARLIEST_TIMESTAMP, timeout_s=_LOOKUP_S)).done
+        except ClientError as error:
+            log.info("the log start offsets of the source are not available", extra={"flow": str(self._flow), "reason": str(error)})
+            return {}
+
+    async def _report_gaps(self, starts: Mapping[TopicPartition, int]) -> None:
+        """Also moves the progress past each gap, so that the gap is reported once."""
+        gaps = {one: start for one, start in starts.items() if start > self._read_to[one]}
+        for one, start in gaps.items():
+            where = {"flow": str(self._flow), "topic": one.topic, "partition": one.partition}
+            log.warning(
+                "source offsets were deleted before they were copied", extra={**where, "first": self._read_to[one], "last": start - 1}
+            )
+            self._metrics.missed[one.topic] += start - self._read_to[one]
+            self._read_to[one] = start
+            if self._blocks.pop(one, None) is not None:
+                self._consumer.resume([one])
+        await self._target.store({one: Progress(start, self._topic_ids[one.topic]) for one, start in gaps.items()})
+
+    # Rejected records
+
+    async def _copy(self, records: Sequence[ConsumerRecord]) -> bool:
+        """Whether all records were copied. Each partition is copied up to its first rejected record.
+
+        A rejection fails every record of the transaction with the same error, so the rejected one is found by bisection.
+        """
+        if not records:
+            return True
+        try:
+            await self._target.copy(records, self._topic_ids)
+        except RecordRejected as rejection:
+            if len(records) == 1:
+                self._block(records[0], str(rejection))
+                return False
+            middle = len(records) // 2
+            is_first_copied = await self._copy(records[:middle])
+            return await self._copy([one for one in records[middle:] if _partition_of(one) not in self._blocks]) and is_first_copied
+        for topic, count in Counter(record.topic for record in records).items():
+            self._metrics.records[topic] += count
+        for topic, index in {(record.topic, record.partition) for record in records}:
+            partition = TopicPartition(topic, index)
+            self._read_to[partition] = self._target.progress[partition].offset
+        return True
+
+    def _block(self, record: ConsumerRecord, reason: str) -> None:
+        partition = _partition_of(record)
+        before = self._blocks.get(partition)
+        delay_s = RETRY_S_MIN if before is None else min(before.delay_s * 2, RETRY_S_MAX)
+        self._blocks[partition] = _Block(record.offset, delay_s, asyncio.get_running_loop().time() + delay_s)
+        self._read_to[partition] = record.offset
+        self._consumer.seek(partition, record.offset)
+        self._consumer.pause([partition])
+        if before is None or before.offset != record.offset or delay_s == RETRY_S_MAX:
+            where = {"flow": str(self._flow), "topic": record.topic, "partition": record.partition, "offset": record.offset}
+            log.warning("the target rejects a record; its partition is blocked", extra={**where, "reason": reason})
+
+
+def _partition_of(record: ConsumerRecord) -> TopicPartition:
+    return TopicPartition(record.topic, record.partition)

@@ -66,7 +66,9 @@ class Groups:
             errors = {str(error) for error in (await self._target.commit_offsets(name, offsets)).values() if error is not None}
             if errors:
                 reason = ", ".join(sorted(errors))
-                log.warning("a group did not get its place in the copy", extra={"flow": str(self._flow), "group": name, "reason": reason})
+                log.warning(
+                    "a group's offsets were not committed in the target", extra={"flow": str(self._flow), "group": name, "reason": reason}
+                )
 
 
 def _commits(group: GroupListing) -> bool:

@@ -12,7 +12,7 @@ from odradek.client.admin.admin_client import AdminClient
 from odradek.client.consumer.core.reading_plan import OffsetRange, ReadingPlan
 from odradek.client.consumer.partition_reader import PartitionReader
 from odradek.mirror.core.flow import Flow
-from odradek.mirror.reading import has_run, places_of
+from odradek.mirror.reading import has_run, progress_of, topic_id_of
 
 TIMEOUT_S: Final = 30.0
 # One batch is enough.
@@ -37,12 +37,15 @@ async def topic_lags(flow: Flow, now_ms: int) -> list[TopicLag]:
     Raises:
         ClientError: one of the clusters cannot be asked.
     """
-    places = await places_of(flow) if await has_run(flow) else {}
+    progress = await progress_of(flow) if await has_run(flow) else {}
     async with Admin(settings=flow.source.admin()) as admin:
         topics = {name: topic for name, topic in (await admin.describe_topics(None)).topics.items() if flow.copies(name)}
         partitions = [TopicPartition(name, index) for name, topic in topics.items() for index in topic.partitions]
         starts = (await admin.offsets_at(partitions, EARLIEST_TIMESTAMP, timeout_s=TIMEOUT_S)).all()
         ends = await admin.log_end_offsets(partitions)
+        places = {
+            one: progress[one].offset for one in partitions if one in progress and progress[one].applies_to(topic_id_of(topics[one.topic]))
+        }
         next_offsets = {one: max(places.get(one, 0), starts[one]) for one in partitions}
         times: dict[TopicPartition, int] = {}
         for one, offset in next_offsets.items():

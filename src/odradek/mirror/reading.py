@@ -8,14 +8,16 @@ from contextlib import aclosing
 from typing import Final
 
 from odradek.base.error_codes import ErrorCode
-from odradek.base.identifiers import LATEST_TIMESTAMP, TopicPartition
+from odradek.base.identifiers import LATEST_TIMESTAMP, ZERO_UUID, TopicPartition, uuid_to_text
 from odradek.client.admin.admin import Admin
+from odradek.client.connection.core.cluster import TopicDescription
 from odradek.client.consumer.consumer import Consumer
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.mirror.core.clusters import MirroredCluster
 from odradek.mirror.core.copied_offsets import CopiedOffsets, Run
 from odradek.mirror.core.flow import Flow
-from odradek.mirror.core.internal_records import read_place, read_run, read_run_key
+from odradek.mirror.core.internal_records import read_place, read_run, read_run_key, read_topic_id
+from odradek.mirror.core.progress import Progress
 
 RECORDS_AT_ONCE: Final = 5_000
 # How long the end may be looked for behind the last record: markers, and what compaction has left.
@@ -34,19 +36,24 @@ async def has_run(flow: Flow) -> bool:
     return all(name in described and described[name].error_code == ErrorCode.NONE for name in topics)
 
 
-async def places_of(flow: Flow) -> dict[TopicPartition, int]:
-    """The next offset to copy of each partition that was begun.
+def topic_id_of(topic: TopicDescription) -> str | None:
+    """The topic's id as progress records store it; None if the cluster has no topic ids."""
+    return None if topic.topic_id == ZERO_UUID else uuid_to_text(topic.topic_id)
+
+
+async def progress_of(flow: Flow) -> dict[TopicPartition, Progress]:
+    """The stored progress of each partition.
 
     Raises:
         ClientError: the topic cannot be read.
     """
-    places: dict[TopicPartition, int] = {}
+    places: dict[TopicPartition, Progress] = {}
     async with aclosing(whole_topic(flow.target, flow.places_topic)) as blocks:
         async for records in blocks:
             for record in records:
                 found = read_place(record.key or b"", record.value, flow.source.alias)
                 if found is not None and found[1] is not None:
-                    places[found[0]] = found[1] + 1
+                    places[found[0]] = Progress(found[1] + 1, read_topic_id(record.value or b""))
                 elif found is not None:
                     places.pop(found[0], None)
     return places

@@ -19,6 +19,7 @@ from odradek.mirror.copying import Copying
 from odradek.mirror.core.flow import Flow
 from odradek.mirror.core.properties import MirrorPlan
 from odradek.mirror.groups import Groups
+from odradek.mirror.metrics import FlowMetrics
 from odradek.mirror.topic_keeping import TopicKeeping, ready_internal
 
 log = logging.getLogger("odradek.mirror")
@@ -27,15 +28,18 @@ STEP_MS_MAX: Final = 1_000
 PAUSE_MS_MAX: Final = 30_000
 
 
-async def run_plan(plan: MirrorPlan) -> None:
-    """Run all flows, until cancelled.
+async def run_plan(plan: MirrorPlan, metrics: dict[str, FlowMetrics] | None = None) -> None:
+    """Run all flows until cancelled. Their measurements are added to `metrics` by flow name.
 
     Raises:
         Fenced: another mirror has taken a flow over; then this one ends as a whole.
     """
     if plan.ignored:
         log.warning("settings have no effect on this mirror", extra={"settings": ", ".join(plan.ignored)})
-    runs = [asyncio.create_task(FlowRun(flow).run(), name=str(flow)) for flow in plan.flows]
+    flows = {str(flow): FlowRun(flow) for flow in plan.flows}
+    if metrics is not None:
+        metrics.update({name: one.metrics for name, one in flows.items()})
+    runs = [asyncio.create_task(one.run(), name=name) for name, one in flows.items()]
     try:
         await asyncio.gather(*runs)
     finally:
@@ -46,12 +50,17 @@ async def run_plan(plan: MirrorPlan) -> None:
 
 @final
 class FlowRun:
-    """`run` is a task; `copied` counts records."""
+    """One flow. `run` is its task."""
 
     def __init__(self, flow: Flow, rng: random.Random | None = None) -> None:
         self.flow = flow
-        self.copied = 0
+        self.metrics = FlowMetrics()
         self._rng = rng or random.Random()
+
+    @property
+    def copied(self) -> int:
+        """How many records were copied."""
+        return self.metrics.records.total()
 
     async def run(self) -> None:
         """Copy, for ever.
@@ -67,9 +76,11 @@ class FlowRun:
             except Fenced:
                 raise
             except ClientError as error:
+                self.metrics.is_up = False
+                self.metrics.restarts += 1
                 attempt = 0 if self.copied > copied else attempt + 1
                 pause_ms = min(retry_backoff_ms(attempt, self._rng), PAUSE_MS_MAX)
-                log.warning("a flow was interrupted and begins anew", extra={"flow": str(self.flow), "reason": str(error)})
+                log.warning("a flow was interrupted; restarting it", extra={"flow": str(self.flow), "reason": str(error)})
                 await asyncio.sleep(pause_ms / 1_000)
 
     async def _run_once(self) -> None:
@@ -77,7 +88,7 @@ class FlowRun:
         async with Admin(settings=flow.source.admin()) as source, Admin(settings=flow.target.admin()) as target:
             await ready_internal(target, [flow.places_topic, flow.runs_topic])
             keeping = TopicKeeping(flow, source, target)
-            async with Announcing(flow, source, target) as announcing, Copying(flow) as copying:
+            async with Announcing(flow, source, target) as announcing, Copying(flow, source, self.metrics) as copying:
                 groups = Groups(flow, source, target, announcing)
                 access = AccessKeeping(flow, source, target)
                 refreshing, checking, beating, allowing = intervals = [
@@ -94,7 +105,8 @@ class FlowRun:
                     if allowing.is_due(monotonic_ms()):
                         await access.step()
                     wait_ms = min(one.left_ms(monotonic_ms()) for one in intervals)
-                    self.copied += len(await copying.step(wait_ms / 1_000))
+                    await copying.step(wait_ms / 1_000)
+                    self.metrics.is_up, self.metrics.lag = True, copying.lag()
                     if pairs := copying.last_pairs():
                         announcing.offset_syncs(pairs)
 

@@ -37,7 +37,7 @@ class TopicKeeping:
         chosen = {name: len(topic.partitions) for name, topic in cluster.topics.items() if topic.partitions and self._flow.copies(name)}
         for name in cluster.topics:
             if self._flow.would_loop(name):
-                self._tell_once(name, "it is copied back under the same name, and would go round for ever")
+                self._tell_once(name, "it is copied back under the same name, and would loop forever")
         names = {name: self._flow.naming.in_target(name) for name in chosen}
         wanted = {names[name]: state for name, state in (await self._states(self._source, chosen)).items()}
         described = await self._target.describe_topics(names.values())
@@ -80,7 +80,7 @@ class TopicKeeping:
     def _tell_once(self, topic: str, reason: str) -> None:
         if self._told.get(topic) != reason:
             self._told[topic] = reason
-            log.warning("a topic is not mirrored as it should be", extra={"flow": str(self._flow), "topic": topic, "reason": reason})
+            log.warning("a topic is not fully mirrored", extra={"flow": str(self._flow), "topic": topic, "reason": reason})
 
 
 async def ready_internal(admin: AdminClient, names: Collection[str], *, partitions: int = 1) -> None:

@@ -9,37 +9,56 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from odradek.cli.mirror.file import add_flow_arguments, chosen_plan
-from odradek.cli.node.run import add_log_arguments, print_line, start_logging
+from odradek.cli.node.run import METRICS_HOST_DEFAULT, add_log_arguments, metrics_address, print_line, start_logging
 from odradek.cli.problems import ExitCode
 
 if TYPE_CHECKING:
+    from odradek.broker.metrics.address import MetricsAddress
     from odradek.mirror.core.properties import MirrorPlan
+    from odradek.mirror.metrics import FlowMetrics
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_flow_arguments(parser)
+    parser.add_argument(
+        "--metrics-port",
+        type=metrics_address,
+        metavar="[HOST:]PORT",
+        help=f"serve Prometheus metrics at /metrics; default: off; default host: {METRICS_HOST_DEFAULT}",
+    )
     add_log_arguments(parser, level_default="WARN")
 
 
 def run(options: argparse.Namespace) -> int:
     plan = chosen_plan(options)
     start_logging(options)
-    asyncio.run(_mirror(plan))
+    asyncio.run(_mirror(plan, options.metrics_port))
     return ExitCode.DONE
 
 
-async def _mirror(plan: MirrorPlan) -> None:
+async def _mirror(plan: MirrorPlan, address: MetricsAddress | None) -> None:
     """Raises Fenced when another mirror has taken a flow over."""
+    from odradek.broker.metrics.endpoint import MetricsEndpoint
+    from odradek.broker.metrics.text import at_hand, exposition
+    from odradek.mirror.metrics import families
     from odradek.mirror.running import run_plan
 
-    mirroring = asyncio.create_task(run_plan(plan))
+    metrics: dict[str, FlowMetrics] = {}
+    endpoint = None if address is None else MetricsEndpoint(address)
+    if endpoint is not None:
+        await endpoint.open(asyncio.get_running_loop(), lambda: exposition([at_hand(lambda: families(metrics))]))
+    mirroring = asyncio.create_task(run_plan(plan, metrics))
     is_stopped = _stopped_by_signal(mirroring.cancel)
-    print_line(f"Odradek mirrors {', '.join(map(str, plan.flows))}   stop: Ctrl-C")
+    served = "" if endpoint is None else f"   metrics: {endpoint.url}"
+    print_line(f"Odradek mirrors {', '.join(map(str, plan.flows))}{served}   stop: Ctrl-C")
     try:
         await mirroring
     except asyncio.CancelledError:
         if not is_stopped():
             raise
+    finally:
+        if endpoint is not None:
+            endpoint.close()
 
 
 def _stopped_by_signal(stop: Callable[[], object]) -> Callable[[], bool]:

@@ -1,0 +1,46 @@
+"""The Prometheus metrics of `odradek mirror run --metrics-port`."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import Final, final
+
+from odradek.base.identifiers import TopicPartition
+from odradek.broker.metrics.text import COUNTER, Family, Metric, escaped
+
+_BY_TOPIC: Final = ("flow", "topic")
+_BY_PARTITION: Final = ("flow", "topic", "partition")
+UP: Final = Metric("odradek_mirror_flow_up", ("flow",), "1 while the flow runs, 0 while it starts or restarts.")
+RESTARTS: Final = Metric("odradek_mirror_flow_restarts_total", ("flow",), "Times that the flow restarted after an error.", COUNTER)
+RECORDS: Final = Metric("odradek_mirror_records_total", _BY_TOPIC, "Records committed to the target cluster.", COUNTER)
+MISSED: Final = Metric(
+    "odradek_mirror_missed_offsets_total", _BY_TOPIC, "Source offsets that were deleted before they were copied.", COUNTER
+)
+LAG: Final = Metric("odradek_mirror_lag", _BY_PARTITION, "Source offsets that are not copied yet, as of the last fetch.")
+BLOCKED: Final = Metric("odradek_mirror_partition_blocked", _BY_PARTITION, "1 for a partition whose next record the target rejects.")
+
+
+@final
+@dataclass(slots=True)
+class FlowMetrics:
+    """The measurements of one flow. Counters survive restarts of the flow."""
+
+    is_up: bool = False
+    restarts: int = 0
+    records: Counter[str] = field(default_factory=Counter)
+    missed: Counter[str] = field(default_factory=Counter)
+    lag: Mapping[TopicPartition, int] = field(default_factory=dict)
+    blocked: Collection[TopicPartition] = ()
+
+
+def families(by_flow: Mapping[str, FlowMetrics]) -> Iterator[Family]:
+    """The current values. Topic names need no escaping."""
+    flows = [(escaped(name), one) for name, one in by_flow.items()]
+    yield UP, [((flow,), int(one.is_up)) for flow, one in flows]
+    yield RESTARTS, [((flow,), one.restarts) for flow, one in flows]
+    yield RECORDS, [((flow, topic), count) for flow, one in flows for topic, count in one.records.items()]
+    yield MISSED, [((flow, topic), count) for flow, one in flows for topic, count in one.missed.items()]
+    yield LAG, [((flow, each.topic, str(each.partition)), lag) for flow, one in flows for each, lag in one.lag.items()]
+    yield BLOCKED, [((flow, each.topic, str(each.partition)), 1) for flow, one in flows for each in one.blocked]

@@ -1,0 +1,142 @@
+"""A recreated source topic, records deleted before they were copied, and a record that the target rejects."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+import re
+from dataclasses import replace
+
+import pytest
+from prometheus_client.parser import text_string_to_metric_families
+
+from odradek.base.identifiers import TopicPartition
+from odradek.broker.metrics.text import at_hand, exposition
+from odradek.client.admin.admin import Admin
+from odradek.mirror.core.internal_records import place_key, place_value
+from odradek.mirror.core.topic_names import Choice
+from odradek.mirror.lag import topic_lags
+from odradek.mirror.metrics import families
+from odradek.mirror.reading import copied_offsets_of, progress_of
+from odradek.testing import Kafka
+from tests.mirror.mirrored import WAIT_S, flow, mirroring
+
+
+@pytest.fixture(scope="module")
+def clusters():
+    with Kafka() as east, Kafka({"message.max.bytes": "20000"}) as west:
+        yield east, west
+
+
+def flow_of(clusters, pattern, **changes):
+    return replace(flow(clusters), topics=Choice((re.compile(pattern),)), with_heartbeats=False, **changes)
+
+
+def fill(kafka, name, values):
+    topic = kafka.create_topic(name)
+    for value in values:
+        topic.send(value)
+    return topic
+
+
+async def copies(clusters, name, count):
+    records = await asyncio.to_thread(clusters[1].topic(f"east.{name}").records, at_least=count, timeout_s=WAIT_S)
+    return [one.value for one in records]
+
+
+async def until(condition):
+    async with asyncio.timeout(WAIT_S):
+        while not condition():
+            await asyncio.sleep(0.02)
+
+
+async def recreate(kafka, name, values):
+    async with Admin(kafka.bootstrap) as admin:
+        (await admin.delete_topics([name])).all()
+    await asyncio.to_thread(fill, kafka, name, values)
+
+
+OLD, NEW = [b"old0", b"old1"], [b"new0", b"new1", b"new2"]
+
+
+@pytest.mark.parametrize("is_running", [False, True])
+def test_a_recreated_topic_is_copied_from_its_start(clusters, caplog, is_running):
+    name = f"again-{is_running}"
+    # The running mirror has to notice it between two refreshes.
+    chosen = flow_of(clusters, name, refresh_interval_ms=600_000)
+    fill(clusters[0], name, OLD)
+
+    async def mirror():
+        async with mirroring(chosen):
+            await copies(clusters, name, 2)
+            if is_running:
+                await recreate(clusters[0], name, NEW)
+                return await copies(clusters, name, 5)
+        await recreate(clusters[0], name, NEW)
+        assert [one.lag for one in await topic_lags(chosen, 0)] == [3]
+        async with mirroring(chosen):
+            return await copies(clusters, name, 5)
+
+    assert asyncio.run(mirror()) == OLD + NEW
+    assert "was recreated" in caplog.text
+    assert asyncio.run(copied_offsets_of(chosen))[TopicPartition(name, 0)].translated(0) > 1
+
+
+def test_progress_without_a_topic_id_resumes_and_gets_one(clusters):
+    chosen, partition = flow_of(clusters, "resumed"), TopicPartition("resumed", 0)
+    fill(clusters[0], "resumed", OLD + NEW)
+
+    async def mirror():
+        async with mirroring(flow_of(clusters, "nothing")) as run:
+            await until(lambda: run.metrics.is_up)
+        await asyncio.to_thread(clusters[1].topic(chosen.places_topic).send, place_value(1), key=place_key("east", partition))
+        async with mirroring(chosen):
+            return await copies(clusters, "resumed", 3)
+
+    assert asyncio.run(mirror()) == NEW
+    assert asyncio.run(progress_of(chosen))[partition].topic_id is not None
+
+
+def test_a_gap_is_reported_once(clusters, caplog):
+    chosen, topic = flow_of(clusters, "expired"), fill(clusters[0], "expired", OLD)
+
+    async def mirror(count):
+        async with mirroring(chosen) as run:
+            await copies(clusters, "expired", count)
+            await until(lambda: run.metrics.is_up)
+            return dict(run.metrics.missed)
+
+    async def expire():
+        async with Admin(clusters[0].bootstrap) as admin:
+            (await admin.delete_records({TopicPartition("expired", 0): 4})).all()
+
+    assert asyncio.run(mirror(2)) == {}
+    for value in NEW:
+        topic.send(value)
+    asyncio.run(expire())
+
+    assert [asyncio.run(mirror(3)) for _ in range(2)] == [{"expired": 2}, {}]
+    assert [(one.topic, one.first, one.last) for one in caplog.records if "were deleted before" in one.message] == [("expired", 2, 3)]
+
+
+def test_a_rejected_record_blocks_only_its_partition_until_the_target_accepts_it(clusters, caplog):
+    large = random.Random(1).randbytes(30_000)
+    source = fill(clusters[0], "shop-pictures", [b"before", large, b"after"])
+    orders = fill(clusters[0], "shop-orders", OLD)
+
+    async def mirror():
+        async with mirroring(flow_of(clusters, "shop-.*")) as run:
+            await until(lambda: run.metrics.blocked)
+            await asyncio.to_thread(orders.send, b"later")
+            assert await copies(clusters, "shop-orders", 3) == [*OLD, b"later"]
+            assert await copies(clusters, "shop-pictures", 1) == [b"before"]
+            text = b"".join([one async for one in exposition([at_hand(lambda: families({"f": run.metrics}))])]).decode()
+            found = {one.name: one for one in text_string_to_metric_families(text)}
+            assert [one.labels["topic"] for one in found["odradek_mirror_partition_blocked"].samples] == [source.name]
+            async with Admin(clusters[0].bootstrap) as admin:
+                (await admin.alter_settings_by_topic({source.name: {"max.message.bytes": "100000"}})).all()
+            assert await copies(clusters, "shop-pictures", 3) == [b"before", large, b"after"]
+            assert run.metrics.restarts == 0
+
+    asyncio.run(mirror())
+    assert {(one.topic, one.offset) for one in caplog.records if "rejects a record" in one.message} == {("shop-pictures", 1)}
