@@ -40,15 +40,15 @@ def test_examples_of_the_page_on_the_registry_run(tmp_path: Path) -> None:
 
     assert line == f"Odradek serves schemas at {url}   topic: _schemas at {kafka.bootstrap}   stop: Ctrl-C\n"
     assert printed == ["[1, 2]", "{'number': 1, 'customer': 'unknown'}", "{'number': 2, 'customer': 'Ada'}", "409 True"]
-    assert [line for line in checked if line.startswith(("the ", "not ", "readers ", "will "))] == [
-        "will hurt",
+    assert [line for line in checked if line.startswith(("the ", "not ", "readers ", "lint "))] == [
+        "lint failed",
         "the new schema reads old records: no",
         "the old schema reads new records: yes",
-        "not taken",
+        "not accepted",
         "readers  Empty        0    0",
         "readers break",
     ]
-    assert '"customer"' in (tmp_path / "schemas" / "orders-value.avsc").read_text(encoding="utf-8")
+    assert '"customer"' in (tmp_path / "schemas" / "invoices-value.avsc").read_text(encoding="utf-8")
     assert (tmp_path / "plan.md").read_text(encoding="utf-8") == "### Schemas: 1 as it was\n"
     assert 'failures="0"' in (tmp_path / "report.xml").read_text(encoding="utf-8")
 
@@ -69,7 +69,7 @@ def run_commands(folder: Path, url: str, bootstrap: str) -> list[str]:
     """What the commands of the page print in a shell, with the registry at `url`."""
     page = (PROJECT / "docs" / "schema-registry.md").read_text(encoding="utf-8")
     commands = "".join(block for block in re.findall(r"^```bash\n(.*?)^```$", page, re.M | re.S) if "odradek schema" in block)
-    script = re.sub(r"odradek schema \w+", rf"'{sys.executable}' -m \g<0> --registry {url}", commands).replace("127.0.0.1:9092", bootstrap)
+    script = re.sub(r"odradek schema [\w-]+", rf"'{sys.executable}' -m \g<0> --registry {url}", commands).replace("127.0.0.1:9092", bootstrap)
     done = subprocess.run(["bash", "-eu", "-c", script], cwd=folder, capture_output=True, text=True, timeout=90, check=False)
     assert done.returncode == 0, done.stderr
     return done.stdout.splitlines()

@@ -32,6 +32,7 @@ class RegistryServer:
         login: Login | None = None,
         tls: TlsFiles | None = None,
         port: int = 0,
+        group: str | None = None,
         session_s: float = 10.0,
         leader_tls: ssl.SSLContext | None = None,
     ) -> None:
@@ -39,7 +40,7 @@ class RegistryServer:
             topic=TopicSettings(bootstrap=bootstrap, topic=topic),
             address=ServerAddress("127.0.0.1", port),
             rules=rules or Rules(),
-            election=ElectionSettings(group=f"registries of {topic}", heartbeat_s=0.1, session_s=session_s, leader_tls=leader_tls),
+            election=ElectionSettings(group=group or f"registries of {topic}", heartbeat_s=0.1, session_s=session_s, leader_tls=leader_tls),
             login=login,
             tls=tls,
         )

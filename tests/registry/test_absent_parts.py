@@ -37,5 +37,5 @@ def test_forwarded_request_is_refused_when_the_leader_does_not_answer() -> None:
         # Bound, and does not listen.
         silent.bind(("127.0.0.1", 0))
         with pytest.raises(Refusal) as refused:
-            asyncio.run(forwarded(Request(scope), f"http://127.0.0.1:{silent.getsockname()[1]}"))
+            asyncio.run(forwarded(Request(scope), f"http://127.0.0.1:{silent.getsockname()[1]}", "_schemas"))
     assert refused.value.code == Code.FORWARDING_FAILED

@@ -76,7 +76,6 @@ ABOUT_THE_SERVER: Final[Sequence[Row]] = [
     ("GET /exporters", None, 404),
     ("GET /dek-registry/v1/keks", None, 404),
     ("GET /_health", None, 404),
-    ("GET /metrics", None, 404),
     ("GET /nowhere", None, 404),
     ("PATCH /subjects", None, 405),
 ]

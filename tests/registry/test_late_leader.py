@@ -14,6 +14,7 @@ from odradek.registry.core.registration import SchemaRequest
 from odradek.registry.core.schema_version import Content
 from odradek.registry.core.state import State
 from odradek.registry.core.topic_records import TopicRecord
+from odradek.registry.leader_topic import LeaderTopic
 from odradek.registry.leadership import ElectionSettings, Leadership
 from odradek.registry.registry import Registry, Rules
 from odradek.registry.schema_reader import SchemaReader
@@ -48,7 +49,8 @@ async def leading_registry(bootstrap: str, topic: str, number: int) -> AsyncIter
         SchemasTopic(TopicSettings(bootstrap=bootstrap, topic=topic), state) as schemas,
         schemas.group_access(f"{topic} {number}", identity.url) as access,
     ):
-        leadership = Leadership(ElectionSettings(heartbeat_s=0.1), read_to_end=schemas.read_to_end, catch_up=schemas.catch_up)
+        leader_topic = LeaderTopic(topic, schemas.write, None)
+        leadership = Leadership(ElectionSettings(heartbeat_s=0.1), leader_topic, read_to_end=schemas.read_to_end, catch_up=schemas.catch_up)
         slow = SlowTopic(schemas)
         registry = Registry(state, slow, SchemaReader(parse, work), Rules(level=CompatibilityLevel.NONE), leadership)
         member = asyncio.create_task(leadership.run(access, identity, registry.settled))

@@ -7,6 +7,7 @@ from threading import Event, get_ident
 
 import pytest
 
+from odradek.base.install_hint import install_command
 from odradek.cli.main import main
 from odradek.registry.timed_work import TimedWork, WorkTookTooLong
 
@@ -83,5 +84,5 @@ def test_command_says_what_to_install_when_a_library_is_missing(
 
     assert main(["registry", "-b", "127.0.0.1:1"]) == 1
     assert capsys.readouterr().err == (
-        "error: this command needs uvicorn, which is not installed\n  help: pip install 'odradek[registry]'\n"
+        f"error: this command needs uvicorn, which is not installed\n  help: {install_command('registry')}\n"
     )

@@ -1,4 +1,4 @@
-"""Sends a request that would change something to the registry that writes, and hands its response on as it is."""
+"""Forwards a write to the leader and returns the leader's response unchanged."""
 
 from __future__ import annotations
 
@@ -11,13 +11,22 @@ from starlette.requests import Request
 from odradek.registry.core.refusal import Code, Refusal
 from odradek.web.application import REQUEST_ID, Reply
 from odradek.web.exchange import exchanged
+from odradek.web.refusal import HttpRefusal
 
 # Says that a request was forwarded: two registries that take one another for the leader must not play ping-pong.
 FORWARDED: Final = "X-Forward"
+# The sender's topic. A registry of another topic may have taken over the address of a leader that has stopped.
+FORWARDED_TOPIC: Final = "X-Forward-Topic"
 HANDED_ON: Final = ("content-type", "accept", "authorization", "confluent-accept-unknown-properties")
 
 
-async def forwarded(request: Request, url: str, tls: ssl.SSLContext | None = None) -> Reply:
+def check_topic(request: Request, topic: str) -> None:
+    """Raises HttpRefusal if a registry of another topic has forwarded the request."""
+    if (wanted := request.headers.get(FORWARDED_TOPIC, topic)) != topic:
+        raise HttpRefusal(500, f"Leader not known: this registry does not serve the topic {wanted}", error_code=Code.LEADER_UNKNOWN)
+
+
+async def forwarded(request: Request, url: str, topic: str, tls: ssl.SSLContext | None = None) -> Reply:
     """The leader's response.
 
     Raises:
@@ -26,7 +35,7 @@ async def forwarded(request: Request, url: str, tls: ssl.SSLContext | None = Non
     if request.headers.get(FORWARDED) is not None:
         raise Refusal(Code.LEADER_UNKNOWN, f"Leader not known: this registry was taken for it, and takes {url} for it")
     headers = {name: text for name in HANDED_ON if (text := request.headers.get(name)) is not None}
-    headers |= {FORWARDED: "true", REQUEST_ID: request.state.request_id}
+    headers |= {FORWARDED: "true", FORWARDED_TOPIC: topic, REQUEST_ID: request.state.request_id}
     query = request.scope["query_string"].decode("latin-1")
     target = request.scope["path"] + (f"?{query}" if query else "")
     body: bytes = getattr(request.state, "body", b"")

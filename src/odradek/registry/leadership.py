@@ -1,7 +1,7 @@
-"""The part of a registry in the group of all that share a topic: one of them writes, and the others send it what would change something.
+"""A registry's membership in the election group. The leader writes, and the other registries of the topic forward their writes to it.
 
-A registry that loses its membership, or takes part in a new election, stops to write first. One that is elected reads the topic to its end
-before it writes: the next id depends on the last one.
+A registry stops writing before it rejoins the group, and when it loses its membership. A new leader reads the topic to its end before it
+writes, because the next id depends on the last one.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ import logging
 import ssl
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Final, final
 
 from odradek.base.error_codes import ErrorCode
@@ -19,8 +20,18 @@ from odradek.client.errors import ClientError
 from odradek.client.services.group_access import GroupAccess
 from odradek.client.services.group_membership import GroupMembership, GroupTerms
 from odradek.protocol.messages.join_group import JoinGroupResponse
-from odradek.registry.core.election import DUPLICATE_URLS, PROTOCOL, PROTOCOL_TYPE, Assignment, Identity, assignment_in, elect, identity_in
+from odradek.registry.core.election import (
+    DUPLICATE_URLS,
+    PROTOCOL,
+    PROTOCOL_TYPE,
+    Assignment,
+    Identity,
+    assignment_in,
+    assignments,
+    identity_in,
+)
 from odradek.registry.core.refusal import Code, Refusal
+from odradek.registry.leader_topic import LeaderTopic
 
 log = logging.getLogger("odradek.registry")
 
@@ -49,13 +60,18 @@ class ElectionSettings:
 
 @final
 class LedElsewhere(Exception):
-    """Another registry writes; `url` is its address."""
+    """Another registry is the leader. Await `check` with the client's `Authorization` header before forwarding a write to `url`."""
 
-    def __init__(self, url: str, catch_up: Callable[[], Awaitable[None]], tls: ssl.SSLContext | None = None) -> None:
-        super().__init__(url)
+    def __init__(
+        self, elected: Assignment, topic: LeaderTopic, catch_up: Callable[[], Awaitable[None]], tls: ssl.SSLContext | None
+    ) -> None:
+        assert elected.leader is not None
+        super().__init__(elected.leader.url)
+        self.url = elected.leader.url
+        self.topic = topic.topic
         self.tls = tls
-        self.url = url
         self.catch_up = catch_up
+        self.check = partial(topic.require_same, elected)
 
 
 @final
@@ -65,6 +81,7 @@ class Leadership:
     def __init__(
         self,
         settings: ElectionSettings,
+        topic: LeaderTopic,
         *,
         read_to_end: Callable[[], Awaitable[None]],
         catch_up: Callable[[], Awaitable[None]],
@@ -74,7 +91,8 @@ class Leadership:
         self._membership: GroupMembership | None = None
         self._read_to_end = read_to_end
         self._catch_up = catch_up
-        self._leader: Identity | None = None
+        self._topic = topic
+        self._elected = Assignment()
         self._known = asyncio.Event()
         self._was_leading = False
         self._is_elected = False
@@ -121,8 +139,7 @@ class Leadership:
         except TimeoutError:
             raise Refusal(Code.LEADER_UNKNOWN, "Leader not known: no registry can write now; try again") from None
         if not self._is_elected:
-            assert self._leader is not None
-            raise LedElsewhere(self._leader.url, self._catch_up, self._settings.leader_tls)
+            raise LedElsewhere(self._elected, self._topic, self._catch_up, self._settings.leader_tls)
 
     async def run(self, access: GroupAccess, identity: Identity, settled: Callable[[], Awaitable[None]]) -> None:
         """Be a member until cancelled. `settled` waits for the end of what is being written."""
@@ -139,7 +156,7 @@ class Leadership:
                     if not await membership.stay(self._pause):
                         self._was_leading = False
                 except (ClientError, Refusal) as error:
-                    log.warning("the leader of the registries is not known now", extra={"reason": str(error)})
+                    log.warning("the registry leader is unknown", extra={"reason": str(error)})
                     self._was_leading = False
                     self._stop_writing()
                     await asyncio.sleep(_PAUSE_S)
@@ -154,11 +171,16 @@ class Leadership:
         self._known.clear()
 
     async def _take(self, assignment: Assignment, identity: Identity, *, is_leading: bool) -> None:
-        self._leader = assignment.leader
+        self._elected = assignment
         self._was_leading = is_leading
         if assignment.leader is None:
             why = "two registries have one address" if assignment.error == DUPLICATE_URLS else "no registry is eligible"
             log.error("no registry can write", extra={"reason": why, "own_address": identity.url})
+            return
+        if assignment.leader.topic not in (None, identity.topic):
+            log.error(
+                "no registry can write", extra={"reason": "the leader serves another topic; set --group-id", "own_address": identity.url}
+            )
             return
         if is_leading:
             await self._read_to_end()
@@ -172,6 +194,5 @@ class Leadership:
 
 
 async def _elected(joined: JoinGroupResponse) -> dict[str, bytes]:
-    """Every member is told the same."""
-    told = elect({member.member_id: identity_in(member.metadata) for member in joined.members}).encode()
-    return {member.member_id: told for member in joined.members}
+    found = assignments({member.member_id: identity_in(member.metadata) for member in joined.members})
+    return {member_id: assignment.encode() for member_id, assignment in found.items()}

@@ -12,9 +12,10 @@ from odradek.registry.core.compatibility_check import compared_with, level_of, m
 from odradek.registry.core.refusal import Code, Refusal, incompatible, schema_not_found, subject_not_found
 from odradek.registry.core.registration import (
     SchemaRequest,
+    candidates,
     check_mode,
+    check_reference_types,
     filled_in,
-    found_by,
     is_same,
     new_version,
     records_of,
@@ -32,7 +33,7 @@ from odradek.registry.core.topic_records import TopicRecord, schema_record
 from odradek.registry.leadership import Leadership
 from odradek.registry.schema_reader import SchemaReader
 from odradek.schema.compatibility import CompatibilityLevel
-from odradek.schema.formats import under_policy
+from odradek.schema.formats import former_normal_text, under_policy
 from odradek.schema.parsed_schema import ParsedSchema
 
 Response = TypeVar("Response")
@@ -117,7 +118,7 @@ class Registry:
             raise Refusal(Code.INVALID_SUBJECT, f"The specified subject '{subject}' is not a valid.")
         config = self.config_of(subject)
         if request.content.schema.strip() and not config.fills_in and request.tags is None:
-            known = await self._find(subject, request, normalize=normalize)
+            known = await self._find(subject, request, normalize=normalize, is_registration=True)
             if known is not None:
                 return known
             await self._refuse_other_id(subject, request, normalize=normalize)
@@ -144,7 +145,12 @@ class Registry:
         content, parsed = await self._understood(subject, request, config, normalize=normalize, is_import=is_import)
         if not is_import:
             check_rules(content.rule_set)
-        known = await self._same([one for one in reversed(self.state.versions(subject)) if found_by(one, request)], content)
+        existing = candidates(self.state.versions(subject), request, is_registration=True)
+        # An import keeps every version exactly as the other registry had it, so only an identical one counts.
+        if is_import:
+            known = await self._identical(existing, content)
+        else:
+            known = await self._same(existing, content, parsed, is_normalized=normalize or bool(config.normalize))
         if known is not None:
             return known
         if not is_import and not is_forced:
@@ -164,6 +170,8 @@ class Registry:
         content = replace(content, references=with_versions(self.state, subject, content.references))
         texts = reference_texts(self.state, context_of(subject), content.references, deleted=is_import)
         is_new = not is_import and config.validate_new_schemas is not False
+        if is_new:
+            check_reference_types(self.state, subject, content)
         parsed = await self._schemas.read(content, texts, is_new=is_new)
         if request.tags is not None:
             latest = self.state.latest(subject)
@@ -230,23 +238,53 @@ class Registry:
         """
         if not self.state.versions(subject, deleted=deleted):
             raise subject_not_found(subject)
-        found = await self._find(subject, request, normalize=normalize, deleted=deleted)
+        found = await self._find(subject, request, normalize=normalize, deleted=deleted) if request.content.schema.strip() else None
         if found is None:
             raise schema_not_found()
         return found
 
-    async def _find(self, subject: str, request: SchemaRequest, *, normalize: bool, deleted: bool = False) -> SchemaVersion | None:
-        versions = [one for one in reversed(self.state.versions(subject, deleted=deleted)) if found_by(one, request)]
+    async def _find(
+        self, subject: str, request: SchemaRequest, *, normalize: bool, deleted: bool = False, is_registration: bool = False
+    ) -> SchemaVersion | None:
+        versions = candidates(self.state.versions(subject, deleted=deleted), request, is_registration=is_registration)
         if not versions:
             return None
         content = replace(request.content, references=with_versions(self.state, subject, request.content.references))
         texts = reference_texts(self.state, context_of(subject), content.references, deleted=True)
         parsed = await self._schemas.read(content, texts, is_new=False)
-        content = _as_kept(content, parsed, normalize=normalize or bool(self.config_of(subject).normalize))
-        return await self._same(versions, content, ignores_unsaid=True)
+        normalize = normalize or bool(self.config_of(subject).normalize)
+        content = _as_kept(content, parsed, normalize=normalize)
+        return await self._same(versions, content, parsed, is_normalized=normalize, ignores_unsaid=True)
 
-    async def _same(self, versions: Sequence[SchemaVersion], content: Content, *, ignores_unsaid: bool = False) -> SchemaVersion | None:
-        """The first version that is this schema. Other registries keep other texts: Karapace sorts the fields of Avro and JSON Schema."""
+    async def _same(
+        self,
+        versions: Sequence[SchemaVersion],
+        content: Content,
+        parsed: ParsedSchema,
+        *,
+        is_normalized: bool,
+        ignores_unsaid: bool = False,
+    ) -> SchemaVersion | None:
+        """The first identical version, or else the first that is equivalent by the rules of Confluent's registry."""
+        found = await self._identical(versions, content, ignores_unsaid=ignores_unsaid)
+        if found is not None or not versions:
+            return found
+        keys = {await self._schemas.lookup_key(parsed.normalized() if is_normalized else parsed)}
+        if is_normalized and (former := former_normal_text(parsed)) is not None:
+            keys.add(former)
+        for one in versions:
+            # A request without references can match a version that has some: generated classes carry their schema inlined.
+            assumed = replace(content, schema=one.content.schema, references=content.references or one.content.references)
+            if is_same(assumed, one.content, ignores_unsaid=ignores_unsaid):
+                with suppress(Refusal):
+                    if await self._schemas.lookup_key(await self.parsed(one)) in keys:
+                        return one
+        return None
+
+    async def _identical(
+        self, versions: Sequence[SchemaVersion], content: Content, *, ignores_unsaid: bool = False
+    ) -> SchemaVersion | None:
+        """The first version with this canonical text. The stored text may differ: Karapace sorts the keys of Avro and JSON Schema."""
         found = next((one for one in versions if is_same(content, one.content, ignores_unsaid=ignores_unsaid)), None)
         if found is not None:
             return found

@@ -11,6 +11,7 @@ from odradek.registry.core.refusal import Code, Refusal, invalid_schema
 from odradek.registry.core.schema_version import Content
 from odradek.registry.timed_work import TimedWork, WorkTookTooLong
 from odradek.schema.compatibility import CompatibilityLevel, EarlierSchema, incompatibilities
+from odradek.schema.formats import lookup_key
 from odradek.schema.parsed_schema import Difference, InvalidSchema, ParsedSchema, SchemaType
 
 REMEMBERED_MAX: Final = 1_000
@@ -32,6 +33,8 @@ class SchemaReader:
         self._parse = parse
         self._work = work
         self._known: OrderedDict[tuple[str, str, tuple[tuple[str, str], ...], bool], ParsedSchema] = OrderedDict()
+        # By object id. An entry holds its schema, so that the id is not reused.
+        self._lookup_keys: OrderedDict[int, tuple[ParsedSchema, str]] = OrderedDict()
 
     async def read(self, content: Content, texts: Mapping[str, str], *, is_new: bool) -> ParsedSchema:
         """A schema with those it refers to.
@@ -60,6 +63,18 @@ class SchemaReader:
         if len(self._known) > REMEMBERED_MAX:
             self._known.popitem(last=False)
         return known
+
+    async def lookup_key(self, schema: ParsedSchema) -> str:
+        """See `odradek.schema.formats.lookup_key`. Raises Refusal if computing the key takes too long."""
+        known = self._lookup_keys.get(id(schema))
+        if known is None:
+            try:
+                known = self._lookup_keys[id(schema)] = schema, await self._work.run(partial(lookup_key, schema))
+            except WorkTookTooLong as error:
+                raise invalid_schema(f"looking it up takes longer than {self._work.timeout_s:g} s") from error
+            if len(self._lookup_keys) > REMEMBERED_MAX:
+                self._lookup_keys.popitem(last=False)
+        return known[1]
 
     async def differences(self, new: ParsedSchema, old: ParsedSchema, level: CompatibilityLevel) -> Sequence[Difference]:
         """Why a level does not allow one schema after the other.

@@ -9,7 +9,8 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppres
 from dataclasses import dataclass, field
 from typing import Final, final
 
-from odradek.base.errors import StartRefused
+from odradek.base.error_codes import ErrorCode
+from odradek.base.errors import Misuse, StartRefused
 from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.connection.broker_connection import VERSION, ClientIdentity
@@ -19,7 +20,7 @@ from odradek.client.connection.node_pool import NodePool
 from odradek.client.connection.requester import Requester
 from odradek.client.consumer.consumer import Consumer
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
-from odradek.client.errors import ClientError
+from odradek.client.errors import BrokerError, ClientError
 from odradek.client.producer.producer import Producer
 from odradek.client.services.group_access import GroupAccess, group_access
 from odradek.client.services.state_topics import READING, WRITING, StateTopics, TopicPlan, prepared
@@ -104,7 +105,11 @@ class SchemasTopic:
                 await self._append(records)
         except TimeoutError:
             raise Refusal(Code.TIMED_OUT, "the write to the Kafka store timed out; whether it was stored is seen by asking again") from None
+        except Misuse as error:  # the producer's limit, max.request.size
+            raise _too_large(error) from error
         except ClientError as error:
+            if isinstance(error, BrokerError) and error.code in (ErrorCode.MESSAGE_TOO_LARGE, ErrorCode.RECORD_LIST_TOO_LARGE):
+                raise _too_large(error) from error
             raise Refusal(Code.STORE_FAILED, f"Error while writing to the Kafka store: {error}") from error
 
     async def _append(self, records: Sequence[TopicRecord]) -> None:
@@ -124,15 +129,15 @@ class SchemasTopic:
     # Reading
 
     def _warn(self, error: ClientError) -> None:
-        log.warning("the topic of the schemas cannot be read now", extra={"topic": self._settings.topic, "reason": str(error)})
+        log.warning("the schemas topic cannot be read", extra={"topic": self._settings.topic, "reason": str(error)})
 
     def _apply(self, record: ConsumerRecord) -> None:
         try:
             self._state.replay(record.key, record.value, record.timestamp_ms)
         except UnreadableRecord as error:
-            log.warning("a record of the schemas was left out", extra={"offset": record.offset, "reason": str(error)})
+            log.warning("skipped a record in the schemas topic", extra={"offset": record.offset, "reason": str(error)})
         except Exception:  # one record must not keep all others from being read
-            log.exception("a record of the schemas could not be applied", extra={"offset": record.offset})
+            log.exception("failed to apply a record in the schemas topic", extra={"offset": record.offset})
 
     # The topic itself
 
@@ -152,3 +157,7 @@ class SchemasTopic:
     def group_access(self, group_id: str, url: str) -> AbstractAsyncContextManager[GroupAccess]:
         """The way of the registry at `url` to the group of those that share the topic."""
         return group_access(group_id, self._consumer_settings(), kind=NAME, url=url, url_in=lambda metadata: identity_in(metadata).url)
+
+
+def _too_large(error: Exception) -> Refusal:
+    return Refusal(Code.SCHEMA_TOO_LARGE, f"The schema is too large for one Kafka record; split it into references: {error}")

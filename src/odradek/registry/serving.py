@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
+from functools import partial
 from socket import gethostname
 from typing import Final, final
 
@@ -14,7 +15,10 @@ from starlette.routing import Route
 from odradek.registry.context_prefix import without_context_prefix
 from odradek.registry.core.election import Identity
 from odradek.registry.core.state import State
-from odradek.registry.leadership import ElectionSettings, Leadership
+from odradek.registry.forwarding import check_topic
+from odradek.registry.leader_topic import LeaderTopic
+from odradek.registry.leadership import GROUP_DEFAULT, ElectionSettings, Leadership
+from odradek.registry.metrics import PREFIX, families
 from odradek.registry.registry import Registry, Rules
 from odradek.registry.routes.associations import AssociationRoutes
 from odradek.registry.routes.compatibility import CompatibilityRoutes
@@ -29,6 +33,7 @@ from odradek.registry.schemas_topic import SchemasTopic, TopicSettings
 from odradek.registry.timed_work import TimedWork
 from odradek.web.application import JsonApplication, Login
 from odradek.web.limits import Limits
+from odradek.web.metrics import HttpMetrics
 from odradek.web.negotiation import JSON_TYPE, MediaTypes
 from odradek.web.serving import Served, ServerAddress, TlsFiles, serving
 
@@ -62,11 +67,12 @@ async def serving_registry(settings: RegistrySettings, parse: Parse) -> AsyncIte
     work = TimedWork(settings.check_timeout_s)
     try:
         async with SchemasTopic(settings.topic, state) as topic:
-            leadership = Leadership(settings.election, read_to_end=topic.read_to_end, catch_up=topic.catch_up)
+            leader_topic = LeaderTopic(settings.topic.topic, topic.write, settings.election.leader_tls)
+            leadership = Leadership(settings.election, leader_topic, read_to_end=topic.read_to_end, catch_up=topic.catch_up)
             registry = Registry(state, topic, SchemaReader(parse, work), settings.rules, leadership)
-            answering = application(registry, settings, topic.cluster_id)
+            answering = application(registry, settings, topic.cluster_id, HttpMetrics(PREFIX, partial(families, state, leadership)))
             async with serving(answering, settings.address, tls=settings.tls, at_once=answering.at_once) as served:
-                identity = _identity(served, settings.election)
+                identity = _identity(served, settings.election, settings.topic.topic)
                 async with topic.group_access(settings.election.group, identity.url) as access:
                     member = asyncio.create_task(leadership.run(access, identity, registry.settled), name="election")
                     try:
@@ -78,30 +84,32 @@ async def serving_registry(settings: RegistrySettings, parse: Parse) -> AsyncIte
         work.close()
 
 
-def _identity(served: Served, election: ElectionSettings) -> Identity:
+def _identity(served: Served, election: ElectionSettings, topic: str) -> Identity:
     """How the other registries find this one. A server on every address is known by the name of its machine."""
     host = election.host or (gethostname() if served.host in ("", "0.0.0.0", "::") else served.host)
-    return Identity(host=host, port=served.port, scheme=served.scheme, is_eligible=election.is_eligible)
+    return Identity(host=host, port=served.port, scheme=served.scheme, is_eligible=election.is_eligible, topic=topic)
 
 
-def all_routes(registry: Registry, cluster_id: str) -> list[Route]:
+def all_routes(registry: Registry, cluster_id: str, group_id: str = GROUP_DEFAULT) -> list[Route]:
     return [
         *SchemaRoutes(registry).routes(),
         *SubjectRoutes(registry).routes(),
         *CompatibilityRoutes(registry).routes(),
         *SettingsRoutes(registry).routes(),
         *AssociationRoutes(registry).routes(),
-        *ServerRoutes(registry, cluster_id).routes(),
+        *ServerRoutes(registry, cluster_id, group_id).routes(),
     ]
 
 
-def application(registry: Registry, settings: RegistrySettings, cluster_id: str) -> JsonApplication:
+def application(registry: Registry, settings: RegistrySettings, cluster_id: str, metrics: HttpMetrics | None = None) -> JsonApplication:
     """What answers for one registry."""
     return JsonApplication(
-        all_routes(registry, cluster_id),
+        all_routes(registry, cluster_id, settings.election.group),
         media_types=MediaTypes(MEDIA_TYPES, (*MEDIA_TYPES, "application/octet-stream")),
         limits=settings.limits,
         login=settings.login,
+        metrics=metrics,
+        guard=partial(check_topic, topic=settings.topic.topic),
         is_reading=is_reading,
         rewrite=without_context_prefix,
         known=AnswersAtOnce(registry.state),

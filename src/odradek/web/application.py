@@ -27,6 +27,9 @@ from odradek.base.json_value import compact_json
 from odradek.web.json_body import read_body
 from odradek.web.limits import Limits, RequestRate
 from odradek.web.login import Rights
+from odradek.web.metrics import CONTENT_TYPE as METRICS_TYPE
+from odradek.web.metrics import PATH as METRICS_PATH
+from odradek.web.metrics import HttpMetrics
 from odradek.web.negotiation import MediaTypes
 from odradek.web.paths import path_as_sent
 from odradek.web.refusal import HttpRefusal
@@ -77,7 +80,10 @@ def json_route(method: str, path: str, handler: Handler) -> Route:
 
 @final
 class JsonApplication:
-    """`new_id` and `now_s` are arguments for tests. `known` has the bodies of some GET requests that routes would answer too."""
+    """`known` returns the bodies of some GET requests without routing them. `guard` may reject an authenticated request before routing.
+
+    `metrics` are served at `GET /metrics` to every user who may read. `new_id` and `now_s` are for tests.
+    """
 
     def __init__(
         self,
@@ -88,6 +94,8 @@ class JsonApplication:
         login: Login | None = None,
         rewrite: Rewrite | None = None,
         known: Callable[[str], bytes | None] | None = None,
+        metrics: HttpMetrics | None = None,
+        guard: Callable[[Request], None] | None = None,
         is_reading: Callable[[str, str], bool] = lambda method, _: method in ("GET", "HEAD"),
         new_id: Callable[[], str] = lambda: str(uuid.uuid4()),
         now_s: Callable[[], float] = monotonic,
@@ -98,6 +106,8 @@ class JsonApplication:
         rate = self._limits.requests_per_second
         self._rate = None if rate is None else RequestRate(rate)
         self._login = login
+        self._metrics = metrics
+        self._guard = guard
         self._rewrite = rewrite
         # Whoever has to be counted or to log in goes the whole way.
         self._known = known if login is None and rate is None else None
@@ -112,11 +122,14 @@ class JsonApplication:
         request_id = request.headers.get(REQUEST_ID, "")[:REQUEST_ID_LENGTH_MAX] or self._new_id()
         headers = [(name.lower().encode(), text.encode("latin-1")) for name, text in (*HEADERS.items(), (REQUEST_ID, request_id))]
         is_begun = False
+        started_s = 0.0 if self._metrics is None else self._now_s()
 
         async def send_marked(message: Message) -> None:
             nonlocal is_begun
             if message["type"] == "http.response.start":
                 is_begun = True
+                if self._metrics is not None:
+                    self._metrics.record(request.method, message["status"], self._now_s() - started_s)
                 message = {**message, "headers": [*message["headers"], *headers]}
             await send(message)
 
@@ -150,6 +163,8 @@ class JsonApplication:
         fixed = self._fixed_heads.get(accept) or self._fixed_head(accept)
         if not fixed:
             return None
+        if self._metrics is not None:
+            self._metrics.record("GET", 200, 0.0)
         return b"%s%s: %s\r\ncontent-length: %d\r\n\r\n%s" % (fixed, _REQUEST_ID, request_id or self._new_id().encode(), len(body), body)
 
     def _fixed_head(self, accept: bytes | None) -> bytes:
@@ -167,6 +182,11 @@ class JsonApplication:
             wait_s = self._rate.wait_s(request.client.host if request.client else "", self._now_s())
             if wait_s > 0:
                 raise HttpRefusal(429, "too many requests from this address", headers={"Retry-After": str(int(wait_s) + 1)})
+        if self._metrics is not None and request.method == "GET" and scope["path"] == METRICS_PATH:
+            if self._login is not None:
+                await self._login.check(request.headers.get("authorization"), is_reading=True)
+            await Response(await self._metrics.text(), media_type=METRICS_TYPE)(scope, receive, send)
+            return
         media_type = self._media_types.for_response(request.headers.get("accept"))
         if media_type is None:
             raise HttpRefusal(406, f"HTTP 406 Not Acceptable: responses are {' or '.join(self._media_types.written)}")
@@ -177,6 +197,8 @@ class JsonApplication:
         if self._login is not None:
             request.state.is_reading = self._is_reading(request.method, path)
             request.state.rights = await self._login.check(request.headers.get("authorization"), is_reading=request.state.is_reading)
+        if self._guard is not None:
+            self._guard(request)
         if request.method in ("POST", "PUT", "PATCH"):
             request.state.body = await self._body(request)
         # `app` has the router raise what it would say in plain text.

@@ -13,6 +13,7 @@ from pathlib import Path
 import httpx
 import pytest
 
+from odradek.base.install_hint import install_command
 from odradek.cli.main import main
 
 READY = re.compile(r"Odradek serves Kafka clients at 127\.0\.0\.1:\d+   schemas: (http://localhost:\d+)   data: (.+)   stop: Ctrl-C\n")
@@ -45,7 +46,7 @@ def test_nothing_is_written_when_a_library_of_the_registry_is_missing(
 
     assert main(["up", "--registry", "--data", str(tmp_path / "data")]) == 1
     assert capsys.readouterr().err == (
-        "error: --registry needs starlette and uvicorn, which are not installed\n  help: pip install 'odradek[registry]'\n"
+        f"error: --registry needs starlette and uvicorn, which are not installed\n  help: {install_command('registry')}\n"
     )
     assert not (tmp_path / "data").exists()
 

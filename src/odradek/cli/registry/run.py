@@ -10,6 +10,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Final
 
+from odradek.base.install_hint import install_command
 from odradek.cli.common.chosen_cluster import add_bootstrap_arguments
 from odradek.cli.node.client_listener import HOST_DEFAULT
 from odradek.cli.node.properties import port_number
@@ -19,6 +20,7 @@ from odradek.cli.problems import CommandFailed
 LIBRARIES: Final = ("starlette", "uvicorn")
 PORT_DEFAULT: Final = 8081
 TOPIC_DEFAULT: Final = "_schemas"
+GROUP_SETTING: Final = "schema.registry.group.id"
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -29,6 +31,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--host", default=HOST_DEFAULT, help=f"address to listen on; default: {HOST_DEFAULT}, this machine only")
     parser.add_argument("--port", type=port_number, default=PORT_DEFAULT, help=f"default: {PORT_DEFAULT}; 0 takes any free one")
     parser.add_argument("--topic", default=TOPIC_DEFAULT, help=f"where the schemas are kept; default: {TOPIC_DEFAULT}")
+    parser.add_argument("--group-id", metavar="GROUP", help=f"the leader election group ({GROUP_SETTING}); default: schema-registry")
     parser.add_argument(
         "--compatibility",
         type=str.upper,
@@ -52,7 +55,7 @@ def require_libraries(what: str, extra: str = "registry") -> None:
     if missing:
         raise CommandFailed(
             f"{what} needs {' and '.join(missing)}, which {'is' if len(missing) == 1 else 'are'} not installed",
-            help_line=f"pip install 'odradek[{extra}]'",
+            help_line=install_command(extra),
         )
 
 

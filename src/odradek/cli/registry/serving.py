@@ -12,7 +12,8 @@ from pathlib import Path
 from odradek.base.errors import StartRefused
 from odradek.cli.node.run import print_line
 from odradek.cli.problems import ExitCode
-from odradek.registry.leadership import ElectionSettings
+from odradek.cli.registry.run import GROUP_SETTING
+from odradek.registry.leadership import GROUP_DEFAULT, ElectionSettings
 from odradek.registry.registry import Rules
 from odradek.registry.schemas_topic import TopicSettings
 from odradek.registry.serving import RegistrySettings, serving_registry
@@ -33,11 +34,12 @@ def run_registry(options: argparse.Namespace, on_serving: Callable[[str], None] 
     certificate, key = options.tls_certificate, options.tls_key
     if key is not None and certificate is None:
         raise StartRefused("--tls-key needs --tls-certificate")
+    group = options.group_id or options.client_settings.get(GROUP_SETTING) or GROUP_DEFAULT
     settings = RegistrySettings(
         topic=TopicSettings(bootstrap=options.bootstrap, topic=options.topic, client=options.client_settings),
         address=ServerAddress(options.host, options.port),
         rules=Rules(level=CompatibilityLevel(options.compatibility)),
-        election=ElectionSettings(host=options.advertised_host, leader_tls=_trusting(options.tls_ca)),
+        election=ElectionSettings(group=group, host=options.advertised_host, leader_tls=_trusting(options.tls_ca)),
         login=None if options.users is None else UserFile.read(options.users, has_resources=True),
         limits=Limits(requests_per_second=options.requests_per_second),
         tls=None if certificate is None else TlsFiles(certificate=str(certificate), key=None if key is None else str(key)),

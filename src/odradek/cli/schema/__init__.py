@@ -1,19 +1,42 @@
-"""`odradek schema`: compare schemas, and check them before a registry gets them."""
+"""`odradek schema`: manage, compare and check the schemas of a registry."""
 
 from typing import Final
 
 from odradek.cli.entry import Entry
 
 COMMAND: Final = Entry(
-    "compare schemas, and check them before a registry gets them",
+    "manage, compare and check the schemas of a registry",
     verbs={
+        "list": Entry(
+            "list subjects with their latest versions",
+            "odradek.cli.schema.list_subjects",
+            examples=("odradek schema list", "odradek schema list orders -o json"),
+        ),
+        "show": Entry(
+            "print a schema by subject or by id",
+            "odradek.cli.schema.show",
+            examples=("odradek schema show orders-value --version 1", "odradek schema show --id 7 -o json"),
+        ),
+        "register": Entry(
+            "register a schema file under a subject",
+            "odradek.cli.schema.register",
+            examples=(
+                "odradek schema register order.avsc --subject orders-value",
+                "odradek schema register order.proto --subject orders-value --normalize",
+            ),
+        ),
+        "delete": Entry(
+            "delete a subject or one of its versions",
+            "odradek.cli.schema.delete",
+            examples=("odradek schema delete orders-value --version 2", "odradek schema delete orders-value --permanent --yes"),
+        ),
         "diff": Entry(
-            "show what has changed between two schemas, and whether readers and writers go on",
+            "show the changes between two schemas, and whether they are compatible",
             "odradek.cli.schema.diff",
             examples=("odradek schema diff old.avsc new.avsc", "odradek schema diff order.avsc --subject orders-value --version 1"),
         ),
         "check": Entry(
-            "ask a registry whether it would take a schema, and if not, why",
+            "check whether a registry would accept a schema, and if not, why",
             "odradek.cli.schema.check",
             examples=(
                 "odradek schema check order.avsc --subject orders-value",
@@ -29,7 +52,7 @@ COMMAND: Final = Entry(
             ),
         ),
         "sync": Entry(
-            "have a registry follow a folder with a file for each subject, or write that folder",
+            "sync a registry from a folder with one file per subject, or export that folder",
             "odradek.cli.schema.sync",
             examples=("odradek schema sync schemas --dry-run --report plan.md", "odradek schema sync schemas --export"),
         ),
@@ -39,14 +62,19 @@ COMMAND: Final = Entry(
             examples=("odradek schema export schemas.json", "odradek schema export backup.log --form karapace"),
         ),
         "import": Entry(
-            "give a registry the schemas of another one, with their ids: Confluent's, Karapace, Apicurio or Glue",
+            "import schemas with their ids from Confluent's registry, Karapace, Apicurio or Glue",
             "odradek.cli.schema.import_schemas",
             examples=("odradek schema import schemas.json --dry-run", "odradek schema import apicurio.zip --yes"),
         ),
         "lint": Entry(
-            "find what is allowed in a schema and will hurt later",
+            "find schema choices that make later changes difficult",
             "odradek.cli.schema.lint",
             examples=("odradek schema lint order.avsc", "odradek schema lint order.avsc customer.json --allow NO_DOC -o json"),
+        ),
+        "hash-password": Entry(
+            "hash a password for the users file of the registry or the Connect worker",
+            "odradek.cli.schema.hash_password",
+            examples=("odradek schema hash-password ada", "odradek schema hash-password ada --password-file ada.txt"),
         ),
     },
 )

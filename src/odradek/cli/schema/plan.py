@@ -76,7 +76,9 @@ def _step(registry: RegistryClient, subject: str, file: Path, schema: Schema, wa
     if version is None:
         reasons = refusal_reasons(registry, subject, settled, str(file))
     else:
-        explanation = f"it is version {version}, and no registry makes an old version the latest; delete those after it, or change its doc"
+        explanation = (
+            f"it is version {version}, and registering it again does not make it the latest; delete those after it, or change its doc"
+        )
         reasons = [Reason(kind="OLD_VERSION", explanation=explanation)]
     found: list[Change] = []
     if there and not any(reason.kind == "INVALID_SCHEMA" for reason in reasons):

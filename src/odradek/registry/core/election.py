@@ -1,7 +1,11 @@
-"""Who of several registries writes: the group protocol `sr` of Confluent's registry, which Karapace speaks too.
+"""Leader election: the `sr` group protocol of Confluent's registry, which Karapace also implements.
 
-Every member sends its identity. The one that leads the group tells all of them the same: the leader's identity, or none, when two
-members have one address, since requests could not be forwarded to the right one.
+Every member sends its identity, and the group leader assigns each member the identity of its registry leader. There is no leader if two
+eligible members have the same URL, because requests could not be forwarded to the right one.
+
+Our identities also name the schemas topic, so registries with different topics can share a group and get one leader per topic. Other
+registries and earlier releases name no topic. While such a member is present, the whole group has one leader: that member may share a
+topic with any other, and a topic must never have two leaders.
 """
 
 from __future__ import annotations
@@ -24,13 +28,14 @@ DUPLICATE_URLS: Final = 1
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Identity:
-    """A member as the others see it, with the address at which they reach it."""
+    """A member's address and role. `topic` is None if the member does not name its schemas topic."""
 
     host: str
     port: int
     scheme: str = "http"
     is_eligible: bool = True
     is_leader: bool = False
+    topic: str | None = None
 
     @property
     def url(self) -> str:
@@ -45,6 +50,7 @@ class Identity:
             "master_eligibility": self.is_eligible,
             "scheme": self.scheme,
             "leader": self.is_leader,
+            **({} if self.topic is None else {"topic": self.topic}),
         }
 
     def encode(self) -> bytes:
@@ -59,13 +65,14 @@ class Identity:
             scheme=text(data, "scheme") or "http",
             is_eligible=truth(data, "master_eligibility") is not False,
             is_leader=truth(data, "leader") or False,
+            topic=text(data, "topic"),
         )
 
 
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Assignment:
-    """What every member is told."""
+    """The result of an election, as a member receives it."""
 
     leader_id: str | None = None
     leader: Identity | None = None
@@ -96,15 +103,27 @@ def assignment_in(data: bytes) -> Assignment:
         return Assignment()
 
 
+def assignments(members: Mapping[str, Identity]) -> dict[str, Assignment]:
+    """The assignment of each member."""
+    topics = {member.topic for member in members.values()}
+    if None in topics:
+        return dict.fromkeys(members, elect(members))
+    by_topic = {topic: elect({name: one for name, one in members.items() if one.topic == topic}) for topic in topics}
+    return {name: by_topic[member.topic] for name, member in members.items()}
+
+
 def elect(members: Mapping[str, Identity]) -> Assignment:
-    """The member that leads already stays; else it is the eligible one with the smallest address."""
+    """Elect one eligible member: the current leader, or else the one with the smallest URL.
+
+    Members that name no topic come first. They forward writes without checking the leader's topic, while ours check it.
+    """
     urls = [member.url for member in members.values() if member.is_eligible]
     if len(set(urls)) < len(urls):
         return Assignment(error=DUPLICATE_URLS)
-    eligible = sorted((not member.is_leader, member.url, member_id) for member_id, member in members.items() if member.is_eligible)
+    eligible = sorted((one.topic is not None, not one.is_leader, one.url, name) for name, one in members.items() if one.is_eligible)
     if not eligible:
         return Assignment()
-    leader_id = eligible[0][2]
+    leader_id = eligible[0][-1]
     return Assignment(leader_id=leader_id, leader=replace(members[leader_id], is_leader=True))
 
 

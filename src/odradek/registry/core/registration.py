@@ -5,7 +5,7 @@ The steps are apart because two of them can take long and happen elsewhere: unde
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import final
 
@@ -68,8 +68,10 @@ def filled_in(state: State, subject: str, request: SchemaRequest, config: Subjec
     if own_metadata is None and inherited.metadata is not None:
         own_metadata = inherited.metadata.without_property(VERSION_PROPERTY)
     metadata = merged_metadata(config.default_metadata, own_metadata, config.override_metadata)
-    if request.version is not None and request.version > 0:
-        metadata = (metadata or Metadata()).with_property(VERSION_PROPERTY, str(request.version))
+    if request.version is not None and (request.version > 0 or request.version == LATEST):
+        # The property also gives an earlier schema a new id when it is registered again as the latest version.
+        number = state.highest_version(subject) + 1 if request.version == LATEST else request.version
+        metadata = (metadata or Metadata()).with_property(VERSION_PROPERTY, str(number))
     rules = merged_rules(config.default_rule_set, content.rule_set or inherited.rule_set, config.override_rule_set)
     # Empty ones keep what is inherited away; records do not have them, so that they must not count for the digest.
     return replace(content, metadata=None if metadata == Metadata() else metadata, rule_set=None if rules == RuleSet() else rules)
@@ -82,6 +84,14 @@ def with_versions(state: State, subject: str, references: tuple[Reference, ...])
         latest = state.latest(in_context(context_of(subject), reference.subject)) if reference.version == LATEST else None
         found.append(reference if latest is None else replace(reference, version=latest.version))
     return tuple(found)
+
+
+def check_reference_types(state: State, subject: str, content: Content) -> None:
+    """Raises Refusal if the content refers to a schema of another format."""
+    for reference in content.references:
+        found = state.version(in_context(context_of(subject), reference.subject), reference.version)
+        if found is not None and found.content.schema_type != content.schema_type:
+            raise invalid_schema(f"the reference {reference.name} has type {found.content.schema_type}, not {content.schema_type}")
 
 
 def reference_texts(state: State, context: str, references: tuple[Reference, ...], *, deleted: bool) -> dict[str, str]:
@@ -185,6 +195,7 @@ def records_of(state: State, version: SchemaVersion) -> Iterator[TopicRecord]:
             yield TopicRecord(SchemaKey(old.subject, old.version), None)
 
 
-def found_by(version: SchemaVersion, request: SchemaRequest) -> bool:
-    """Whether an existing version is one that a request can be answered with."""
-    return (request.id is None or request.id == version.id) and (request.version in (None, LATEST, version.version))
+def candidates(versions: Sequence[SchemaVersion], request: SchemaRequest, *, is_registration: bool) -> list[SchemaVersion]:
+    """The existing versions that can answer a request, newest first. A registration with version -1 accepts only the latest one."""
+    considered = versions[-1:] if is_registration and request.version == LATEST else versions
+    return [one for one in reversed(considered) if request.id in (None, one.id) and request.version in (None, LATEST, one.version)]

@@ -50,7 +50,8 @@ def is_reading(method: str, path: str) -> bool:
 
 async def _led_elsewhere(request: Request, elsewhere: LedElsewhere) -> Reply:
     try:
-        reply = await forwarded(request, elsewhere.url, elsewhere.tls)
+        await elsewhere.check(request.headers.get("authorization"))
+        reply = await forwarded(request, elsewhere.url, elsewhere.topic, elsewhere.tls)
         # Who asks here again wants to see what was changed there.
         await elsewhere.catch_up()
     except Refusal as refusal:
@@ -91,7 +92,7 @@ def version_number(request: Request) -> int:
         Refusal: it is neither a version nor `latest`.
     """
     text = request.path_params["version"]
-    if text in ("latest", "-1"):
+    if text.lower() in ("latest", "-1"):
         return LATEST
     if not text.isascii() or not text.isdigit() or not 1 <= int(text[:12]) <= NUMBER_MAX:
         raise Refusal(

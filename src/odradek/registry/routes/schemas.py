@@ -15,7 +15,7 @@ from odradek.registry.core.associations import TOPIC
 from odradek.registry.core.refusal import schema_not_found
 from odradek.registry.core.schema_version import SchemaVersion
 from odradek.registry.core.scopes import aliases_with_prefix, behind_alias, carriers_of, of_subject
-from odradek.registry.core.subjects import canonical, context_of, has_prefix, split
+from odradek.registry.core.subjects import canonical, context_of, has_prefix
 from odradek.registry.registry import Registry
 from odradek.registry.routes.rights import may_read
 from odradek.registry.routes.route import part, plain, route
@@ -134,11 +134,9 @@ class SchemaRoutes:
 
     def _carriers(self, request: Request) -> list[SchemaVersion]:
         found = self._with_id(request)
-        subject = canonical(request.query_params.get("subject", ""))
+        # The subject in the query only selects the context.
         carriers = self._state.with_id(found.id, context_of(found.subject))
-        wanted = split(subject)[1]
-        carriers = [one for one in carriers if may_read(request, one.subject)]
-        return [one for one in carriers if (flag(request, "deleted") or not one.is_deleted) and (not wanted or one.subject == subject)]
+        return [one for one in carriers if may_read(request, one.subject) and (flag(request, "deleted") or not one.is_deleted)]
 
     def _with_guid(self, request: Request) -> Iterator[tuple[str, int, SchemaVersion]]:
         try:

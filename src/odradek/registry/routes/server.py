@@ -17,9 +17,10 @@ from odradek.web.application import Reply
 
 @final
 class ServerRoutes:
-    def __init__(self, registry: Registry, cluster_id: str) -> None:
+    def __init__(self, registry: Registry, cluster_id: str, group_id: str) -> None:
         self._registry = registry
         self._cluster_id = cluster_id
+        self._group_id = group_id
 
     def routes(self) -> list[Route]:
         return [
@@ -50,7 +51,7 @@ class ServerRoutes:
         return Reply(status=204)
 
     async def id(self, _: Request) -> object:
-        clusters = {"kafka-cluster": self._cluster_id, "schema-registry-cluster": "schema-registry"}
+        clusters = {"kafka-cluster": self._cluster_id, "schema-registry-cluster": self._group_id}
         return {"id": "", "scope": {"path": [], "clusters": clusters}}
 
     async def version(self, _: Request) -> object:

@@ -1,0 +1,79 @@
+"""Registries with different topics in one election group never write to each other's topic."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import replace
+
+import httpx
+import pytest
+
+from odradek.registry import leader_topic, serving
+from odradek.registry.core.election import Identity, assignments
+from odradek.web.login import UserFile, password_hash
+from tests.registry.asking import Asking, record
+from tests.registry.registry_server import RegistryServer
+
+
+@pytest.fixture
+def unnamed(monkeypatch):
+    """Makes the next registry that starts omit its topic in the election, as earlier releases and Confluent's registry do."""
+    identity, remaining = serving._identity, [True]
+    monkeypatch.setattr(
+        serving, "_identity", lambda *given: replace(identity(*given), topic=None) if remaining and remaining.pop() else identity(*given)
+    )
+    monkeypatch.setattr(leader_topic, "PROBE_S", 1.0)
+
+
+def test_each_topic_gets_its_own_leader(broker):
+    with (
+        RegistryServer(broker.bootstrap, topic="live", group="both") as one,
+        RegistryServer(broker.bootstrap, topic="test", group="both") as other,
+    ):
+        live, test = Asking(one.url), Asking(other.url)
+        test.register("staged", record("A"))
+        live.register("real", record("B"))
+
+        assert (test.refusal("DELETE /subjects/real"), live.refusal("DELETE /subjects/staged")) == (40401, 40401)
+        assert (live("GET /subjects")[1], test("GET /subjects")[1]) == (["real"], ["staged"])
+        forwarded = httpx.delete(f"{one.url}/subjects/real", headers={"X-Forward": "true", "X-Forward-Topic": "test"})
+        assert forwarded.json()["error_code"] == 50004
+
+
+def test_a_member_that_names_no_topic_makes_the_group_elect_one_leader():
+    members = {"a": Identity(host="a", port=1, topic="x", is_leader=True), "b": Identity(host="b", port=1, topic="y", is_leader=True)}
+
+    assert [one.leader_id for one in assignments(members).values()] == ["a", "b"]
+    assert {one.leader_id for one in assignments({**members, "c": Identity(host="c", port=1)}).values()} == {"c"}
+    assert {one.leader_id for one in assignments({**members, "c": Identity(host="c", port=1, is_eligible=False)}).values()} == {"a"}
+
+
+def test_a_write_goes_to_a_leader_that_names_no_topic_only_if_it_reads_the_same_topic(broker, unnamed):
+    with (
+        RegistryServer(broker.bootstrap, topic="kept", group="mixed") as old,
+        RegistryServer(broker.bootstrap, topic="kept", group="mixed") as same,
+        RegistryServer(broker.bootstrap, topic="apart", group="mixed") as other,
+    ):
+        assert Asking(other.url).refusal("PUT /config", {"compatibility": "NONE"}) == 50004
+        Asking(same.url).register("real", record("A"))
+
+        assert Asking(other.url).refusal("DELETE /subjects/real") == 50004
+        assert Asking(old.url)("GET /subjects")[1] == ["real"]
+
+
+def test_the_probe_works_for_a_user_who_may_read_only_some_subjects(broker, unnamed):
+    user = {"username": "ada", "algorithm": "sha256", "salt": "s", "password_hash": password_hash("p", "s", "sha256")}
+    login = UserFile(
+        {"users": [user], "permissions": [{"username": "ada", "operation": "Write", "resource": "Subject:shop$"}]}, has_resources=True
+    )
+    with (
+        RegistryServer(broker.bootstrap, topic="users", login=login),
+        RegistryServer(broker.bootstrap, topic="users", login=login) as follower,
+    ):
+        answer = httpx.post(
+            f"{follower.url}/subjects/shop/versions", json={"schema": json.dumps(record("A"))}, auth=("ada", "p"), timeout=60
+        )
+
+        assert answer.json()["id"] == 1
+        assert httpx.get(f"{follower.url}/contexts", auth=("ada", "p")).json() == ["."]
+        assert [httpx.get(f"{follower.url}/metrics", auth=auth).status_code for auth in (None, ("ada", "p"))] == [401, 200]
