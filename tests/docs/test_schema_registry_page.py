@@ -69,7 +69,9 @@ def run_commands(folder: Path, url: str, bootstrap: str) -> list[str]:
     """What the commands of the page print in a shell, with the registry at `url`."""
     page = (PROJECT / "docs" / "schema-registry.md").read_text(encoding="utf-8")
     commands = "".join(block for block in re.findall(r"^```bash\n(.*?)^```$", page, re.M | re.S) if "odradek schema" in block)
-    script = re.sub(r"odradek schema [\w-]+", rf"'{sys.executable}' -m \g<0> --registry {url}", commands).replace("127.0.0.1:9092", bootstrap)
+    script = re.sub(r"odradek schema [\w-]+", rf"'{sys.executable}' -m \g<0> --registry {url}", commands).replace(
+        "127.0.0.1:9092", bootstrap
+    )
     done = subprocess.run(["bash", "-eu", "-c", script], cwd=folder, capture_output=True, text=True, timeout=90, check=False)
     assert done.returncode == 0, done.stderr
     return done.stdout.splitlines()

@@ -66,7 +66,7 @@ ABOUT_THE_SERVER: Final[Sequence[Row]] = [
     (
         "GET /v1/metadata/id",
         None,
-        {"id": "", "scope": {"path": [], "clusters": {"kafka-cluster": ANY, "schema-registry-cluster": "schema-registry"}}},
+        {"id": "", "scope": {"path": [], "clusters": {"kafka-cluster": ANY, "schema-registry-cluster": "registries of every-route"}}},
     ),
     ("GET /v1/metadata/version", None, {"version": ANY, "commitId": ANY}),
     ("GET /v1/metadata/deployment", None, {"attributes": []}),

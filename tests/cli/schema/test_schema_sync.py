@@ -96,7 +96,7 @@ def test_schema_that_is_an_old_version_is_not_said_to_be_in_force(
     saved(tmp_path / "orders.avsc", ORDER)
 
     assert registry("sync", str(tmp_path), "--dry-run") == ExitCode.REFUSED
-    assert "it is version 1, and no registry makes an old version the latest" in capsys.readouterr().err
+    assert "it is version 1, and registering it again does not make it the latest" in capsys.readouterr().err
 
 
 def test_two_files_a_circle_a_missing_folder_and_no_confirmation_are_refused(
