@@ -6,7 +6,7 @@ from odradek.base.errors import SettingError
 from odradek.cli.node.properties import SINGLE_NODE_PROPERTIES
 from odradek.config.broker.dynamic import applicable, check_broker_change
 from odradek.config.broker.security_support import is_security_name
-from odradek.config.broker.settings_file import load_broker_settings
+from odradek.config.broker.settings_file import load_broker_settings, start_notice
 from odradek.config.broker.table import BROKER_SETTINGS
 from odradek.config.setting import Effect
 from tests.config.test_effects import another_text
@@ -34,6 +34,8 @@ UNSUPPORTED = [
     (f"{OWN}ssl.crl.password", "hush"),
     ("listener.name.client.ssl.client.auth", "required"),
     ("listener.name.CLIENTS.ssl.client.auth", "required"),
+    ("listeners.name.clients.ssl.client.auth", "required"),
+    ("ssl.truststore.filename", "hush"),
     ("oauthbearer.sasl.oauthbearer.expected.audience", "kafka"),
     ("principal.builder.class", "com.example.Builder"),
     ("authorizer.opa.url", "hush"),
@@ -71,3 +73,34 @@ def test_settings_that_a_listener_reads_once_cannot_change_dynamically():
         with pytest.raises(SettingError, match="Cannot update these configs dynamically"):
             check_broker_change(static, static, {name: "other"}, {}, is_per_broker=True)
         assert applicable({name: "other"}, is_per_broker=True)[0] == {}
+
+
+def test_names_that_the_docker_image_adds_are_accepted_with_what_it_derives_from_them():
+    stores = {
+        f"ssl.{store}.{name}": "x" for store in ("keystore", "truststore") for name in ("filename", "location", "credentials", "password")
+    }
+
+    settings = load_broker_settings({**NODE, **stores, "ssl.key.credentials": "x", "ssl.key.password": "x"})
+
+    assert "ssl.keystore.filename" in start_notice(settings)
+
+
+def test_name_of_a_listener_does_not_make_a_security_setting():
+    assert not is_security_name("listener.name.ssl.socket.send.buffer.bytes")
+    assert is_security_name("listener.name.ssl.ssl.client.auth")
+    assert is_security_name("listener.name.ssl.client.auth")
+
+
+def test_misspelled_limit_or_audit_setting_is_not_ignored():
+    with pytest.raises(SettingError, match=r"did you mean odradek\.request\.max\.names"):
+        load_broker_settings({**NODE, "odradek.request.max.name": "10"})
+
+    assert "odradek.audit.path" in start_notice(load_broker_settings({**NODE, "odradek.audit.path": "audit.jsonl"}))
+
+
+def test_settings_that_need_an_authorizer_are_reported_without_one():
+    given = {**NODE, "super.users": "User:anna", "odradek.audit.file": "audit.jsonl"}
+    authorizer = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"}
+
+    assert "odradek.audit.file, super.users (no authorizer.class.name)" in start_notice(load_broker_settings(given))
+    assert start_notice(load_broker_settings(given | authorizer)) is None

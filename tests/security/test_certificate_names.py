@@ -72,3 +72,10 @@ def test_first_rule_about_the_whole_subject_gives_the_name(rules: str, name: str
 def test_rules_that_cannot_be_read_are_refused(rules: str) -> None:
     with pytest.raises(Misuse):
         PrincipalMapping(rules)
+
+
+def test_rules_have_the_escapes_and_character_classes_of_java():
+    mapping = PrincipalMapping(r"RULE:^CN=(\w+),OU=(\w+)$/$2\/$1\$1/")
+
+    assert mapping.name_of("CN=anna,OU=sales") == "sales/anna$1"
+    assert mapping.name_of("CN=zoë,OU=sales") is None

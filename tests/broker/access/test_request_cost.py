@@ -70,13 +70,16 @@ def generated(key, version, sizes):
     return frame_of(request, version)
 
 
+@cache
 def shapes():
-    """Yield each API with lists, in its oldest and newest version, and the depth of the list that grows."""
-    for key, api in apis.API_BY_KEY.items():
-        for version in sorted({api.version_min, api.version_max}):
-            for outer in ((), (1,)):
-                if len(generated(key, version, (*outer, 200))) > len(generated(key, version, (*outer, 1))) + 150:
-                    yield key, version, outer
+    """Return each API with lists, in its oldest and newest version, and the depth of the list that grows."""
+    return [
+        (key, version, outer)
+        for key, api in apis.API_BY_KEY.items()
+        for version in sorted({api.version_min, api.version_max})
+        for outer in ((), (1,))
+        if len(generated(key, version, (*outer, 200))) > len(generated(key, version, (*outer, 1))) + 150
+    ]
 
 
 def exchange(node, frame):

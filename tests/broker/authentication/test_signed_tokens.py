@@ -13,9 +13,13 @@ from joserfc.jwk import ECKey, KeySet
 
 from odradek.base.clock import ManualClock
 from odradek.base.errors import Misuse, SettingError
+from odradek.broker.authentication.login_rules import ListenerLogins
 from odradek.broker.authentication.token_keys import FETCH_INTERVAL_MS_MIN, TokenKeys
 from odradek.client.errors import ClientError
 from odradek.client.producer.producer import Producer
+from odradek.config.broker.table import BROKER_SETTINGS
+from odradek.config.settings import Settings
+from odradek.security.sasl.exchange import Accepted
 from tests.broker.authentication.secured_node import addresses, secured_settings
 from tests.support.node_in_process import NodeInProcess
 
@@ -73,3 +77,20 @@ def test_start_is_refused_when_the_keys_cannot_be_had(tmp_path: Path) -> None:
     for name in ("page.html", "absent.json"):
         with pytest.raises(SettingError, match="No keys from"):
             TokenKeys((tmp_path / name).as_uri(), 1, ManualClock(), lambda work: work())
+
+
+def test_revoked_key_is_dropped_while_no_client_authenticates(tmp_path):
+    revoked, timers = key("revoked"), []
+    url = publish(tmp_path / "keys.json", revoked)
+    given = secured_settings() | {"sasl.enabled.mechanisms": "OAUTHBEARER", "sasl.oauthbearer.jwks.endpoint.url": url}
+    settings = Settings.of(BROKER_SETTINGS, given)
+    logins = ListenerLogins(lambda: settings, None, None, ManualClock(), lambda work: work(), lambda *timer: timers.append(timer))
+    mechanism = logins.rules_of("SASL_PLAINTEXT").mechanisms["OAUTHBEARER"]
+    message = f"n,,\x01auth=Bearer {signed(revoked)}\x01\x01".encode()
+    assert isinstance(mechanism().step(message, 0), Accepted)
+
+    publish(tmp_path / "keys.json", key("new"))
+    timers[0][1]()
+
+    assert not isinstance(mechanism().step(message, 0), Accepted)
+    assert [delay_s for delay_s, _ in timers] == [3_600, 3_600]

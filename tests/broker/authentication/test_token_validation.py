@@ -25,7 +25,9 @@ def listener(given):
     """Return a function that tells whether the listener accepts a token."""
     common = {"listener.security.protocol.map": "CLIENTS:SASL_PLAINTEXT", "sasl.enabled.mechanisms": "OAUTHBEARER"}
     settings = Settings.of(BROKER_SETTINGS, common | given)
-    rules = ListenerLogins(lambda: settings, lambda *_: None, lambda *_: None, ManualClock(), lambda work: work()).rules_of("CLIENTS")
+    rules = ListenerLogins(
+        lambda: settings, lambda *_: None, lambda *_: None, ManualClock(), lambda work: work(), lambda *_: None
+    ).rules_of("CLIENTS")
     return lambda text: isinstance(rules.mechanisms["OAUTHBEARER"]().step(first(text), int(time.time() * 1000)), Accepted)
 
 

@@ -99,3 +99,23 @@ def test_report_for_people_names_node_listeners_and_directories(tmp_path: Path, 
         "  advertises      PLAINTEXT://kafka.example:9092",
         f"  directories     {tmp_path / 'data'}  formatted for node 1 of cluster {CLUSTER_ID}",
     ]
+
+
+@pytest.mark.parametrize(
+    ("protocol", "settings", "expected"),
+    [
+        ("SSL", ["ssl.keystore.location=/absent/node.pem"], "/absent/node.pem cannot be read"),
+        ("SASL_PLAINTEXT", ["sasl.enabled.mechanisms=PLAIN", "sasl.jaas.config=PlainLoginModule required user_a"], "sasl.jaas.config"),
+        ("SASL_PLAINTEXT", ["sasl.enabled.mechanisms=OAUTHBEARER"], "cannot verify OAUTHBEARER tokens"),
+        ("SASL_PLAINTEXT", ["sasl.enabled.mechanisms=SCRAM-SHA-256", "sasl.mechanism.inter.broker.protocol=PLAIN"], "needs username"),
+        ("SASL_PLAINTEXT", ["sasl.enabled.mechanisms=SCRAM-SHA-256", "sasl.mechanism.inter.broker.protocol=OAUTHBEARER"], "by OAUTHBEARER"),
+    ],
+)
+def test_unusable_credentials_prevent_a_start(tmp_path, capsys, protocol, settings, expected):
+    file = properties_file(tmp_path, [tmp_path / "data"], listener_security_protocol_map=f"PLAINTEXT:{protocol},CONTROLLER:PLAINTEXT")
+    assert main(["storage", "format", "-s", "-t", CLUSTER_ID, "-c", str(file)]) == ExitCode.DONE
+
+    code, result = checked(file, capsys, *(f"--set={setting}" for setting in settings))
+
+    assert code == ExitCode.REFUSED
+    assert expected in str(result["problems"])

@@ -113,10 +113,14 @@ class AuditTrail:
             self._add(left_out=left_out)
         lines, self._lines = self._lines, []
         try:
-            if self._file:
-                await asyncio.get_running_loop().run_in_executor(self._pool, _append, self._file, b"".join(lines))
-            if self._topic:
-                await self._publish(self._topic, [line.rstrip(b"\n") for line in lines])
+            try:
+                if self._file:
+                    await asyncio.get_running_loop().run_in_executor(self._pool, _append, self._file, b"".join(lines))
+            except OSError:
+                # A full disk must not silence the topic too.
+                await self._write_topic(lines)
+                raise
+            await self._write_topic(lines)
         except OSError as error:
             self._choice.left_out += len(lines)
             if not self._has_failed:
@@ -126,6 +130,10 @@ class AuditTrail:
             if self._has_failed:
                 log.info("audit is written again")
             self._has_failed = False
+
+    async def _write_topic(self, lines: list[bytes]) -> None:
+        if self._topic:
+            await self._publish(self._topic, [line.rstrip(b"\n") for line in lines])
 
     def _add(self, **fields: str | int | bool | None) -> None:
         moment = datetime.fromtimestamp(self._clock.now_ms() / 1000, UTC).isoformat(timespec="milliseconds")

@@ -48,6 +48,7 @@ class Entrance:
             KnownTokens(settings, lambda: image_now().delegation_tokens.tokens).find,
             clock,
             lambda work: loop.run_in_executor(None, work),
+            loop.call_later,
         )
 
     def check(self) -> None:

@@ -11,7 +11,7 @@ from typing import Final, final
 from odradek.base.clock import Clock
 from odradek.base.errors import Misuse, SettingError
 from odradek.broker.authentication.login_modules import jaas_name, login_options
-from odradek.broker.authentication.sasl_gate import LoginRules
+from odradek.broker.authentication.sasl_gate import CallLater, LoginRules
 from odradek.broker.authentication.token_validation import OAUTHBEARER, TokenValidators
 from odradek.config.broker.listeners import security_protocols
 from odradek.config.broker.table import (
@@ -61,9 +61,10 @@ class ListenerLogins:
         find_token: FindToken,
         clock: Clock,
         in_background: Callable[[Callable[[], None]], object],
+        call_later: CallLater,
     ) -> None:
         """`in_background` runs what may take seconds."""
-        self._validators = TokenValidators(clock, in_background)
+        self._validators = TokenValidators(clock, in_background, call_later)
         self._find_credential = find_credential
         self._find_token = find_token
         self._settings_now = settings_now

@@ -88,12 +88,12 @@ def node_login(settings: Settings, listener_name: str, mechanism: str) -> NodeLo
         options = login_options(settings, listener_name, mechanism)
         service = settings.of_listener(listener_name, SASL_KERBEROS_SERVICE_NAME, mechanism)
         return NodeLogin(mechanism, partial(_kerberos, options, service), is_slow=True)
+    if mechanism != "PLAIN" and mechanism not in DIGEST_BY_MECHANISM:
+        raise SettingError(f"Nodes do not log in by {mechanism}; there are PLAIN, {', '.join(DIGEST_BY_MECHANISM)}, GSSAPI")
     user, password = node_credentials(settings, listener_name, mechanism)
-    if mechanism in DIGEST_BY_MECHANISM:
-        return NodeLogin(mechanism, lambda host: scram(mechanism, user, password))
     if mechanism == "PLAIN":
         return NodeLogin(mechanism, lambda host: plain(user, password))
-    raise SettingError(f"Nodes do not log in by {mechanism}; there are PLAIN, {', '.join(DIGEST_BY_MECHANISM)}, GSSAPI")
+    return NodeLogin(mechanism, lambda host: scram(mechanism, user, password))
 
 
 def _kerberos(options: Mapping[str, str], service: str | None, host: str) -> Dialogue:

@@ -1,6 +1,6 @@
 """Verifies token signatures with the keys at `sasl.oauthbearer.jwks.endpoint.url`, a file or an identity provider's endpoint.
 
-The keys are fetched at startup, and again in the background when they are old or a signature does not verify. The old keys stay in use
+The keys are fetched at startup, and again in the background on a timer or when a signature does not verify. The old keys stay in use
 until a fetch succeeds. Requires `joserfc`.
 """
 
@@ -10,10 +10,12 @@ import json
 import logging
 import urllib.request
 from collections.abc import Callable
+from http.client import HTTPException
 from typing import TYPE_CHECKING, Final, final
 
 from odradek.base.clock import Clock
 from odradek.base.errors import Misuse, SettingError
+from odradek.broker.authentication.sasl_gate import CallLater
 from odradek.security.sasl.bearer import Claims
 
 if TYPE_CHECKING:
@@ -26,6 +28,7 @@ KEYS_SIZE_MAX: Final = 1 << 20
 HEADER_SIZE_MAX: Final = 64 << 10
 # Whoever invents names of keys must not keep the provider busy.
 FETCH_INTERVAL_MS_MIN: Final = 10_000
+REFRESH_MS_MIN: Final = 1_000
 # Signatures that only the provider can make: with a shared secret every node could issue tokens.
 ALGORITHMS: Final = ("RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512", "EdDSA")
 
@@ -45,8 +48,17 @@ class TokenKeys:
             self._keys = _fetched(url)
         except ImportError as error:
             raise SettingError("OAUTHBEARER with signed tokens needs a library: pip install 'odradek[security]'") from error
-        except (OSError, ValueError) as error:
+        except (OSError, ValueError, HTTPException) as error:
             raise SettingError(f"No keys from sasl.oauthbearer.jwks.endpoint.url={url}: {error}") from error
+
+    def refresh_regularly(self, call_later: CallLater) -> None:
+        """Fetch the keys on a timer. Otherwise a revoked key would admit the first client after any idle period."""
+
+        def refresh() -> None:
+            self._fetch_again()
+            self.refresh_regularly(call_later)
+
+        call_later(max(self._refresh_ms, REFRESH_MS_MIN) / 1000, refresh)
 
     def claims_of(self, token: str) -> Claims:
         """What a token says.
@@ -82,7 +94,7 @@ class TokenKeys:
     def _fetch(self) -> None:
         try:
             self._keys = _fetched(self._url)
-        except (OSError, ValueError) as error:
+        except (OSError, ValueError, HTTPException) as error:
             log.warning("keys of tokens cannot be fetched: the old ones hold", extra={"url": self._url, "reason": str(error)})
 
 

@@ -12,6 +12,7 @@ from typing import Final, final
 
 from odradek.base.clock import Clock
 from odradek.base.errors import SettingError
+from odradek.broker.authentication.sasl_gate import CallLater
 from odradek.config.broker.security_support import BROKER_JWT_VALIDATOR, SIGNED_TOKEN_HANDLERS, UNSIGNED_TOKEN_HANDLER
 from odradek.config.broker.table import (
     SASL_JAAS_CONFIG,
@@ -37,9 +38,11 @@ OAUTHBEARER: Final = "OAUTHBEARER"
 class TokenValidators:
     """The OAUTHBEARER mechanisms of a node. Listeners with the same JWKS endpoint share its keys, which are fetched once."""
 
-    __slots__ = ("_clock", "_in_background", "_verifiers", "_warned")
+    __slots__ = ("_call_later", "_clock", "_in_background", "_verifiers", "_warned")
 
-    def __init__(self, clock: Clock, in_background: Callable[[Callable[[], None]], object]) -> None:
+    def __init__(self, clock: Clock, in_background: Callable[[Callable[[], None]], object], call_later: CallLater | None = None) -> None:
+        """Without `call_later`, keys are refreshed only when a client authenticates."""
+        self._call_later = call_later
         self._clock = clock
         self._in_background = in_background
         self._verifiers: dict[tuple[str, int], Callable[[str], Claims]] = {}
@@ -75,7 +78,10 @@ class TokenValidators:
         from odradek.broker.authentication.token_keys import TokenKeys
 
         if (url, refresh_ms) not in self._verifiers:
-            self._verifiers[url, refresh_ms] = TokenKeys(url, refresh_ms, self._clock, self._in_background).claims_of
+            keys = TokenKeys(url, refresh_ms, self._clock, self._in_background)
+            if self._call_later is not None:
+                keys.refresh_regularly(self._call_later)
+            self._verifiers[url, refresh_ms] = keys.claims_of
         return self._verifiers[url, refresh_ms]
 
 

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import importlib
-from typing import cast
+from typing import Any, cast
 
 from odradek.broker.handlers import forwarding, quorum
 from odradek.broker.handlers import unsupported as refusals
 from odradek.broker.handlers.signature import Handler
 from odradek.broker.node import Node
+from odradek.broker.requests.context import RequestContext
+from odradek.broker.requests.repeats import RESOURCES_BY_API, check_repeats
 from odradek.protocol import apis
+from odradek.protocol.message import Message
 
 
 def handler_of(api_key: int) -> Handler:
@@ -32,11 +35,21 @@ def handler_of(api_key: int) -> Handler:
 
 
 def handler_on(node: Node, api_key: int) -> Handler:
-    """As `handler_of`, behind the rights that the API takes on `node`."""
+    """Like `handler_of`, with the ACL checks of `node` and the limit on repeated resources."""
     handler = handler_of(api_key)
+    if api_key in RESOURCES_BY_API:
+        handler = _with_repeats_limit(handler)
     if node.access is None:
         return handler
     # A node without an authorizer does not load what it needs.
     from odradek.broker.handlers.guard import guarded
 
     return guarded(node.access, api_key, handler)
+
+
+def _with_repeats_limit(handler: Handler) -> Handler:
+    def handle(node: Node, request: Message, context: RequestContext) -> Any:  # a response or an awaitable, as the handler returns it
+        check_repeats(context.api_key, request)
+        return handler(node, request, context)
+
+    return handle

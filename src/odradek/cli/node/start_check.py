@@ -10,8 +10,10 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
+from odradek.base.clock import SystemClock
 from odradek.base.errors import OdradekError
 from odradek.base.identifiers import uuid_to_text
+from odradek.broker.authentication.start_problems import security_problems
 from odradek.broker.formatting import inspect_directories
 from odradek.cli.node.run import refuse_ports_in_use
 from odradek.cli.problems import CommandFailed, ExitCode
@@ -51,6 +53,7 @@ def check(properties: Mapping[str, str], file: PropertiesFile) -> StartReport:
             refuse_ports_in_use([endpoint])
         except CommandFailed as failure:
             report.problems.append(failure.what)
+    report.problems += security_problems(settings, SystemClock())
     found = inspect_directories(settings, filesystem)
     report.problems += found.problems
     report.directories = {path: _identity(filesystem, path) for path in found.directories}

@@ -21,9 +21,10 @@ def fetch_token(url: str, client_id: str, client_secret: str, scope: str | None)
     """
     fields = {"grant_type": "client_credentials"} | ({"scope": scope} if scope else {})
     shown = base64.b64encode(f"{client_id}:{client_secret}".encode()).decode()
-    headers = {"Authorization": f"Basic {shown}", "Accept": "application/json"}
     try:
-        request = urllib.request.Request(url, urllib.parse.urlencode(fields).encode(), headers)
+        request = urllib.request.Request(url, urllib.parse.urlencode(fields).encode(), {"Accept": "application/json"})
+        # urllib would send an ordinary header to the target of a redirect too, which may be another host or plain HTTP.
+        request.add_unredirected_header("Authorization", f"Basic {shown}")
         with urllib.request.urlopen(request, timeout=TOKEN_TIMEOUT_S) as response:
             return str(json.load(response)["access_token"])
     except (OSError, ValueError, KeyError, TypeError) as error:

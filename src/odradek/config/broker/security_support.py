@@ -44,13 +44,26 @@ _OTHER_VALUES: Final[Mapping[str, tuple[str, ...]]] = {
 }
 _FAMILIES: Final = ("sasl.", "ssl.", "authorizer.", "principal.")
 _OTHER_NAMES: Final = ("security.providers", "connections.max.reauth.ms", "super.users", "allow.everyone.if.no.acl.found")
+# The Docker images of Apache Kafka and Confluent derive the settings on the right from those on the left, and write both to the file.
+DERIVED_BY_IMAGES: Final[Mapping[str, str]] = {
+    "ssl.keystore.filename": security.SSL_KEYSTORE_LOCATION.name,
+    "ssl.keystore.credentials": security.SSL_KEYSTORE_PASSWORD.name,
+    "ssl.key.credentials": security.SSL_KEY_PASSWORD.name,
+    "ssl.truststore.filename": security.SSL_TRUSTSTORE_LOCATION.name,
+    "ssl.truststore.credentials": security.SSL_TRUSTSTORE_PASSWORD.name,
+}
 _WHY: Final = "a security setting is never ignored"
 
 
 def is_security_name(name: str) -> bool:
     """Whether `name` configures TLS, authentication or authorization, with or without a prefix, in any letter case."""
     name = name.lower()
-    if name.startswith(LISTENER_PREFIX):
+    override = parse_listener_override(name)
+    if override is not None:
+        # The name of the listener, which is often `ssl`, does not count.
+        name = override.setting.name
+    elif name.startswith(("listener.", "listeners.")):
+        # This includes a misspelled prefix, such as `listeners.name.`.
         return any(f".{family}" in name for family in _FAMILIES) or name.endswith(_OTHER_NAMES)
     first, _, rest = name.partition(".")
     base = rest if first in MECHANISMS else name
@@ -102,6 +115,8 @@ def settings_of_unknown_listeners(settings: Settings) -> Iterator[tuple[str, str
 
 
 def _unknown_name(name: str) -> str:
+    if name in DERIVED_BY_IMAGES:
+        return f"Invalid configuration {name}: only a Docker image's start script reads it, and {_WHY}; set {DERIVED_BY_IMAGES[name]}"
     mechanism, _, base = name.partition(".")
     if mechanism in MECHANISMS and base in BROKER_SETTINGS:
         return f"Invalid configuration {name}: a mechanism prefix needs a listener prefix; use {LISTENER_PREFIX}<listener>.{name}"

@@ -14,17 +14,24 @@ from odradek.base.errors import SettingError
 from odradek.config.broker.contradictions import contradictions
 from odradek.config.broker.listener_overrides import MECHANISMS, parse_listener_override
 from odradek.config.broker.node_settings import BROKER_ID, CONFIG_PROVIDERS, NODE_ID
-from odradek.config.broker.own_settings import OWN_SETTINGS
+from odradek.config.broker.own_settings import ALLOW_EVERYONE_IF_NO_ACL_FOUND, AUDIT_FILE, AUDIT_TOPIC, OWN_SETTINGS, SUPER_USERS
 from odradek.config.broker.remote_settings import REMOTE_LOG_STORAGE_SYSTEM_ENABLE
-from odradek.config.broker.security_support import is_security_name, settings_of_unknown_listeners, unsupported_security_setting
+from odradek.config.broker.security_settings import AUTHORIZER_CLASS_NAME
+from odradek.config.broker.security_support import (
+    DERIVED_BY_IMAGES,
+    is_security_name,
+    settings_of_unknown_listeners,
+    unsupported_security_setting,
+)
 from odradek.config.broker.table import BROKER_SETTINGS
 from odradek.config.broker.unknown_names import meant_by, was_dropped
 from odradek.config.properties_file import PropertiesFile
 from odradek.config.setting import Effect, Setting
 from odradek.config.settings import LISTENER_PREFIX, Settings
 
-# Names that are read by this program itself and not by the node (`cli.node.run`).
 OWN_PREFIX = "odradek."
+# The command reads this setting, not the node (`cli.node.run`).
+_METRICS_LISTENER = f"{OWN_PREFIX}metrics.listener"
 # Everything that a file may set.
 _SETTINGS: Mapping[str, Setting[object]] = {**BROKER_SETTINGS, **OWN_SETTINGS}
 # What Kafka hands to the plugins of tiered storage; here the remote store and its metadata topic have it (`remote_store`).
@@ -35,6 +42,8 @@ _PLUGIN_PREFIXES = (*_REMOTE_PREFIXES, "config.providers.")
 NOT_YET = "not used by this version"
 DROPPED = "dropped by Kafka"
 UNKNOWN = "unknown to Kafka"
+NO_AUTHORIZER = f"no {AUTHORIZER_CLASS_NAME.name}"
+_OF_AUTHORIZER: tuple[Setting[object], ...] = (ALLOW_EVERYONE_IF_NO_ACL_FOUND, AUDIT_FILE, AUDIT_TOPIC, SUPER_USERS)
 _ZOOKEEPER = "zookeeper.connect"
 _WORD = re.compile(r"[a-z][\w-]*(?:\.[\w-]+)*")
 
@@ -58,6 +67,9 @@ def load_broker_settings(properties: Mapping[str, str], file: PropertiesFile | N
     if not any("${" in text for text in properties.values()):
         # Nothing is to be replaced by what a provider knows, so nobody misses the providers.
         complaints.pop(CONFIG_PROVIDERS.name, None)
+    for name, derived in DERIVED_BY_IMAGES.items():
+        if derived in properties:
+            complaints.pop(name, None)
     given = _with_node_id({name: text for name, text in properties.items() if name not in complaints})
     settings = Settings.of(_SETTINGS, given)
     problems = [_located(complaint, [name], properties, file) for name, complaint in complaints.items()]
@@ -84,7 +96,7 @@ def without_effect(settings: Settings, chosen: Container[str] = ()) -> dict[str,
     """
     by_reason: dict[str, list[str]] = {NOT_YET: [], DROPPED: [], UNKNOWN: []}
     for name, text in sorted(settings.given.items()):
-        if name in chosen or name.startswith(OWN_PREFIX) or not _is_inert(settings, name):
+        if name in chosen or name == _METRICS_LISTENER or not _is_inert(settings, name):
             continue
         if name in _SETTINGS:
             by_reason[NOT_YET].append(f"{name}={_shown(_SETTINGS[name], text)}")
@@ -94,6 +106,8 @@ def without_effect(settings: Settings, chosen: Container[str] = ()) -> dict[str,
             by_reason[NOT_YET].append(name)
         else:
             by_reason[DROPPED if was_dropped(name) else UNKNOWN].append(name)
+    if not settings[AUTHORIZER_CLASS_NAME]:
+        by_reason[NO_AUTHORIZER] = [row.name for row in _OF_AUTHORIZER if settings.given.get(row.name)]
     return {reason: names for reason, names in by_reason.items() if names}
 
 
@@ -137,7 +151,7 @@ def _complaint(name: str, text: str) -> str | None:
 
 
 def _misspelled(name: str, text: str) -> str | None:
-    if name.startswith((OWN_PREFIX, *_PLUGIN_PREFIXES)):
+    if name.startswith(_PLUGIN_PREFIXES):
         return None
     prefix = ""
     if name.startswith(LISTENER_PREFIX):
