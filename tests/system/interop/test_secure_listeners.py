@@ -82,6 +82,9 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Mapping[str
         "super.users": "User:ANONYMOUS;User:anna",
         "allow.everyone.if.no.acl.found": "true",
         "delegation.token.secret.key": "secret of the test",
+        # On a loaded machine, Kafka needs longer than WAIT_S to create 50 partitions for each of these topics.
+        "offsets.topic.num.partitions": "1",
+        "share.coordinator.state.topic.num.partitions": "1",
     }
     for listener in ("sasl_plaintext", "sasl_ssl"):
         of_listener = f"listener.name.{listener}"
