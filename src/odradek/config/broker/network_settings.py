@@ -86,8 +86,7 @@ SOCKET_LISTEN_BACKLOG_SIZE = integer("socket.listen.backlog.size", 50, "How many
 SOCKET_CONNECTION_SETUP_TIMEOUT_MS = long(
     "socket.connection.setup.timeout.ms",
     10_000,
-    "How long a connection of this node to another may take to be set up, at first.",
-    effect=INERT,
+    "How long a follower waits for a connection to its leader.",
 )
 
 SOCKET_CONNECTION_SETUP_TIMEOUT_MAX_MS = long(
