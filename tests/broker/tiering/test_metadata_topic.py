@@ -13,7 +13,7 @@ from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import EARLIEST_TIMESTAMP
 from odradek.broker.background import Tasks
 from odradek.broker.quorum.broker_peers import BrokerPeers
-from odradek.broker.tiering.metadata_topic import MetadataTopic
+from odradek.broker.tiering.metadata_topic import MetadataTopic, MetadataUnavailable
 from odradek.protocol.message import Message
 from odradek.protocol.messages.fetch import FetchableTopicResponse, FetchRequest, FetchResponse, PartitionData
 from odradek.protocol.messages.list_offsets import (
@@ -22,12 +22,14 @@ from odradek.protocol.messages.list_offsets import (
     ListOffsetsResponse,
     ListOffsetsTopicResponse,
 )
+from odradek.protocol.messages.produce import ProduceRequest
 from odradek.records.builder import encode_batch
 from odradek.records.record import Record
-from odradek.storage.tiered.metadata_codec import REMOTE_LOG_METADATA_TOPIC, encode_remote_record
+from odradek.storage.tiered.metadata_codec import REMOTE_LOG_METADATA_TOPIC, encode_remote_record, metadata_partition
+from odradek.storage.tiered.remote_segment import SegmentState
 from tests.broker.small_node import SmallNode
 from tests.simulator.machine.virtual_loop import run_in_virtual_time
-from tests.storage.tiered.segments import TOPIC_ID, remote_segment
+from tests.storage.tiered.segments import LEADER, TOPIC_ID, remote_segment
 
 
 class LeaderOfOneRecord:
@@ -85,3 +87,30 @@ def test_topic_is_read_from_its_start_and_counts_only_once_the_leader_knows_its_
         topic.close()
 
     run_in_virtual_time(ManualClock(), scenario())
+
+
+def test_update_goes_to_the_partition_that_lists_its_segment() -> None:
+    """An earlier release, or Apache Kafka, may have added partitions. The segments of a deleted topic would never be deleted."""
+    produced_to = []
+
+    class Leader(LeaderOfOneRecord):
+        async def request(self, broker_id, api, make, response_type, timeout_s):
+            if api is not ProduceRequest:
+                return await super().request(broker_id, api, make, response_type, timeout_s)
+            produced_to.append(make(0).topic_data[0].partition_data[0].index)
+            raise ConnectionError
+
+    async def scenario() -> None:
+        node, leader = SmallNode(), Leader(0)
+        leader.knows_high_watermark = True
+        node.create_topic(REMOTE_LOG_METADATA_TOPIC, next(count for count in range(2, 9) if metadata_partition(TOPIC_ID, 0, count)))
+        topic = MetadataTopic(node.metadata, cast(BrokerPeers, leader), node.clock, cast(Tasks, _LoopTasks()))
+        topic.follow({0})
+        await asyncio.sleep(5)
+        with pytest.raises(MetadataUnavailable):
+            await topic.publish(remote_segment(1, 0, 9).update_record(SegmentState.DELETE_STARTED, broker_id=LEADER, now_ms=0))
+        topic.close()
+
+    run_in_virtual_time(ManualClock(), scenario())
+
+    assert produced_to == [0]

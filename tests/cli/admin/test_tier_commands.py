@@ -13,8 +13,10 @@ from odradek.broker.tiering.stores.bucket_store import BucketStore
 from odradek.cli.problems import ExitCode
 from odradek.cli.tier.check import compare, still_missing
 from odradek.cli.tier.metadata import RemoteLogs
+from odradek.protocol.messages.delete_records import DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsResponse, DeleteRecordsTopic
 from odradek.storage.files.descriptors import DescriptorReserve
 from odradek.storage.files.filesystem import RealFileSystem
+from odradek.storage.tiered.metadata_codec import REMOTE_LOG_METADATA_TOPIC
 from odradek.storage.tiered.store import IndexType, SegmentFiles
 from tests.broker.tiering.test_node_with_store import TIERED, create_topic, now_ms, wait_until
 from tests.broker.tiering.test_stores import BATCHES, SEGMENT, Batches
@@ -36,6 +38,7 @@ def archive(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def node(archive: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeInProcess]:
     """With a topic of which so many segments are in the store, and a record that is not."""
     settings = {**TIERED, "odradek.remote.store.url": archive.as_uri(), "log.dirs": str(tmp_path_factory.mktemp("data"))}
+    settings |= {"log.retention.check.interval.ms": "100", "log.initial.task.delay.ms": "0"}
     with NodeInProcess(settings, RealFileSystem(DescriptorReserve())) as node:
         client = node.client()
         create_topic(client, "orders", {"remote.storage.enable": "true", "internal.segment.bytes": "300"})
@@ -127,3 +130,25 @@ def test_segment_that_came_after_the_listing_is_not_missing() -> None:
 
     assert [lost.segment.segment_id for lost in missing] == [SEGMENT.segment_id, gone.segment_id]
     assert still_missing(bucket, missing) == missing[1:]
+
+
+def test_check_keeps_objects_whose_metadata_was_lost(shell: Shell, node: NodeInProcess, archive: Path) -> None:
+    """This test comes last, because it damages the shared node's metadata."""
+    with closing(node.client()) as client:
+        create_topic(client, "lost", {"remote.storage.enable": "true", "internal.segment.bytes": "300", "local.retention.bytes": "1"})
+        for _ in range(3):
+            produce(client, "lost", 0, batch_of([bytes(150)], timestamp_ms=now_ms()))
+        wait_until(lambda: shell("tier", "status", "lost", "-o", "json").rows[0]["local_from"] == 2)
+        history = list(archive.glob("lost-*/0/*"))
+        count = int(TIERED["rlmm.config.remote.log.metadata.topic.num.partitions"])
+        everything = [DeleteRecordsPartition(partition_index=index, offset=-1) for index in range(count)]
+        request = DeleteRecordsRequest(topics=[DeleteRecordsTopic(name=REMOTE_LOG_METADATA_TOPIC, partitions=everything)], timeout_ms=5_000)
+        client.request(request, DeleteRecordsResponse, 2)
+        produce(client, "lost", 0, batch_of([bytes(150)], timestamp_ms=now_ms()))
+        wait_until(lambda: shell("tier", "status", "lost", "-o", "json").rows[0]["remote_segments"] == 1)
+
+    checked = shell("tier", "check", "--store", archive.as_uri(), "--remove", "--yes")
+
+    assert all(path.exists() for path in history)
+    assert checked.code == ExitCode.REFUSED
+    assert "10 objects may be the only copy" in checked.err

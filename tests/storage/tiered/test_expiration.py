@@ -17,6 +17,7 @@ def log_state(
     *,
     epochs: tuple[EpochStart, ...] = EPOCHS,
     log_start_offset: int = 0,
+    local_log_start_offset: int = 0,
     only_local_bytes: int = 0,
     retention_ms: int = -1,
     retention_bytes: int = -1,
@@ -26,6 +27,7 @@ def log_state(
         node_id=node_id,
         epochs=epochs,
         log_start_offset=log_start_offset,
+        local_log_start_offset=local_log_start_offset,
         log_end_offset=1_000,
         only_local_bytes=only_local_bytes,
         retention_ms=retention_ms,
@@ -83,10 +85,11 @@ def test_empty_segment_does_not_stop_size_retention() -> None:
     assert found(expire(remote, log_state(retention_bytes=20), NOW_MS)) == (None, [])
 
 
-def test_copy_that_was_cut_off_goes_at_once_if_it_was_this_nodes() -> None:
+def test_copy_that_was_cut_off_goes_once_this_node_has_repeated_it() -> None:
     """Another leader may still be at it; after hours it is not."""
     remote = RemoteLog()
     bring_to(remote, remote_segment(1, 0, 99))
+    bring_to(remote, remote_segment(2, 0, 99), SegmentState.COPY_FINISHED)
     other = log_state(node_id=NodeId(2))
 
     assert found(expire(remote, log_state(), NOW_MS)) == (None, [(0, Expiry.NOT_FINISHED)])

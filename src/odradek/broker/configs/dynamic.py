@@ -15,6 +15,7 @@ from collections.abc import Callable, Mapping
 from typing import TypeVar
 
 from odradek.base.errors import SettingError
+from odradek.base.identifiers import REMOTE_LOG_METADATA_TOPIC
 from odradek.base.quick_dataclass import dataclass
 from odradek.config.broker.contradictions import refuse_contradictions
 from odradek.config.broker.dynamic import DYNAMIC_SETTINGS, NOTHING, applicable, base_name, merged_settings
@@ -22,6 +23,7 @@ from odradek.config.resource_type import CLUSTER_DEFAULT, ResourceType
 from odradek.config.setting import Effect, Setting
 from odradek.config.settings import Settings
 from odradek.config.topic.log_configuration import LogConfiguration
+from odradek.config.topic.settings import FLUSH_MESSAGES
 from odradek.config.topic.table import TOPIC_SETTINGS, topic_log_configuration
 from odradek.metadata.delta import MetadataDelta
 from odradek.metadata.image import MetadataImage
@@ -110,6 +112,9 @@ class DynamicConfiguration:
     def log_configuration(self, topic: str, image: MetadataImage) -> LogConfiguration:
         """How the logs of `topic` behave here. A stored override that this node cannot take is logged and left out."""
         overrides = image.configs.of_topic(topic)
+        if topic == REMOTE_LOG_METADATA_TOPIC:
+            # Local retention deletes a segment once its copy is recorded here, so that record must survive a power loss.
+            overrides = {FLUSH_MESSAGES.name: "1", **overrides}
         try:
             return topic_log_configuration(overrides, self._current)
         except SettingError as error:

@@ -115,6 +115,7 @@ def _state_of(held: Log, parts: TieringParts) -> LogState:
         node_id=parts.node_id,
         epochs=held.leader_epochs.entries,
         log_start_offset=held.log_start_offset,
+        local_log_start_offset=held.local_log_start_offset,
         log_end_offset=held.log_end_offset,
         only_local_bytes=sum(only_local_sizes(held)),
         retention_ms=configuration.retention_ms if is_limited else NO_LIMIT,

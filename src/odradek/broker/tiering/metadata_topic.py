@@ -20,6 +20,7 @@ from odradek.broker.background import Tasks
 from odradek.broker.quorum.broker_peers import BrokerPeers
 from odradek.broker.quorum.metadata_publisher import MetadataPublisher
 from odradek.metadata.partition_registration import NO_LEADER
+from odradek.protocol.internal_records.storage import RemoteLogSegmentMetadataUpdateRecord
 from odradek.protocol.messages.fetch import FetchPartition, FetchRequest, FetchResponse, FetchTopic, PartitionData
 from odradek.protocol.messages.list_offsets import ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic
 from odradek.protocol.messages.produce import PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData
@@ -147,7 +148,7 @@ class MetadataTopic:
         topic = self.topic
         if topic is None:
             raise MetadataUnavailable(f"the topic {REMOTE_LOG_METADATA_TOPIC} is not there yet")
-        index = metadata_partition(*identity_of(record), len(topic.partitions))
+        index = self._partition_for(record, len(topic.partitions))
         batch = encode_batch([Record(0, self._clock.now_ms(), None, encode_remote_record(record))])
         offset = await self._produce(topic, index, batch)
         try:
@@ -156,6 +157,16 @@ class MetadataTopic:
                     await reading.has_advanced.wait()
         except TimeoutError:
             raise MetadataUnavailable(f"{REMOTE_LOG_METADATA_TOPIC}-{index} has not been read up to offset {offset}") from None
+
+    def _partition_for(self, record: RemoteLogRecord, count: int) -> int:
+        """An update goes to the partition that lists its segment. That is not the usual one if partitions were added since the copy."""
+        identity = identity_of(record)
+        if isinstance(record, RemoteLogSegmentMetadataUpdateRecord):
+            for index, reading in self._readings.items():
+                remote = reading.logs.get(identity)
+                if remote is not None and remote.has_segment(record.remote_log_segment_id.id):
+                    return index
+        return metadata_partition(*identity, count)
 
     async def _produce(self, topic: TopicImage, index: int, batch: bytes) -> int:
         name = f"{REMOTE_LOG_METADATA_TOPIC}-{index}"

@@ -2,7 +2,7 @@
 
 The store is listed first and the cluster asked afterwards: of every object that an upload has left by then the cluster knows. What came to
 the store in between, or what a list shows late, is asked for by name before it counts as missing. Only objects of topics that this cluster
-has written down are ever removed; what else is in the bucket may be another cluster's.
+has written down are ever removed; what else is in the bucket may be another cluster's. See `orphans` for which of them are safe.
 """
 
 from __future__ import annotations
@@ -25,6 +25,7 @@ from odradek.cli.output.recovery_line import bytes_text
 from odradek.cli.output.table import JSON, Row, lines_of
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.cli.tier.metadata import RemoteLogs, read_remote_logs
+from odradek.cli.tier.orphans import split_orphans
 from odradek.client.admin.admin_client import AdminClient
 from odradek.config.broker.own_settings import OWN_SETTINGS, REMOTE_STORE_URL
 from odradek.config.broker.remote_settings import REMOTE_LOG_STORAGE_SYSTEM_ENABLE
@@ -53,6 +54,8 @@ class Findings(NamedTuple):
     missing: Sequence[Lost]
     orphans: Sequence[StoredObject]
     foreign: Sequence[StoredObject]
+    # Unknown objects that are not safe to remove.
+    unlisted: Sequence[StoredObject] = ()
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -73,8 +76,10 @@ def run(options: argparse.Namespace) -> int:
     async def check(admin: AdminClient) -> int:
         try:
             objects = list(store.bucket.objects())
-            found = compare(objects, await read_remote_logs(admin, options.timeout / 1_000))
-            found = found._replace(missing=still_missing(store.bucket, found.missing))
+            remote = await read_remote_logs(admin, options.timeout / 1_000)
+            found = compare(objects, remote)
+            orphans, unlisted = await split_orphans(admin, remote, found.orphans, options.timeout / 1_000)
+            found = found._replace(missing=still_missing(store.bucket, found.missing), orphans=orphans, unlisted=unlisted)
             return _report(options, store, found, len(objects)).show()
         except StoreError as error:
             raise CommandFailed(str(error)) from error
@@ -129,6 +134,7 @@ def _report(options: argparse.Namespace, store: BucketStore, found: Findings, ob
         for name in lost.names
     ]
     rows += [{"problem": "orphan", "object": orphan.name, "size": orphan.size} for orphan in found.orphans]
+    rows += [{"problem": "unlisted", "object": one.name, "size": one.size} for one in found.unlisted]
     report = Report(lines_of(options.output, _COLUMNS, rows) if rows or options.output == JSON else [])
     if not rows:
         report.notes.append(f"the store has all that the cluster knows of, and nothing else: {objects_count} objects")
@@ -137,6 +143,10 @@ def _report(options: argparse.Namespace, store: BucketStore, found: Findings, ob
     if found.missing:
         what = f"the store lacks {len(found.missing)} segments that the cluster believes to be there: their records cannot be read"
         report.failures.append(CommandFailed(what, code=ExitCode.REFUSED))
+    if found.unlisted:
+        what = f"{len(found.unlisted)} objects may be the only copy of their records and are kept: the remote log metadata is incomplete"
+        advice = "restore __remote_log_metadata, or give the records up with DeleteRecords; remove the objects of a deleted topic by hand"
+        report.failures.append(CommandFailed(what, help_line=advice, code=ExitCode.REFUSED))
     if found.orphans and options.remove:
         size = bytes_text(sum(orphan.size for orphan in found.orphans))
         if not is_wanted(options, f"remove {len(found.orphans)} objects of {size}?"):

@@ -11,17 +11,19 @@ from odradek.cli.problems import CommandFailed
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.consumer.core.reading_plan import OffsetRange, ReadingPlan
 from odradek.client.consumer.partition_reader import PartitionReader
+from odradek.protocol.internal_records.storage import RemoteLogSegmentMetadataUpdateRecord
 from odradek.records.batch import decode_records, iterate_batches
 from odradek.storage.tiered.metadata_codec import REMOTE_LOG_METADATA_TOPIC, decode_remote_record, identity_of
 from odradek.storage.tiered.remote_log import RemoteLog
-from odradek.storage.tiered.remote_segment import RemoteSegment
+from odradek.storage.tiered.remote_segment import RemoteSegment, SegmentState
 
 
 @dataclass(slots=True)
 class RemoteLogs:
-    """The remote log of each partition that ever had one, by topic id and index."""
+    """The remote log of each partition that ever had one, by topic id and index, and the ids of the segments whose deletion is recorded."""
 
     logs: dict[tuple[Uuid, int], RemoteLog] = field(default_factory=dict)
+    deleted_ids: set[Uuid] = field(default_factory=set)
 
     def segments(self) -> dict[Uuid, RemoteSegment]:
         """All segments that are not deleted for good."""
@@ -66,6 +68,8 @@ def _replay(found: RemoteLogs, value: bytes) -> None:
     try:
         decoded = decode_remote_record(value)
         found.logs.setdefault(identity_of(decoded), RemoteLog()).replay(decoded)
+        if isinstance(decoded, RemoteLogSegmentMetadataUpdateRecord) and decoded.remote_log_segment_state == SegmentState.DELETE_FINISHED:
+            found.deleted_ids.add(decoded.remote_log_segment_id.id)
     except (CorruptRecords, ValueError):
         # Of a later release, or none of ours; brokers leave it out, too.
         return

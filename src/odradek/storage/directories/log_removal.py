@@ -15,6 +15,7 @@ from odradek.storage.files.filesystem import TEMPORARY_SUFFIX, FileSystem
 from odradek.storage.files.names import (
     DELETE_DIRECTORY_SUFFIX,
     LEADER_EPOCH_CHECKPOINT,
+    PARTIAL_EPOCHS_MARKER,
     PARTITION_METADATA,
     offset_of,
     parse_log_directory_name,
@@ -22,7 +23,7 @@ from odradek.storage.files.names import (
 
 # As `leaving_directory_name` makes them, and Kafka: what is left of the topic's name, the partition, 32 hexadecimal digits.
 _DELETED_NAME = re.compile(rf"(.+)\.[0-9a-f]{{32}}{DELETE_DIRECTORY_SUFFIX}", re.ASCII | re.DOTALL)
-_NAMED_FILES = frozenset({LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA})
+_NAMED_FILES = frozenset({LEADER_EPOCH_CHECKPOINT, PARTIAL_EPOCHS_MARKER, PARTITION_METADATA})
 
 
 def deleted_topic_in(name: str) -> str | None:
@@ -33,7 +34,7 @@ def deleted_topic_in(name: str) -> str | None:
 
 
 def is_file_of_log(name: str) -> bool:
-    """Whether a log gives such names to its files: an offset of twenty digits comes first in all but two."""
+    """Whether a log gives such names to its files: an offset of twenty digits comes first in all but three."""
     return offset_of(name) is not None or name.removesuffix(TEMPORARY_SUFFIX) in _NAMED_FILES
 
 

@@ -19,6 +19,8 @@ SWAP_SUFFIX = ".swap"
 REPAIR_SUFFIX = ".repair" + DELETED_SUFFIX
 
 LEADER_EPOCH_CHECKPOINT = "leader-epoch-checkpoint"
+# An empty file that Apache Kafka does not have, and ignores (`log.leader_epochs`).
+PARTIAL_EPOCHS_MARKER = LEADER_EPOCH_CHECKPOINT + ".partial"
 PARTITION_METADATA = "partition.metadata"
 
 DELETE_DIRECTORY_SUFFIX = "-delete"

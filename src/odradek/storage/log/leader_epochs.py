@@ -6,6 +6,9 @@ it. Every change replaces the file.
 For a local log the replacement is not synced until the next flush, before the recovery point moves, because recovery can rebuild lost
 entries from the batches. A tiered log no longer has its old batches on disk, so its file is synced before it replaces the previous one.
 
+If a tiered log loses the file all the same, the rebuilt one lacks the epochs of the remote segments. It `is_partial` until they are
+restored, and a marker file preserves that across restarts, so that its first entry is not mistaken for the log start.
+
 mypyc compiles this module; it also runs uncompiled.
 """
 
@@ -19,7 +22,7 @@ from odradek.base.identifiers import NO_LEADER_EPOCH, NO_OFFSET
 from odradek.storage.errors import CorruptCheckpoint
 from odradek.storage.files.checkpoint_file import EpochStart, read_epoch_checkpoint, write_epoch_checkpoint
 from odradek.storage.files.filesystem import FileSystem
-from odradek.storage.files.names import LEADER_EPOCH_CHECKPOINT
+from odradek.storage.files.names import LEADER_EPOCH_CHECKPOINT, PARTIAL_EPOCHS_MARKER
 
 # What no leader epoch is: with this as its last epoch, an appender takes the next batch for the first of an epoch, and writes.
 NOTHING_WRITTEN: Final = -2
@@ -29,10 +32,22 @@ NOTHING_WRITTEN: Final = -2
 class LeaderEpochs:
     """The leader epochs of one log, in order."""
 
-    __slots__ = ("_directory", "_entries", "_filesystem", "_written", "durable_version", "syncs_every_write", "version")
+    __slots__ = (
+        "_directory",
+        "_entries",
+        "_filesystem",
+        "_has_marker",
+        "_written",
+        "durable_version",
+        "is_partial",
+        "syncs_every_write",
+        "version",
+    )
 
-    def __init__(self, filesystem: FileSystem, directory: str, known: Sequence[EpochStart] | None = None) -> None:
-        """`known` is what the file says, if somebody knows that: nothing where there is no file."""
+    def __init__(
+        self, filesystem: FileSystem, directory: str, known: Sequence[EpochStart] | None = None, *, has_marker: bool = False
+    ) -> None:
+        """`known` is the file's content if the caller has it, and empty if there is no file. `has_marker` is whether the marker exists."""
         self._filesystem = filesystem
         self._directory = directory
         self._entries: tuple[EpochStart, ...] = tuple(known or ())
@@ -41,6 +56,8 @@ class LeaderEpochs:
         # How often the file was replaced, and which of these is on the disk for good.
         self.version = self.durable_version = 0
         self.syncs_every_write = False
+        self._has_marker = has_marker
+        self.is_partial = has_marker
         if known is None:
             self._load()
 
@@ -79,11 +96,21 @@ class LeaderEpochs:
     def write_changes(self) -> None:
         """Replace the file if it does not say what is known here."""
         if not self._is_written():
+            if self.is_partial and not self._has_marker:
+                self._filesystem.replace(f"{self._directory}/{PARTIAL_EPOCHS_MARKER}", b"", sync=True)
+                self._has_marker = True
             write_epoch_checkpoint(self._filesystem, self._path(), self._entries, sync=self.syncs_every_write)
             self._written = self._entries
             self.version += 1
             if self.syncs_every_write:
                 self.durable_version = self.version
+        if self._has_marker and not self.is_partial:
+            self._filesystem.unlink(f"{self._directory}/{PARTIAL_EPOCHS_MARKER}")
+            self._has_marker = False
+
+    def starts_after(self, offset: int) -> bool:
+        """Whether no epoch is known for `offset`."""
+        return not self._entries or self._entries[0].start_offset > offset
 
     def end_offset_for(self, epoch: int, log_end_offset: int) -> tuple[int, int]:
         """The greatest epoch not above `epoch` and the offset behind its last record: (-1, -1) if that is unknown."""

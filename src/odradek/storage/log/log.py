@@ -336,6 +336,7 @@ class Log(ReadableLog):
         """
         if earlier:
             self.leader_epochs.fill_in(earlier)
+        self.leader_epochs.is_partial &= self.leader_epochs.starts_after(self.log_start_offset)
         self._writer.write_epochs()
 
     def roll(self) -> Segment:

@@ -124,6 +124,8 @@ class LogTruncation:
             if entry.start_offset < offset:
                 self._leader_epochs.assign(entry.epoch, entry.start_offset)
         self._leader_epochs.truncate_from_start(log_start_offset)
+        # The leader that copied the segment may have lost its older epochs.
+        self._leader_epochs.is_partial = log_start_offset < offset and self._leader_epochs.starts_after(log_start_offset)
         self._leader_epochs.write_changes()
         self._tail.leader_epoch = self._leader_epochs.written_epoch
         self._producers.start_with(producers, offset)

@@ -21,6 +21,7 @@ from odradek.storage.files.names import (
     LEADER_EPOCH_CHECKPOINT,
     LOG_SUFFIX,
     OFFSET_INDEX_SUFFIX,
+    PARTIAL_EPOCHS_MARKER,
     PRODUCER_SNAPSHOT_SUFFIX,
     TIME_INDEX_SUFFIX,
     TRANSACTION_INDEX_SUFFIX,
@@ -145,7 +146,12 @@ class _Loading:
                 self._add_segment(base_offset, known)
         snapshots = [offset for name in names if name.endswith(PRODUCER_SNAPSHOT_SUFFIX) and (offset := offset_of(name)) is not None]
         self._had_snapshots = bool(snapshots)
-        self._epochs = LeaderEpochs(location.filesystem, location.directory, None if LEADER_EPOCH_CHECKPOINT in known else ())
+        self._epochs = LeaderEpochs(
+            location.filesystem,
+            location.directory,
+            None if LEADER_EPOCH_CHECKPOINT in known else (),
+            has_marker=PARTIAL_EPOCHS_MARKER in known,
+        )
         self._epochs.syncs_every_write = configuration.remote_storage_enable
         # If the checkpoint is empty, scans add the epochs of single segments, which must not be mistaken for the whole history.
         self._loaded_epochs = frozenset(self._epochs.entries)
@@ -190,6 +196,9 @@ class _Loading:
                 self._cut_at_following(segment)
         unflushed = self._segments.between(recovery_point, 1 << 62) if len(self._segments) else []
         scanned_to = unflushed[0].base_offset if unflushed else 0
+        if unflushed:
+            # A power loss can bring back the checkpoint from before a truncation, so the scan decides the epochs of unflushed batches.
+            self._epochs.truncate_from_end(max(recovery_point, scanned_to))
         for index, segment in enumerate(unflushed):
             if segment.base_offset > scanned_to:
                 self._pass_over(scanned_to, segment.base_offset)
@@ -222,6 +231,8 @@ class _Loading:
         if not self._configuration.remote_storage_enable:
             # A tiered log starts where the checkpoint has it, until it is compared with the remote store (`tiered.reconciliation`).
             log_start_offset = max(log_start_offset, segments.first.base_offset)
+        if not self._loaded_epochs and log_start_offset < segments.first.base_offset:
+            self._epochs.is_partial = True
         self._fill_in_epochs(log_start_offset, log_end_offset)
         if not self._loaded_epochs.issuperset(self._epochs.entries):
             # The checkpoint is written only now that it is complete: the next start trusts any checkpoint that has entries.

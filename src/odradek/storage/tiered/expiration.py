@@ -3,9 +3,9 @@
 `retention.ms` and `retention.bytes` apply to the whole log, local and remote. They are enforced from the oldest segment on, and the first
 segment of the log's lineage that stays keeps all later ones. The log start moves first, so that the next leader finishes the deletion.
 
-Besides retention and the log start, only segments that hold nothing unique are deleted: unfinished copies, unfinished deletions and
-duplicates. Unlike Apache Kafka, a segment is not deleted because the log lacks its leader epochs, since the epochs may have been lost. A
-segment that an unclean election discarded stays until the log start passes it.
+Besides retention and the log start, only unfinished deletions and segments that hold nothing unique are deleted: duplicates, and unfinished
+copies whose records are stored elsewhere. Unlike Apache Kafka, a segment is not deleted because the log lacks its leader epochs, since the
+epochs may have been lost. A segment that an unclean election discarded stays until the log start passes it.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from enum import Enum
 
 from odradek.base.identifiers import NodeId, Uuid
 from odradek.storage.files.checkpoint_file import EpochStart
-from odradek.storage.tiered.lineage import is_of_lineage, with_records
+from odradek.storage.tiered.lineage import copied_offset, is_of_lineage, with_records
 from odradek.storage.tiered.remote_log import RemoteLog
 from odradek.storage.tiered.remote_segment import RemoteSegment, SegmentState
 
@@ -42,6 +42,7 @@ class LogState:
     node_id: NodeId
     epochs: Sequence[EpochStart]
     log_start_offset: int
+    local_log_start_offset: int
     log_end_offset: int
     only_local_bytes: int
     retention_ms: int
@@ -78,13 +79,28 @@ def _leftover(remote: RemoteLog, segment: RemoteSegment, log: LogState, epochs: 
     if segment.state is SegmentState.DELETE_STARTED:
         return Expiry.NOT_DELETED
     if segment.state is SegmentState.COPY_STARTED:
-        is_own = segment.broker_id == log.node_id
-        return Expiry.NOT_FINISHED if is_own or now_ms - segment.event_timestamp_ms > ABANDONED_COPY_MS else None
+        return Expiry.NOT_FINISHED if _is_superseded(remote, segment, log, epochs, now_ms) else None
     if not epochs:
         return None
     if segment.end_offset < log.log_start_offset and all(epoch <= epochs[0].epoch for epoch in segment.leader_epochs):
         return Expiry.LOG_START
     return Expiry.COVERED if _is_covered(remote, segment, epochs, log.log_end_offset) else None
+
+
+def _is_superseded(remote: RemoteLog, segment: RemoteSegment, log: LogState, epochs: Sequence[EpochStart], now_ms: int) -> bool:
+    """Whether an unfinished copy has been given up, and the log needs none of its records.
+
+    The copy may be complete and the only one left, because the record of its completion can be lost after local retention relied on it.
+    After a timeout that record can also still arrive, so the local segment counts as another copy only once that is too long ago.
+    """
+    if now_ms - segment.event_timestamp_ms > ABANDONED_COPY_MS:
+        last_offset = min(segment.end_offset, log.local_log_start_offset - 1)
+    elif segment.broker_id == log.node_id:
+        last_offset = segment.end_offset
+    else:
+        return False
+    first_offset = max(segment.start_offset, log.log_start_offset)
+    return last_offset < first_offset or copied_offset(remote, epochs, first_offset, last_offset + 1) >= last_offset
 
 
 def _is_covered(remote: RemoteLog, segment: RemoteSegment, epochs: Sequence[EpochStart], log_end_offset: int) -> bool:

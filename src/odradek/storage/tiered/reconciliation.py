@@ -2,7 +2,7 @@
 
 Remote segments below the log start get deleted, so the log start advances only over offsets whose removal is on record. There are two
 such records: a segment's deletion in `__remote_log_metadata`, and the start of the first entry in `leader-epoch-checkpoint`. The second
-counts only after `lost_epochs` has been applied, since a checkpoint that was rebuilt from local batches starts too late.
+does not count if the checkpoint `is_partial`, since one that was rebuilt from local batches starts too late.
 
 Offsets that are merely not found never move the log start. Apache Kafka's `RemoteLogManager.findLogStartOffset` does move it.
 """
@@ -25,31 +25,40 @@ class LogStart(NamedTuple):
 
 
 def lost_epochs(remote: RemoteLog, epochs: LeaderEpochs, log_start_offset: int, local_log_start_offset: int) -> list[EpochStart]:
-    """The epochs of the remote segments that lead up to the log's first known epoch without a gap, oldest first.
-
-    If an unclean election left two segments for an offset, the later epoch wins, as it did in the log.
-    """
+    """The epochs of the remote segments that lead up to the log's first known epoch without a gap, oldest first."""
     offset = _first_offset_with_epoch(epochs, local_log_start_offset)
-    if offset <= log_start_offset:
-        return []
     earliest = epochs.earliest
-    found: list[EpochStart] = []
-    for epoch in reversed(remote.leader_epochs()):
-        if earliest is not None and epoch > earliest.epoch:
-            continue
-        end_offset = offset
-        while offset > log_start_offset and (segment := remote.segment_at(epoch, offset - 1)) is not None:
-            offset = max(segment.leader_epochs[epoch], log_start_offset)
-        if offset < end_offset:
-            found.append(EpochStart(epoch, offset))
-    return found[::-1]
+    epoch = None if earliest is None else earliest.epoch
+    start_by_epoch: dict[int, int] = {}
+    while offset > log_start_offset:
+        epoch = _epoch_before(remote, offset, epoch)
+        segment = None if epoch is None else remote.segment_at(epoch, offset - 1)
+        if epoch is None or segment is None:
+            break
+        offset = start_by_epoch[epoch] = max(segment.leader_epochs[epoch], log_start_offset)
+    return sorted(EpochStart(*entry) for entry in start_by_epoch.items())
+
+
+def _epoch_before(remote: RemoteLog, offset: int, epoch: int | None) -> int | None:
+    """The epoch of the record before `offset`, given the `epoch` at `offset` if that is known.
+
+    After unclean elections the store has that offset in several epochs. A segment that spans both offsets settles the question. Otherwise
+    an epoch that ends exactly there is preferred, and then the latest.
+    """
+    if epoch is not None and remote.segment_at(epoch, offset - 1) is not None:
+        return epoch
+    spanning = None if epoch is None else remote.segment_at(epoch, offset)
+    if spanning is not None and spanning.start_offset < offset:
+        return max((earlier for earlier, start in spanning.leader_epochs.items() if start < offset), default=None)
+    candidates = [it for it in remote.leader_epochs() if (epoch is None or it < epoch) and remote.segment_at(it, offset - 1) is not None]
+    return max(candidates, key=lambda it: (epoch is not None and remote.segment_at(it, offset) is None, it), default=None)
 
 
 def find_log_start(remote: RemoteLog, epochs: LeaderEpochs, log_start_offset: int, local_log_start_offset: int) -> LogStart:
     """Where the log starts. That is past `log_start_offset` if a leader deleted records and crashed before its next checkpoint."""
     if lost_epochs(remote, epochs, log_start_offset, local_log_start_offset):
         return LogStart(log_start_offset, log_start_offset)
-    offset = max(log_start_offset, _first_offset_with_epoch(epochs, local_log_start_offset))
+    offset = log_start_offset if epochs.is_partial else max(log_start_offset, _first_offset_with_epoch(epochs, local_log_start_offset))
     readable = first_offset_kept(remote, epochs, offset, local_log_start_offset)
     return LogStart(min(readable, remote.skip_deleted(offset)), readable)
 

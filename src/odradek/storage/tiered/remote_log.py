@@ -36,6 +36,10 @@ class RemoteLog:
         # The offsets of copied segments whose deletion is recorded, as sorted, disjoint (start, exclusive end) ranges.
         self._deleted: list[tuple[int, int]] = []
 
+    def has_segment(self, segment_id: Uuid) -> bool:
+        """Whether the segment is known, in any state before its deletion is finished."""
+        return segment_id in self._segments
+
     def segment_at(self, leader_epoch: int, offset: int) -> RemoteSegment | None:
         """The segment that can be read and holds `offset` as it was written in `leader_epoch`."""
         epoch = self._epochs.get(leader_epoch)
@@ -164,23 +168,22 @@ class _EpochSegments:
         return [*(extent.segment_id for extent in self._extents), *self._aside]
 
     def refer(self, segment_id: Uuid, start_offset: int, end_offset: int) -> None:
-        """Readers find the segment from now on.
+        """Let readers find the segment from now on.
 
-        A new leader may copy again, in other pieces, what the last one had copied in part. A copy that begins before others and ends
-        behind all of them takes their place.
+        A new leader may copy the same records with other segment boundaries, and the old leader may finish its copy later. An extent that
+        lies within another is set aside, because `floor` would return it for the offsets after its end. (In Apache Kafka it hides them.)
         """
         self._remove(segment_id)
         extents = self._extents
         while extents and extents[-1].start_offset >= start_offset and (self.highest_offset or 0) <= end_offset:
             self._aside[extents.pop().segment_id] = None
-        index = bisect_left(extents, start_offset, key=_start_of)
-        if index < len(extents) and extents[index].start_offset == start_offset:
-            # In Kafka the later copy wins, even if it is the shorter one: readers then miss what only the longer one has, and nobody
-            # ever deletes that. Here the longer one wins, and the other is kept aside.
-            longer, shorter = sorted((extents[index], _Extent(start_offset, end_offset, segment_id)), key=_end_of, reverse=True)
-            extents[index] = longer
-            self._aside[shorter.segment_id] = None
+        index = bisect_right(extents, start_offset, key=_start_of)
+        if index and extents[index - 1].end_offset >= end_offset:
+            self._aside[segment_id] = None
         else:
+            index = bisect_left(extents, start_offset, key=_start_of)
+            while index < len(extents) and extents[index].end_offset <= end_offset:
+                self._aside[extents.pop(index).segment_id] = None
             extents.insert(index, _Extent(start_offset, end_offset, segment_id))
         self.highest_offset = end_offset if self.highest_offset is None else max(self.highest_offset, end_offset)
 
@@ -201,7 +204,3 @@ class _EpochSegments:
 
 def _start_of(place: RemoteSegment | _Extent) -> int:
     return place.start_offset
-
-
-def _end_of(extent: _Extent) -> int:
-    return extent.end_offset

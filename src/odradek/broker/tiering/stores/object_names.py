@@ -28,9 +28,10 @@ def object_name(segment: RemoteSegment, suffix: str) -> str:
 
 
 class Owner(NamedTuple):
-    """To which topic and segment an object belongs."""
+    """To which partition and segment an object belongs."""
 
     topic_id: Uuid
+    partition: int
     segment_id: Uuid
 
 
@@ -47,6 +48,6 @@ def owner_of(name: str) -> Owner | None:
     ):
         return None
     try:
-        return Owner(uuid_from_text(topic[-UUID_LENGTH:]), uuid_from_text(stem[OFFSET_DIGITS + 1 :]))
+        return Owner(uuid_from_text(topic[-UUID_LENGTH:]), int(partition), uuid_from_text(stem[OFFSET_DIGITS + 1 :]))
     except ValueError:
         return None
