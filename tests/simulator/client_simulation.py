@@ -45,7 +45,7 @@ def simulate_client(seed: int, plan: ClusterPlan | None = None, *, lines_max: in
 
 
 def simulate_application(seed: int, plan: ClusterPlan | None = None, *, lines_max: int | None = LINES_KEPT_DEFAULT) -> Outcome:
-    """Like `simulate_client`, but the group's members are applications that misbehave, with the asyncio or the blocking consumer."""
+    """Like `simulate_client`, but with blocking producers, and with group members (asyncio or blocking) that misbehave."""
     return _Run(seed, plan or ClusterPlan(), lines_max, is_unruly=True).outcome()
 
 
@@ -55,6 +55,7 @@ class ProgramsAtWork(CoordinatedWork):
     def __init__(self, scene: ClusterScene, *, is_unruly: bool = False) -> None:
         super().__init__(scene, replicas_count=REPLICAS_COUNT)
         self._cluster = scene
+        self._is_blocking = is_unruly
         # One of the two groups as a rule, which costs half as much.
         self._groups = scene.rng_for("groups").choice(((COPIERS,), (COPIERS,), (WATCHERS,), (WATCHERS,), (COPIERS, WATCHERS)))
         if is_unruly:
@@ -68,12 +69,12 @@ class ProgramsAtWork(CoordinatedWork):
         scene, rng = self._cluster, self._scene.rng_for("people")
         kinds = ((GroupProtocol.CLASSIC,), (GroupProtocol.CONSUMER,), tuple(GroupProtocol))
         people: dict[str, Callable[[], Coroutine[object, object, None]]] = {"administrator": self._administer}
-        people["writer-1"] = PlainWriter(scene, "writer-1", BOTH).run
+        people["writer-1"] = PlainWriter(scene, "writer-1", BOTH, is_blocking=self._is_blocking).run
         isolation = rng.choice(list(Isolation))
         people["reader-1"] = AssignedReader(scene, "reader-1", isolation).run
         # Two of one name fence each other.
         names = rng.choice(((), ("seller-1",), ("seller-1", "seller-2")))
-        people |= {name: TransactionWriter(scene, name, "seller", BOTH).run for name in names}
+        people |= {name: TransactionWriter(scene, name, "seller", BOTH, is_blocking=self._is_blocking).run for name in names}
         if COPIERS in self._groups:
             protocols = rng.choice(kinds)
             for name in ("copier-1", "copier-2"):

@@ -182,3 +182,39 @@ def test_blocking_admin_has_the_methods_and_parts_of_the_asyncio_one(broker):
         assert "list_groups" in dir(admin)
     with pytest.raises(Misuse, match="closed"):
         admin.list_groups()
+
+
+@pytest.mark.parametrize("timestamp_ms", [-(1 << 64), 1 << 63])
+def test_invalid_timestamp_is_rejected_without_harming_other_records(broker, orders, timestamp_ms):
+    with Producer(broker.bootstrap) as producer:
+        with pytest.raises(Misuse, match="timestamp"):
+            producer.send(orders.name, "invalid", timestamp_ms=timestamp_ms)
+        with pytest.raises(Misuse, match="timestamp"):
+            producer.send_many(orders.name, ["invalid"], timestamps_ms=[timestamp_ms])
+        producer.send(orders.name, "valid")
+
+    assert values(orders) == [b"valid"]
+
+
+def test_serializer_may_return_text_or_a_reused_buffer(broker, orders):
+    buffer = bytearray(b"a" * 600)
+    with Producer(broker.bootstrap, {"linger.ms": 60_000}, value_serializer=lambda topic, value: value) as producer:
+        producer.send(orders.name, buffer)
+        buffer[:] = b"b" * 600
+        producer.send(orders.name, "c" * 600)
+
+    assert values(orders) == [b"a" * 600, b"c" * 600]
+
+
+def test_interceptor_does_not_hide_a_failure_from_the_log(broker, orders, caplog):
+    class Counting:
+        def on_send(self, topic, key, value):
+            return key, value
+
+        def on_acknowledgement(self, metadata, error):
+            pass
+
+    with Producer(broker.bootstrap, interceptors=[Counting()]) as producer:
+        producer.send(orders.name, "lost", partition=-1)
+
+    assert "records were not delivered: 1" in caplog.text

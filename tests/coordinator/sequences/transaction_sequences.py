@@ -89,10 +89,10 @@ def old_protocol_commit() -> Diagram:
     producer = drawing.init("producer")
     drawing.announce("producer", producer)
     drawing.produce("producer", producer, "a b")
-    drawing.diagram.note("readers of committed records wait before a")
+    drawing.diagram.note("read_committed consumers wait before record a")
     drawing.end("producer", producer, is_commit=True)
     drawing.write_marker()
-    drawing.diagram.note("readers of committed records see a b")
+    drawing.diagram.note("read_committed consumers see a and b")
     return drawing.diagram
 
 
@@ -102,7 +102,7 @@ def new_protocol_commit() -> Diagram:
     drawing.produce("producer", producer, "a b")
     following = drawing.end("producer", producer, is_commit=True)
     drawing.write_marker()
-    drawing.diagram.note("what the last transaction sent and was late is not taken for the next one's")
+    drawing.diagram.note("a late record of the previous transaction cannot join the next one")
     drawing.produce("producer", producer, "late")
     drawing.produce("producer", following, "c")
     return drawing.diagram
@@ -114,7 +114,7 @@ def new_protocol_abort() -> Diagram:
     drawing.produce("producer", producer, "a b")
     drawing.end("producer", producer, is_commit=False)
     drawing.write_marker()
-    drawing.diagram.note("a and b stay in the log, and readers of committed records leave them out")
+    drawing.diagram.note("a and b stay in the log, and read_committed consumers skip them")
     return drawing.diagram
 
 
@@ -122,12 +122,12 @@ def fence() -> Diagram:
     drawing = TransactionDrawing("elder", COORDINATOR, "younger", PARTITION, client_version=0, column_width=46)
     elder = drawing.init("elder")
     drawing.announce("elder", elder)
-    drawing.diagram.note("elder hangs; whoever watches it starts another process with the same transactional.id")
+    drawing.diagram.note("elder hangs, and its supervisor starts another process with the same transactional.id")
     drawing.init("younger")
     drawing.write_marker()
     younger = drawing.init("younger")
     drawing.announce("younger", younger)
-    drawing.diagram.note("elder goes on where it was")
+    drawing.diagram.note("elder resumes")
     drawing.announce("elder", elder)
     drawing.end("elder", elder, is_commit=True)
     return drawing.diagram
@@ -138,7 +138,7 @@ def timeout() -> Diagram:
     producer = drawing.init("producer")
     drawing.announce("producer", producer)
     drawing.produce("producer", producer, "a b")
-    drawing.wait(_TIMEOUT_MS + 2 * _SWEEP_MS, "nothing is heard of the producer for transaction.timeout.ms")
+    drawing.wait(_TIMEOUT_MS + 2 * _SWEEP_MS, "the producer sends nothing for transaction.timeout.ms")
     drawing.write_marker()
     drawing.end("producer", producer, is_commit=True)
     return drawing.diagram

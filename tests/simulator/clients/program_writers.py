@@ -4,14 +4,17 @@ In the history, a plain record is a transaction whose outcome is known when its 
 log, at any position, but at most once.
 
 The programs misbehave at random. They cancel sends, flushes and commits, leave the producer's block by an exception, send records that
-cannot be delivered inside transactions, and send during a commit.
+cannot be delivered inside transactions, and send during a commit. With `is_blocking` they use the blocking producer, and
+a cancellation becomes Ctrl-C.
 """
 
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
+from typing import Any
 
 from odradek.base.errors import Misuse
 from odradek.client.errors import ClientError, Fenced
@@ -26,6 +29,7 @@ from tests.simulator.checkers.transaction_operations import (
     Sent,
     TransactionBegan,
 )
+from tests.simulator.clients.lockstep_producer import LockstepProducer
 from tests.simulator.clients.programs import Machine
 from tests.simulator.cluster_scene import ClusterScene
 from tests.simulator.record_scene import back_off
@@ -40,7 +44,8 @@ PATIENCES_S = (0, 0.001, 0.003, 0.01, 0.05, 0.3)
 class PlainWriter:
     """Writes to any partition of `topics` without waiting, and awaits everything now and then."""
 
-    def __init__(self, scene: ClusterScene, name: str, topics: tuple[str, ...]) -> None:
+    def __init__(self, scene: ClusterScene, name: str, topics: tuple[str, ...], *, is_blocking: bool = False) -> None:
+        self._kind: Callable[..., Any] = LockstepProducer if is_blocking else Producer
         self._scene = scene
         self._name = name
         self._topics = topics
@@ -63,7 +68,7 @@ class PlainWriter:
 
     async def _live(self) -> None:
         with suppress(_ChangedItsMind):
-            async with self._machine.producer() as producer:
+            async with self._machine.producer(kind=self._kind) as producer:
                 await self._write(producer)
                 if self._mischief.random() < 0.5:
                     self._scene.count("producers left by an exception")
@@ -120,7 +125,10 @@ class PlainWriter:
 class TransactionWriter:
     """Sessions of a transactional id one after the other; two writers may have one name, and one of them is a zombie then."""
 
-    def __init__(self, scene: ClusterScene, name: str, transactional_id: str, topics: tuple[str, ...]) -> None:
+    def __init__(
+        self, scene: ClusterScene, name: str, transactional_id: str, topics: tuple[str, ...], *, is_blocking: bool = False
+    ) -> None:
+        self._kind: Callable[..., Any] = LockstepProducer if is_blocking else Producer
         self._scene = scene
         self._name = name
         self._transactional_id = transactional_id
@@ -148,7 +156,7 @@ class TransactionWriter:
         scene, rng, history = self._scene, self._machine.rng, self._scene.transactions
         settings = {"transactional.id": self._transactional_id, "transaction.timeout.ms": rng.choice(TRANSACTION_TIMEOUTS_MS)}
         asked_at = history.moment()
-        async with self._machine.producer(settings) as producer:
+        async with self._machine.producer(settings, self._kind) as producer:
             history.add(ProducerBegan(asked_at=asked_at, at=history.moment(), transactional_id=self._transactional_id, session=session))
             for number in range(rng.randint(1, SESSION_TRANSACTIONS_MAX)):
                 try:
@@ -218,7 +226,10 @@ class TransactionWriter:
             await asyncio.sleep(rng.choice((0, 0, 0, 0.05, 0.4)))
 
 
-async def _is_send_accepted(producer: Producer, topic: str) -> bool:
+async def _is_send_accepted(producer: Producer | LockstepProducer, topic: str) -> bool:
+    if isinstance(producer, LockstepProducer):
+        # Its commit starts one turn of the loop later.
+        await asyncio.sleep(0)
     try:
         producer.send(topic, "sent during a commit", partition=0)
     except (Misuse, ClientError):

@@ -86,10 +86,10 @@ class Machine:
         life = LIFE.get()
         return life is not None and life.is_dying
 
-    def producer(self, settings: Mapping[str, object] | None = None) -> Producer:
+    def producer(self, settings: Mapping[str, object] | None = None, kind: Callable[..., Producer] = Producer) -> Producer:
         """As `Producer`, with settings drawn over which `settings` hold."""
         given = {"max.block.ms": PATIENCE_MS, **self._drawn(PRODUCER_CHOICES), **(settings or {})}
-        return Producer(self._bootstrap, given, connector=self._connector, rng=self._new_rng(), time_ns=self._time_ns)
+        return kind(self._bootstrap, given, connector=self._connector, rng=self._new_rng(), time_ns=self._time_ns)
 
     def consumer(self, settings: Mapping[str, object] | None = None, kind: Callable[..., Consumer] = Consumer) -> Consumer:
         """As `Consumer`, likewise."""

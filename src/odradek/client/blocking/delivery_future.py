@@ -2,16 +2,41 @@
 
 from __future__ import annotations
 
+import os
 import threading
 from concurrent.futures import Future
-from typing import Any, Final, final
+from functools import partial
+from operator import attrgetter
+from typing import Any, final
 
 from odradek.base.errors import Misuse
 from odradek.client.blocking.loop_thread import LoopThread
 from odradek.client.producer.delivery import Delivery, RecordMetadata
 
 # Not the lock of the loop: `concurrent.futures.wait` holds the locks of some futures while it touches the next one.
-_INITIALIZING: Final = threading.RLock()
+_initializing = threading.RLock()
+
+
+def _on_fork() -> None:
+    """The thread that held the lock does not exist in the child."""
+    global _initializing
+    _initializing = threading.RLock()
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_on_fork)
+
+
+@final
+class _Condition(threading.Condition):
+    """Enters and exits without running Python code, in which Ctrl-C could leave the lock held and block the client's thread."""
+
+    __enter__: Any = property(attrgetter("lock.__enter__"))
+    __exit__: Any = property(attrgetter("lock.__exit__"))
+
+    def __init__(self) -> None:
+        self.lock = threading.RLock()
+        super().__init__(self.lock)
 
 
 @final
@@ -29,17 +54,23 @@ class DeliveryFuture(Future[RecordMetadata]):
     __init__ = object.__init__
 
     def __getattr__(self, name: str) -> Any:
-        with _INITIALIZING:
+        with _initializing:
             if not vars(self):
                 # Other threads must see all attributes or none.
                 ready: Future[RecordMetadata] = Future()
+                ready._condition = _Condition()
                 ready.set_running_or_notify_cancel()
                 if self.delivery.is_done:
                     _complete(ready, self.delivery)
                 is_pending = not ready.done()
-                vars(self).update(vars(ready))
-                if is_pending:
+                try:
+                    vars(self).update(vars(ready))
+                    if is_pending:
+                        self.thread.post(self._watch)
+                except BaseException:
+                    # After Ctrl-C the future must still complete. Watching it twice is harmless.
                     self.thread.post(self._watch)
+                    raise
         return object.__getattribute__(self, name)
 
     def result(self, timeout: float | None = None) -> RecordMetadata:
@@ -62,10 +93,13 @@ class DeliveryFuture(Future[RecordMetadata]):
 
     def _watch(self) -> None:
         if self.delivery.is_done:
-            _complete(self, self.delivery)
+            self._finish()
         else:
             # Deferred, so that a callback that sends does not change the producer's queues while the producer iterates over them.
-            self.delivery.when_done(lambda: self.thread.loop.call_soon(_complete, self, self.delivery))
+            self.delivery.when_done(lambda: self.thread.loop.call_soon(self._finish))
+
+    def _finish(self) -> None:
+        self.thread.unlocked(partial(_complete, self, self.delivery))
 
 
 def _complete(future: Future[RecordMetadata], delivery: Delivery) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, final
 
+from odradek.base.errors import Misuse
 from odradek.client.producer.delivery import Delivery
 from odradek.client.producer.placement import RecordPlacement
 
@@ -13,7 +14,7 @@ from odradek.client.producer.placement import RecordPlacement
 class DirectSend:
     """Does what the asyncio `send` does, while it holds the lock of the producer's loop."""
 
-    __slots__ = ("_acquire", "_new_future", "_placement", "_producer", "_release", "_thread")
+    __slots__ = ("_acquire", "_new_future", "_placement", "_producer", "_release", "_thread", "is_closed_inside")
 
     def __init__(self, producer: Any, thread: Any, new_future: Callable[[], Any]) -> None:
         self._producer = producer
@@ -23,6 +24,8 @@ class DirectSend:
         self._acquire: Any = thread.lock.acquire
         self._release: Any = thread.lock.release
         self._placement: RecordPlacement | None = None
+        # Set when a signal handler closes the producer in the middle of a `send`.
+        self.is_closed_inside = False
 
     def send(self, topic: str, key: Any, value: Any, partition: int | None, headers: Any, timestamp_ms: int | None) -> Any:
         """Return the record's future, or None if the buffer is full."""
@@ -40,6 +43,13 @@ class DirectSend:
             else:
                 delivery = producer._send_watched(topic, key, value, partition, headers, timestamp_ms)
                 self._placement = producer._placement
+            if self.is_closed_inside:
+                raise Misuse("the producer was closed during this call, and the record may not have been sent")
+        except (KeyboardInterrupt, SystemExit):
+            # The record may be in a new batch of which the sender has not been notified.
+            if producer._is_open:
+                self._thread.post(producer._wake)
+            raise
         finally:
             try:  # noqa: SIM105
                 self._release()

@@ -2,18 +2,25 @@
 
 Switching to that thread costs far more than sending a record. The thread therefore holds `LoopThread.lock` except while it waits for I/O,
 and any other thread that holds the lock can call the client's synchronous methods directly, as if it were a callback of the loop.
+
+A caller may hold the program's own locks while it waits for that lock. Code of the program that runs in the loop's thread, such as a
+callback or a log handler, must therefore run through `LoopThread.unlocked`.
 """
 
 from __future__ import annotations
 
 import asyncio
+import logging
 import selectors
 import threading
 import time
 from collections import deque
 from collections.abc import Callable, Coroutine
+from concurrent.futures import Executor
 from contextlib import AbstractContextManager, suppress
 from contextvars import Context
+from functools import partial
+from queue import SimpleQueue
 from typing import Any, Final, NoReturn, TypeVar, TypeVarTuple, final
 
 from odradek.base.errors import Misuse
@@ -22,7 +29,13 @@ from odradek.client.runtime.forks import FORKED, watch_for_fork
 Result = TypeVar("Result")
 Arguments = TypeVarTuple("Arguments")
 
+log = logging.getLogger("odradek.client")
+
 _CLOSED: Final = "the client is closed"
+_INSIDE_SEND: Final = (
+    "this call cannot wait, because it was made inside `send`, by a signal handler or a serializer: "
+    "in a signal handler, call `close` or `sys.exit`, or set a flag"
+)
 # Work that another thread schedules waits for the loop's next timer if that is this close. It saves a thread switch for each batch.
 _DELAY_S_MAX: Final = 0.005
 
@@ -69,6 +82,16 @@ class _SharedLoop(asyncio.SelectorEventLoop):
         self._wake()
         return handle
 
+    def run_in_executor(self, executor: Executor | None, func: Callable[[*Arguments], Result], *args: *Arguments) -> asyncio.Future[Result]:
+        try:
+            return super().run_in_executor(executor, func, *args)
+        except RuntimeError:
+            # Executors stop when the main thread ends, but the flush at exit still has to resolve names and authenticate.
+            async def call_here() -> Result:
+                return func(*args)
+
+            return self.create_task(call_here())
+
     def _wake(self) -> None:
         until_s = self._unlocking.waits_until_s
         if until_s is not None and until_s > time.monotonic() + _DELAY_S_MAX:
@@ -92,7 +115,10 @@ class LoopThread:
     """An event loop in a daemon thread."""
 
     def __init__(self) -> None:
-        lock = threading.RLock()
+        lock = self._lock = threading.RLock()
+        # The public way to find out whether the caller holds the lock.
+        self._condition = threading.Condition(lock)
+        self._is_unlocked = False
         self.lock: AbstractContextManager[object] = lock
         self.loop: asyncio.AbstractEventLoop = _SharedLoop(_UnlockingSelector(lock))
         self._is_forked = self._is_closed = False
@@ -114,6 +140,34 @@ class LoopThread:
         """Whether the loop is running in this process."""
         return not (self._is_closed or self._is_forked)
 
+    @property
+    def is_inside_send(self) -> bool:
+        """Whether the caller is a signal handler or a serializer, in a thread that holds the lock but is not the loop's."""
+        if self._is_forked or self.is_current:
+            return False
+        try:
+            self._condition.notify()
+        except RuntimeError:
+            return False
+        return True
+
+    def unlocked(self, function: Callable[[], object]) -> None:
+        """Call `function` without the lock. The client's state must be consistent, as it is between two callbacks of the loop."""
+        if not self.is_current or self._is_unlocked:
+            function()
+            return
+        self._is_unlocked = True
+        self._lock.release()
+        try:
+            function()
+        finally:
+            self._lock.acquire()
+            self._is_unlocked = False
+
+    def log_unlocked(self) -> None:
+        """Defer what the loop's thread logs until it can release the lock, because a log handler may send records to this client."""
+        self.post(lambda: setattr(_logging, "loop_thread", self))
+
     def check_not_forked(self) -> None:
         if self._is_forked:
             raise Misuse(FORKED)
@@ -124,31 +178,44 @@ class LoopThread:
         Raises:
             Misuse: the call would never return, because the loop is closed, belongs to the parent process, or is the caller's own.
         """
+        # Not a `concurrent.futures.Future`: Ctrl-C can leave its lock held, which would block the loop.
+        finished: SimpleQueue[asyncio.Task[Result]] = SimpleQueue()
+        started: list[asyncio.Task[Result]] = []
+
+        def start() -> None:
+            started.append(self.loop.create_task(work))
+            started[0].add_done_callback(finished.put)
+
         try:
             self.check_not_forked()
             if self.is_current:
                 raise Misuse("this call would block the client's own thread: do not call it from a callback")
-            with self._scheduling:
-                if self._is_closed:
-                    raise Misuse(_CLOSED)
-                running = asyncio.run_coroutine_threadsafe(work, self.loop)
+            if self.is_inside_send:
+                raise Misuse(_INSIDE_SEND)
         except Misuse:
             work.close()
             raise
         try:
-            return running.result()
+            with self._scheduling:
+                if self._is_closed:
+                    work.close()
+                    raise Misuse(_CLOSED)
+                self.loop.call_soon_threadsafe(start)
+            task = finished.get()
         except BaseException:
-            if running.cancelled():
-                raise Misuse(_CLOSED) from None
             # The loop may have been closed meanwhile.
             with suppress(RuntimeError):
-                running.cancel()
+                self.loop.call_soon_threadsafe(lambda: [one.cancel() for one in started])
             raise
+        if task.cancelled():
+            raise Misuse(_CLOSED)
+        return task.result()
 
     def call(self, function: Callable[[], Result]) -> Result:
         """Call `function` in the loop's thread and return its result."""
         if self.is_current:
-            return function()
+            with self.lock:
+                return function()
 
         async def called() -> Result:
             return function()
@@ -163,8 +230,12 @@ class LoopThread:
             if not self.loop.is_closed():
                 self._posted.append(callback)
                 if not self._is_drain_scheduled:
-                    self.loop.call_soon_threadsafe(self._drain)
-                    self._is_drain_scheduled = True
+                    try:
+                        self._is_drain_scheduled = True
+                        self.loop.call_soon_threadsafe(self._drain)
+                    except BaseException:
+                        self._is_drain_scheduled = False
+                        raise
                 return
         callback()
 
@@ -174,10 +245,21 @@ class LoopThread:
             return
         if self.is_current:
             raise Misuse("a client cannot be closed from one of its callbacks")
+        depth = 0
         try:
+            # The loop needs the lock to finish, also if this is a signal handler that has interrupted `send`.
+            while self.is_inside_send:
+                self._lock.release()
+                depth += 1
             self.run(last())
+        except Misuse:
+            # Another thread may have closed the client meanwhile.
+            if not self._is_closed:
+                raise
         finally:
             self.close()
+            for _ in range(depth):
+                self._lock.acquire()
 
     def close(self) -> None:
         """Cancel the remaining tasks and stop the thread."""
@@ -196,8 +278,11 @@ class LoopThread:
                 with suppress(SystemExit, KeyboardInterrupt):
                     self.loop.run_forever()
             self._end_tasks()
-            with self._scheduling:
-                self.loop.close()
+            # A signal handler that closes the client may have interrupted the holder, and waits for this thread.
+            is_acquired = self._scheduling.acquire(timeout=1)
+            self.loop.close()
+            if is_acquired:
+                self._scheduling.release()
             self._drain()
 
     def _end_tasks(self) -> None:
@@ -215,12 +300,28 @@ class LoopThread:
             self.loop.run_forever()
 
     def _drain(self) -> None:
-        with self._scheduling:
-            posted, self._posted = self._posted, deque()
-            self._is_drain_scheduled = False
-        for callback in posted:
-            callback()
+        # Without `_scheduling`, whose holder may be a signal handler that waits for the loop.
+        self._is_drain_scheduled = False
+        for _ in range(len(self._posted)):
+            callback = self._posted.popleft()
+            # As in `_serve`, a callback that raises these must not stop the others.
+            with suppress(SystemExit, KeyboardInterrupt):
+                callback()
 
     def _on_fork(self) -> None:
         self._is_forked = True
         self.lock = _ForkedLock()
+
+
+_logging: Final = threading.local()
+
+
+def _may_log_now(record: logging.LogRecord) -> bool:
+    thread: LoopThread | None = getattr(_logging, "loop_thread", None)
+    if thread is None or thread._is_unlocked or thread._is_forked:
+        return True
+    thread.post(partial(thread.unlocked, partial(log.handle, record)))
+    return False
+
+
+log.addFilter(_may_log_now)

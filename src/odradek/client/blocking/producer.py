@@ -40,7 +40,10 @@ class Producer:
     def __init__(self, *arguments: Any, **options: Any) -> None:
         self._producer = asynchronous_producer.Producer(*arguments, **options)
         self._thread = LoopThread()
-        self._send = DirectSend(self._producer, self._thread, DeliveryFuture).send
+        self._thread.log_unlocked()
+        self._producer._call_program = self._thread.unlocked
+        self._direct = DirectSend(self._producer, self._thread, DeliveryFuture)
+        self._send = self._direct.send
 
     def start(self) -> Self:
         """Start the producer, as `with` does. If the program exits without closing it, it is flushed for up to 30 seconds.
@@ -48,6 +51,7 @@ class Producer:
         >>> producer = Producer("127.0.0.1:9092").start()
         >>> producer.close()
         """
+        self._producer._check_not_started()
         try:
             self._thread.run(self._producer.start())
         except BaseException:
@@ -61,6 +65,9 @@ class Producer:
 
         >>> producer.close()
         """
+        if self._thread.is_inside_send:
+            self._direct.is_closed_inside = True
+            self._producer._accumulator.discard_partial_records()
         self._thread.finish(lambda: self._producer.close(timeout_s=timeout_s))
         atexit.unregister(self._close_at_exit)
 
@@ -153,12 +160,15 @@ class Producer:
         >>> with Producer("127.0.0.1:9092", {"transactional.id": "till"}) as producer, producer.transaction():
         ...     delivery = producer.send("drinks", "tea")
         """
-        self._thread.run(self._producer._begin_next())
+        has_begun = False
         try:
+            self._thread.run(self._producer._begin_next())
+            has_begun = True
             yield
             self.commit_transaction()
         except BaseException as error:
-            if self._thread.is_usable:
+            # Ctrl-C can interrupt the first call after the transaction has begun.
+            if (has_begun or not isinstance(error, Exception)) and self._thread.is_usable:
                 self._thread.run(self._producer._abort_after(error))
             raise
 

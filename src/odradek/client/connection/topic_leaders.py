@@ -21,9 +21,20 @@ class TopicLeaders:
     """`run` is a task of the client; `on_change` is called whenever something new is known."""
 
     def __init__(
-        self, requester: Requester, *, age_ms_max: int, may_create: bool, on_change: Callable[[], None], idle_ms_max: int | None = None
+        self,
+        requester: Requester,
+        *,
+        age_ms_max: int,
+        may_create: bool,
+        on_change: Callable[[], None],
+        idle_ms_max: int | None = None,
+        call_in_loop: Callable[[Callable[[], None]], None] = lambda wake: wake(),
     ) -> None:
-        """A topic that is not looked up for `idle_ms_max` is forgotten, so that a refresh does not recreate it after its deletion."""
+        """A topic that is not looked up for `idle_ms_max` is forgotten, so that a refresh does not recreate it after its deletion.
+
+        `topic` and `want` wake the task through `call_in_loop`, because the blocking producer calls them from other threads.
+        """
+        self._call_in_loop = call_in_loop
         self._idle_s_max = None if idle_ms_max is None else idle_ms_max / 1_000
         # Only idle topics need a clock. It is bound here, because the blocking producer calls `topic` from threads without a loop.
         self._clock: Callable[[], float] = (lambda: 0.0) if idle_ms_max is None else asyncio.get_running_loop().time
@@ -47,7 +58,7 @@ class TopicLeaders:
         found = self._topics.get(name)
         if found is None:
             self._topics.setdefault(name, None)
-            self._is_doubted.set()
+            self._call_in_loop(self._is_doubted.set)
         return found
 
     def follow_all(self) -> None:
@@ -95,7 +106,7 @@ class TopicLeaders:
     def want(self, partition: TopicPartition) -> None:
         """Ask for a partition that its topic does not have, until it has it or `want_no_more` is called."""
         self._wanted.add(partition)
-        self._is_doubted.set()
+        self._call_in_loop(self._is_doubted.set)
 
     def want_no_more(self, partition: TopicPartition) -> None:
         """It is there, or nobody waits for it any more."""

@@ -1,4 +1,4 @@
-"""Code of the user that sees every record of a producer on its way (KIP-42)."""
+"""Producer interceptors (KIP-42)."""
 
 from __future__ import annotations
 
@@ -24,10 +24,10 @@ class Interceptor(Protocol):
 
 def notify_interceptors(interceptors: Sequence[Interceptor], delivery: Delivery) -> None:
     """Pass the outcome of a finished delivery to each interceptor."""
-    error = delivery.error
+    error = delivery.peek_error()
     metadata = delivery.result() if error is None else None
     for interceptor in interceptors:
         try:
             interceptor.on_acknowledgement(metadata, error)
-        except Exception:  # the user's code, of which the records know nothing
+        except Exception:  # a failing interceptor does not affect the record
             log.exception("an interceptor failed")

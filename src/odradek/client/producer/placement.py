@@ -27,16 +27,24 @@ from odradek.client.producer.core.partitioner import RoundRobin, StickyPartition
 from odradek.client.producer.core.pending_batch import RECORD_OVERHEAD_MAX, PendingBatch
 from odradek.client.producer.core.record_parts import NO_HEADERS, Headers, as_bytes, headers_of, headers_size_max
 from odradek.client.producer.delivery import Delivery
-from odradek.client.serialization import PairSerializer, Serializer
+from odradek.client.serialization import PairSerializer
 from odradek.config.client.producer_settings import BUFFER_MEMORY, MAX_REQUEST_SIZE
 from odradek.records.record import Header
 
 # The partition of a record: topic, bytes of the key, how many partitions there are. None leaves it to the producer.
 Partitioner = Callable[[str, bytes | None, int], int | None]
+# Its result is checked by `as_bytes`. Compiled code would reject text and buffers before that.
+AnySerializer = Callable[[str, Any], Any]
+_TIMESTAMP_MAX: Final = (1 << 63) - 1
 # Then others of the loop have their turn, and what is there leaves.
 PLACED_AT_ONCE: Final = 5_000
 # What a record waits for whose topic is not known at all.
 ANY_PARTITION: Final = -1
+
+
+def _check_timestamp(timestamp_ms: int) -> None:
+    if not -_TIMESTAMP_MAX <= timestamp_ms <= _TIMESTAMP_MAX:
+        raise Misuse(f"{timestamp_ms} is not a valid timestamp: give milliseconds since 1970")
 
 
 # Thousands may wait, and the garbage collector need not look at each: a producer that ends lets go of them.
@@ -137,8 +145,8 @@ class RecordPlacement:
         is_adaptive: bool,
         is_in_turn: bool,
         partitioner: Partitioner | None,
-        key_serializer: Serializer | None,
-        value_serializer: Serializer | None,
+        key_serializer: AnySerializer | None,
+        value_serializer: AnySerializer | None,
         pair_serializer: PairSerializer | None,
         wait_s: float,
         now_ms: Callable[[], int],
@@ -198,8 +206,8 @@ class RecordPlacement:
         """
         named: Sequence[Header] = headers_of(headers) if headers else NO_HEADERS
         if self._pair_serializer is None:
-            key_bytes = as_bytes(key) if self._key_serializer is None else self._key_serializer(topic, key)
-            value_bytes = as_bytes(value) if self._value_serializer is None else self._value_serializer(topic, value)
+            key_bytes = as_bytes(key if self._key_serializer is None else self._key_serializer(topic, key))
+            value_bytes = as_bytes(value if self._value_serializer is None else self._value_serializer(topic, value))
         else:
             changeable = list(named)
             key_bytes, value_bytes = self._pair_serializer(topic, key, value, changeable)
@@ -212,6 +220,8 @@ class RecordPlacement:
             return None
         if timestamp_ms is None:
             timestamp_ms = self._time_ns() // 1_000_000
+        else:
+            _check_timestamp(timestamp_ms)
         delivery = Delivery(timestamp_ms, self._hurry)
         places = self._places_of(topic)
         if places is None:
@@ -268,12 +278,13 @@ class RecordPlacement:
             elif are_rows:
                 key, value, partition, given_ms, headers = item
                 timestamp_ms = now_ms if given_ms is None else given_ms
+                _check_timestamp(timestamp_ms)
                 named = headers_of(headers) if headers else NO_HEADERS
                 headers_size = headers_size_max(named)
             key_bytes: bytes | None = None
             if key is not None or self._key_serializer is not None:
-                key_bytes = as_bytes(key) if self._key_serializer is None else self._key_serializer(topic, key)
-            value_bytes = as_bytes(value) if self._value_serializer is None else self._value_serializer(topic, value)
+                key_bytes = as_bytes(key if self._key_serializer is None else self._key_serializer(topic, key))
+            value_bytes = as_bytes(value if self._value_serializer is None else self._value_serializer(topic, value))
             size = self._size_of(key_bytes, value_bytes, headers_size)
             index = self._partition_of(topic, places, key_bytes, partition, size)
             queue = places.queues.get(index)
@@ -469,11 +480,12 @@ class RecordPlacement:
     def _keep(self, wanted: TopicPartition, record: WaitingRecord) -> None:
         waiting = self._waiting.get(wanted)
         if waiting is None:
-            waiting = self._waiting[wanted] = deque()
-            # One timer for all: the first is the first whose time is over.
+            # One timer serves all records, because the oldest expires first.
             self._loop.call_at(record.until_s, self._give_up_old, wanted)
             if wanted.partition != ANY_PARTITION:
                 self._leaders.want(wanted)
+            # Last, so that Ctrl-C cannot leave a queue without a timer.
+            waiting = self._waiting[wanted] = deque()
         waiting.append(record)
         self.bytes_waiting += record.size
 

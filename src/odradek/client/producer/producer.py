@@ -13,6 +13,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import random
+import threading
 import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
@@ -130,6 +131,9 @@ class Producer(BulkSending, TransactionalSending):
         self._tasks = ClientTasks(self._give_up)
         self._telemetry: Telemetry | None = None
         self._is_open = self._is_closing = self._is_forked = self._sees_each_record = False
+        self._closed = asyncio.Event()
+        # Runs the program's callbacks. The blocking producer releases its lock for them.
+        self._call_program: Callable[[Callable[[], object]], object] = lambda callback: callback()
 
     # Lifecycle
 
@@ -139,11 +143,11 @@ class Producer(BulkSending, TransactionalSending):
         >>> producer = await Producer("127.0.0.1:9092").start()
         >>> await producer.close()
         """
-        if self._is_open or self._is_closing:
-            raise Misuse("a producer can be started only once: create a new one")
+        self._check_not_started()
         await self._pool.__aenter__()
         watch_for_fork(self, Producer._on_fork)
         self._loop = asyncio.get_running_loop()
+        self._loop_thread_id = threading.get_ident()
         clock = self._loop.time
         self._failure_log = FailureLog()
         requester = Requester(self._pool, request_timeout_s=self._settings[REQUEST_TIMEOUT_MS] / 1_000)
@@ -153,6 +157,7 @@ class Producer(BulkSending, TransactionalSending):
             may_create=True,
             on_change=self._on_topics,
             idle_ms_max=self._settings[setting.METADATA_MAX_IDLE_MS],
+            call_in_loop=self._call_in_loop,
         )
         self._placement = RecordPlacement(
             self._accumulator,
@@ -227,14 +232,23 @@ class Producer(BulkSending, TransactionalSending):
                 raise
         return self
 
+    def _check_not_started(self) -> None:
+        if self._is_open or self._is_closing:
+            raise Misuse("a producer can be started only once: create a new one")
+
     async def close(self, *, timeout_s: float | None = None) -> None:
         """Flush, abort a transaction that is still open, and disconnect. Records that are pending after `timeout_s` fail and are logged.
 
-        Without `timeout_s`, `max.block.ms` and `delivery.timeout.ms` limit the wait.
+        Without `timeout_s`, `max.block.ms` and `delivery.timeout.ms` limit the wait. A second call waits for the first.
 
         >>> await producer.close()
         """
-        if not self._is_open or self._is_closing or self._is_forked:
+        if self._is_forked or not (self._is_open or self._is_closing):
+            return
+        if self._is_closing:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(timeout_s):
+                    await self._closed.wait()
             return
         self._is_closing = True
         self._is_plain = False
@@ -270,7 +284,10 @@ class Producer(BulkSending, TransactionalSending):
                     await self._telemetry.end()
             finally:
                 self._failure_log.write()
-                await self._pool.__aexit__(None, None, None)
+                try:
+                    await self._pool.__aexit__(None, None, None)
+                finally:
+                    self._closed.set()
 
     async def __aenter__(self) -> Self:
         return await self.start()
@@ -299,7 +316,8 @@ class Producer(BulkSending, TransactionalSending):
         if self._tracing is not None and span is not None:
             self._tracing.end_with(span, delivery)
         if self._interceptors:
-            delivery.when_done(partial(self._loop.call_soon, notify_interceptors, self._interceptors, delivery))
+            notify = partial(notify_interceptors, self._interceptors, delivery)
+            delivery.when_done(partial(self._loop.call_soon, self._call_program, notify))
         return delivery
 
     def _check_open(self) -> None:
@@ -418,7 +436,14 @@ class Producer(BulkSending, TransactionalSending):
         self._placement.give_up_all(error)
 
     def _wake(self) -> None:
-        self._sender.wake()
+        self._call_in_loop(self._sender.wake)
+
+    def _call_in_loop(self, wake: Callable[[], None]) -> None:
+        """A caller of the blocking `send` must not wake a task itself: Ctrl-C halfway through would leave the task asleep forever."""
+        if threading.get_ident() == self._loop_thread_id:
+            wake()
+        elif not self._loop.is_closed():
+            self._loop.call_soon(wake)
 
     def _hurry(self) -> None:
         """A delivery is awaited, so batches need not linger, unless the user has set `linger.ms`."""

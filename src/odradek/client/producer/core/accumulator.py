@@ -109,6 +109,12 @@ class Accumulator:
         """The batches that are in flight or waiting, oldest first within each partition."""
         return [batch for queue in self._queues.values() for batch in (*queue.in_flight, *queue.waiting)]
 
+    def discard_partial_records(self) -> None:
+        """Remove what a `send` that cannot continue has written of its record."""
+        for queue in self._queues.values():
+            if queue.waiting:
+                queue.waiting[-1].discard_partial_record()
+
     def queue_size(self, partition: TopicPartition) -> int:
         """How many batches of a partition are not done."""
         queue = self._queues.get(partition)
