@@ -135,8 +135,8 @@ class CreateTopics:
             return Refusal(ErrorCode.INVALID_PARTITIONS, "Number of partitions was set to an invalid non-positive value.")
         factor = topic.replication_factor
         if factor == USE_DEFAULT:
-            is_automatic = self.defaults.is_replication_factor_automatic
-            factor = replication_factor_for(len(self.image.cluster.brokers)) if is_automatic else self.defaults.replication_factor
+            limit = self.defaults.automatic_replication_factor_max
+            factor = self.defaults.replication_factor if limit is None else replication_factor_for(len(self.image.cluster.brokers), limit)
         return place_partitions(self.image, self._partition_count(topic), factor, self.rng)
 
     def _assigned(self, topic: CreatableTopic) -> list[PartitionRegistration] | Refusal:

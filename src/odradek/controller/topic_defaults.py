@@ -14,8 +14,8 @@ class TopicDefaults:
 
     partition_count: int = 1
     replication_factor: int = 1
-    # Whether the default is one replica per registered broker, up to three, instead of `replication_factor`.
-    is_replication_factor_automatic: bool = False
+    # If set, the default is one replica per registered broker, up to this limit, instead of `replication_factor`.
+    automatic_replication_factor_max: int | None = None
     static_min_insync_replicas: int = 1
     static_unclean_leader_election_enable: bool = False
 

@@ -79,6 +79,33 @@ def test_topic_created_during_the_drain_is_moved_too(operator, monkeypatch):
     assert operator.replicas("second") in ([{1}], [{2}])
 
 
+def test_replication_factor_that_is_raised_after_the_plan_is_kept(operator, monkeypatch, capsys):
+    operator.create("raised", [3])
+    move_replicas = replica_moves.move_replicas
+
+    async def raise_and_move(admin, *arguments):
+        (await admin.reassign_replicas({TopicPartition("raised", 0): [3, 1]})).all()
+        while len((await admin.describe_topics(["raised"])).topics["raised"].partitions[0].replica_ids) == 1:
+            await asyncio.sleep(0.05)
+        return await move_replicas(admin, *arguments)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(replica_moves, "move_replicas", raise_and_move)
+        assert operator.drain() != ExitCode.DONE
+    assert "replication factor has changed" in capsys.readouterr().err
+
+    assert operator.drain() == ExitCode.DONE
+    assert operator.replicas("raised") == [{1, 2}]
+
+
+def test_drain_warns_about_a_topic_that_rejects_writes_while_it_moves(operator, capsys):
+    operator.create("single", [3], settings={"min.insync.replicas": "2"})
+    operator.create("relaxed", [3], settings={"min.insync.replicas": "1"})
+
+    assert operator.drain() == ExitCode.DONE
+    assert "reject acks=all writes while it is copied: single;" in capsys.readouterr().err
+
+
 def test_throttle_of_the_operator_survives_an_interrupted_and_resumed_drain(operator, monkeypatch, state_folder):
     own_replicas, own_rate = {REPLICAS_NAMES[0]: "0:1"}, {RATE_NAMES[0]: "90000000"}
     operator.create("slow", [1, 3], settings=own_replicas)

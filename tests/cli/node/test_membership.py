@@ -7,16 +7,17 @@ from pathlib import Path
 
 import pytest
 
+from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import ZERO_UUID, Uuid
 from odradek.cli.main import main
 from odradek.cli.node.joining import Invitation, invitation, join, member_properties
-from odradek.cli.node.local_cluster import automatic_replication
 from odradek.cli.node.membership import Membership
 from odradek.cli.node.quorum_growth import VOTERS_MAX, new_voters
 from odradek.cli.problems import CommandFailed, ExitCode
+from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.cluster_calls import BrokerListing, ClusterListing, QuorumDescription, QuorumReplica
 from odradek.client.connection.core.address import Address
-from odradek.config.broker.automatic_replication import AUTOMATIC_NAMES
+from odradek.client.errors import Refused
 from odradek.config.broker.table import DEFAULT_REPLICATION_FACTOR, NODE_ID
 from tests.support.node_in_process import NodeInProcess
 
@@ -112,10 +113,11 @@ def test_node_that_cannot_start_releases_its_id(tmp_path):
         assert join([Address("127.0.0.1", node.port)], tmp_path / "empty", {}).node_id == 2
 
 
-def test_replication_settings_of_the_user_do_not_follow_the_size_of_the_cluster():
-    chosen = {"min.insync.replicas": "1", "default.replication.factor": "3"}
+def test_node_joins_a_cluster_that_denies_creating_topics(tmp_path, monkeypatch):
+    async def deny(admin, topics):
+        raise Refused(ErrorCode.TOPIC_AUTHORIZATION_FAILED, "Authorization failed.")
 
-    (of_member,), (of_lone_node,) = automatic_replication(chosen).values(), automatic_replication(chosen, is_alone=True).values()
+    monkeypatch.setattr(AdminClient, "create_topics", deny)
 
-    assert set(AUTOMATIC_NAMES) - set(of_member.split(",")) == set(chosen)
-    assert set(AUTOMATIC_NAMES) - set(of_lone_node.split(",")) == {"min.insync.replicas"}
+    with NodeInProcess() as node:
+        assert join([Address("127.0.0.1", node.port)], tmp_path, {}).node_id == 2

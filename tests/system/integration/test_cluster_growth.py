@@ -12,6 +12,8 @@ from tests.support.odradek_node import free_port
 from tests.system.integration.test_up_cluster import START_S_MAX, running_up, until
 
 FEW_PARTITIONS = ("--set", "offsets.topic.num.partitions=2")
+# What a production configuration usually has. The first node lowers these values while it is alone.
+CHOSEN = ("--set", "min.insync.replicas=2", "--set", "offsets.topic.replication.factor=3")
 
 
 @pytest.fixture
@@ -44,7 +46,9 @@ def test_two_nodes_join_at_the_same_time_and_a_lost_one_is_replaced(tmp_path, ru
     with ExitStack() as stack:
 
         def up(name, *words):
-            return stack.enter_context(running_up("--data", str(tmp_path / name), "--port", str(free_port()), *FEW_PARTITIONS, *words))
+            return stack.enter_context(
+                running_up("--data", str(tmp_path / name), "--port", str(free_port()), *FEW_PARTITIONS, *CHOSEN, *words)
+            )
 
         _, first = up("first")
         create_offsets_topic(first)
@@ -66,12 +70,17 @@ def test_two_nodes_join_at_the_same_time_and_a_lost_one_is_replaced(tmp_path, ru
 
 
 @pytest.mark.timeout(5 * START_S_MAX)
-def test_two_nodes_are_restarted_as_three(tmp_path, run):
+def test_two_nodes_are_restarted_as_three(tmp_path, run, monkeypatch):
     options = ("--data", str(tmp_path), "--port", "0", *FEW_PARTITIONS)
     with running_up("--nodes", "2", *options) as (process, bootstrap):
         create_offsets_topic(bootstrap)
         process.terminate()
         process.wait(START_S_MAX)
+
+    # This start is interrupted before it can raise the replication.
+    with monkeypatch.context() as patch:
+        patch.setattr("odradek.cli.node.up_cluster.ClusterRun.run", lambda _: 0)
+        assert main(["up", "--nodes", "3", *options]) == 0
 
     with running_up("--nodes", "3", *options) as (_, bootstrap):
         await_redundancy(run, bootstrap, [1, 2, 3])

@@ -11,9 +11,11 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from odradek.broker.configs.dynamic import DynamicConfiguration
+from odradek.config.broker.automatic_replication import MIN_ISR_NAME, automatic_values
 from odradek.config.broker.dynamic import DYNAMIC_ONLY_SETTINGS, DYNAMIC_SETTINGS
 from odradek.config.broker.listener_overrides import parse_listener_override
 from odradek.config.broker.log_settings import LOG_FLUSH_INTERVAL_MS, LOG_FLUSH_SCHEDULER_INTERVAL_MS
+from odradek.config.broker.own_settings import AUTOMATIC_REPLICATION_SETTINGS
 from odradek.config.broker.precedence import SYNONYMS
 from odradek.config.broker.table import BROKER_SETTINGS
 from odradek.config.client_metrics.table import CLIENT_METRICS_SETTINGS
@@ -38,13 +40,19 @@ class Wanted:
         return sorted(name for name in set(names) if not self.keys or name in self.keys)
 
 
-def describe_broker(configuration: DynamicConfiguration, wanted: Wanted) -> list[DescribeConfigsResourceResult]:
-    """Every setting of this broker, and whatever else was given to it."""
+def describe_broker(configuration: DynamicConfiguration, wanted: Wanted, brokers_count: int = 1) -> list[DescribeConfigsResourceResult]:
+    """Every setting of this broker, and whatever else was given to it. Automatic replication settings follow `brokers_count`."""
     visible = [name for name, setting in BROKER_SETTINGS.items() if not setting.is_internal]
-    return [
+    automatic = automatic_values(configuration.current, brokers_count)
+    entries = [
         _broker_entry(configuration, name, wanted, lambda synonyms: synonyms)
         for name in wanted.names([*visible, *configuration.current.given])
     ]
+    for entry in entries:
+        # The effective minimum ISR is the one stored in the metadata.
+        if entry.name in automatic and entry.name != MIN_ISR_NAME and not entry.is_sensitive:
+            entry.value = str(automatic[entry.name])
+    return entries
 
 
 def describe_cluster(configuration: DynamicConfiguration, wanted: Wanted) -> list[DescribeConfigsResourceResult]:
@@ -153,6 +161,9 @@ def _broker_entry(
 
 
 def _setting_behind(name: str) -> Setting[object] | None:
+    if name == AUTOMATIC_REPLICATION_SETTINGS.name:
+        # A joining node reads it. The other `odradek.` settings stay hidden, because some of them hold credentials.
+        return AUTOMATIC_REPLICATION_SETTINGS
     override = parse_listener_override(name)
     return DYNAMIC_ONLY_SETTINGS.get(name) if override is None else override.setting
 

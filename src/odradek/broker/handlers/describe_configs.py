@@ -73,7 +73,7 @@ def _entries(node: Node, resource: DescribeConfigsResource, wanted: description.
                 return description.describe_cluster(node.configuration, wanted)
             if _broker_id(name) != node.node_id:
                 raise _invalid(f"Unexpected broker id, expected {node.node_id} or empty string, but received {name}")
-            return description.describe_broker(node.configuration, wanted)
+            return description.describe_broker(node.configuration, wanted, len(node.image.cluster.brokers))
         case ResourceType.BROKER_LOGGER:
             if not name:
                 raise _invalid("Broker id must not be empty")

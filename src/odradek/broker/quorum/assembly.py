@@ -21,6 +21,7 @@ from odradek.broker.quorum.raft_driver import RaftDriver
 from odradek.broker.quorum.raft_peers import RaftPeers
 from odradek.broker.quorum.voters import bootstrap_controllers, known_addresses, local_voter, static_voters
 from odradek.config.broker import table as setting
+from odradek.config.broker.automatic_replication import automatic_limits
 from odradek.config.broker.listeners import Endpoint, broker_listeners, controller_listeners
 from odradek.config.broker.own_settings import (
     AUTOMATIC_REPLICATION_SETTINGS,
@@ -183,7 +184,9 @@ def _controller(settings: Settings, cluster_id: str, rng: random.Random) -> Cont
             topic_defaults=TopicDefaults(
                 partition_count=settings[setting.NUM_PARTITIONS],
                 replication_factor=settings[setting.DEFAULT_REPLICATION_FACTOR],
-                is_replication_factor_automatic=setting.DEFAULT_REPLICATION_FACTOR.name in settings[AUTOMATIC_REPLICATION_SETTINGS],
+                automatic_replication_factor_max=automatic_limits(settings[AUTOMATIC_REPLICATION_SETTINGS]).get(
+                    setting.DEFAULT_REPLICATION_FACTOR.name
+                ),
                 static_min_insync_replicas=settings[setting.MIN_INSYNC_REPLICAS],
                 static_unclean_leader_election_enable=settings[setting.UNCLEAN_LEADER_ELECTION_ENABLE],
             ),

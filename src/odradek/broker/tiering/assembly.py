@@ -74,4 +74,7 @@ def tiered_storage(
         configuration=configuration,
         was_topic_deleted=was_topic_deleted,
     )
-    return TieredStorage(parts, partitions, MetadataTopicCreation(controller, metadata_topic_settings(settings)), tasks)
+    # Reports an invalid value at the start instead of at the topic's creation.
+    metadata_topic_settings(settings)
+    creation = MetadataTopicCreation(controller, lambda: metadata_topic_settings(settings, len(metadata.image.cluster.brokers)))
+    return TieredStorage(parts, partitions, creation, tasks)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+from collections.abc import Callable
 from typing import Final, cast, final
 
 from odradek.base.error_codes import ErrorCode
@@ -23,14 +24,14 @@ class MetadataTopicCreation:
 
     __slots__ = ("_controller", "_settings", "_told")
 
-    def __init__(self, controller: ControllerDoor, settings: MetadataTopicSettings) -> None:
+    def __init__(self, controller: ControllerDoor, settings: Callable[[], MetadataTopicSettings]) -> None:
         self._controller = controller
         self._settings = settings
         self._told = ""
 
     async def create(self) -> None:
         """Ask once; the topic is there a moment later, or the log says why not."""
-        settings = self._settings
+        settings = self._settings()
         configs = {
             "cleanup.policy": "delete",
             "retention.ms": str(settings.retention_ms),

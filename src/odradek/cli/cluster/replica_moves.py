@@ -17,9 +17,12 @@ from odradek.cli.output.recovery_line import bytes_text, duration_text
 from odradek.cli.output.status_line import status_line
 from odradek.cli.output.table import JSON, Row, json_lines, table_lines, terminal_width
 from odradek.client.admin.admin_client import AdminClient
+from odradek.client.admin.core.config_calls import Resource
 from odradek.client.admin.core.move_progress import MoveProgress
 from odradek.client.admin.replica_layout import ReplicaLayout
 from odradek.client.admin.replica_mover import leader_sizes, move_replicas
+from odradek.config.broker.automatic_replication import MIN_ISR_NAME
+from odradek.config.resource_type import ResourceType
 
 # So that a plan fits on a screen; `-o json` has all.
 MOVES_SHOWN_MAX: Final = 20
@@ -54,6 +57,12 @@ async def carried_out(
 ) -> Report:
     """Show the moves. Unless this is a dry run or the user declines, run them and wait until they have finished."""
     sizes = await leader_sizes(admin, layout.cluster, [move.partition for move in moves])
+    if blocked := await _blocked_topics(admin, moves):
+        print(
+            f"warning: these topics have one replica and reject acks=all writes while it is copied: {', '.join(blocked)}; "
+            f"to avoid that: odradek topic alter TOPIC --set {MIN_ISR_NAME}=1",
+            file=sys.stderr,
+        )
     if options.dry_run:
         return Report(_plan_lines(options.output, moves, sizes), done_count=len(moves))
     if not options.yes:
@@ -74,6 +83,13 @@ async def carried_out(
     report = Report(_plan_lines(options.output, done, sizes) if options.output == JSON else [moved_text(done, sizes)], done_count=len(done))
     report.failures = [failed(f"{partition} is not moved", error) for partition, error in refused.items()]
     return report
+
+
+async def _blocked_topics(admin: AdminClient, moves: Sequence[Move]) -> list[str]:
+    """The topics that fall below their minimum ISR during the moves. It is capped at the number of replicas, which a move raises."""
+    topics = {move.partition.topic for move in moves if len(move.before) == 1 and move.added_ids}
+    described = (await admin.settings.describe([Resource(ResourceType.TOPIC, name) for name in topics], [MIN_ISR_NAME])).done
+    return sorted(one.name for one, found in described.items() if MIN_ISR_NAME in found and int(found[MIN_ISR_NAME].value or 1) > 1)
 
 
 def moved_text(moves: Sequence[Move], sizes: Mapping[TopicPartition, int]) -> str:

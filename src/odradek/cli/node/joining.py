@@ -7,7 +7,7 @@ is an observer of the quorum until `quorum_growth` promotes it.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -26,6 +26,7 @@ from odradek.client.admin.core.cluster_calls import ClusterListing, QuorumDescri
 from odradek.client.connection.broker_connection import VERSION, ClientIdentity
 from odradek.client.connection.core.address import Address
 from odradek.client.errors import ClientError
+from odradek.config.settings import Settings
 from odradek.storage.directories.meta_properties import read_meta_properties
 from odradek.storage.files.filesystem import RealFileSystem
 
@@ -101,14 +102,15 @@ def join(addresses: Sequence[Address], directory: Path, login: Mapping[str, str]
 
 
 def abandon(addresses: Sequence[Address], login: Mapping[str, str], node_id: int) -> None:
-    """Release the id that `join` reserved for a node that cannot start."""
-    _on_cluster(addresses, login, lambda admin: release_node_id(admin, node_id))
+    """Release the id that `join` reserved for a node that cannot start. A failure must not hide the reason why it cannot."""
+    with suppress(CommandFailed):
+        _on_cluster(addresses, login, lambda admin: release_node_id(admin, node_id))
 
 
-def prepare(addresses: Sequence[Address], login: Mapping[str, str], automatic_names: Collection[str]) -> None:
+def prepare(addresses: Sequence[Address], login: Mapping[str, str], settings: Settings) -> None:
     """Prepare the cluster for a new node that is about to start. A failure is harmless, because the node tries again once it serves."""
     with suppress(CommandFailed):
-        _on_cluster(addresses, login, lambda admin: prepare_for_third_node(admin, automatic_names))
+        _on_cluster(addresses, login, lambda admin: prepare_for_third_node(admin, settings))
 
 
 def _on_cluster(addresses: Sequence[Address], login: Mapping[str, str], work: Callable[[AdminClient], Awaitable[T]]) -> T:

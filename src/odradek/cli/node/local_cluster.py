@@ -27,7 +27,7 @@ from odradek.cli.node.properties import (
     with_remote_metadata,
 )
 from odradek.cli.problems import CommandFailed, ExitCode
-from odradek.config.broker.automatic_replication import AUTOMATIC_NAMES, FULL_REPLICATION_FACTOR, automatic_value
+from odradek.config.broker.automatic_replication import AUTOMATIC_NAMES, FULL_REPLICATION_FACTOR, automatic_value, full_value
 from odradek.config.broker.own_settings import AUTOMATIC_REPLICATION_SETTINGS, CONTROLLER_ADDRESSES
 
 # More voters make every change of the metadata slower and the cluster no safer; Kafka advises three or five.
@@ -147,13 +147,19 @@ def free_ports(node_count: int) -> int:
 def replication_properties(node_count: int) -> dict[str, str]:
     """The replication factors and minimum ISRs of a cluster with `node_count` nodes."""
     names = [name for name in AUTOMATIC_NAMES if not name.startswith("rlmm.")]
-    return {name: str(automatic_value(name, node_count)) for name in names}
+    return {name: str(automatic_value(name, node_count, full_value(name))) for name in names}
 
 
 def automatic_replication(chosen: Mapping[str, str], *, is_alone: bool = False) -> dict[str, str]:
-    """The setting that lets the replication defaults follow the cluster's size, except for those in `chosen`, which the user set.
+    """The setting that lets the replication defaults follow the cluster's size. `chosen` has the settings of the user.
 
-    A node that starts alone lowers values above 1, so those follow the size too.
+    A node that starts alone lowers chosen values to 1, so they follow the size too, with the chosen value as their limit. Every node lists
+    a chosen value of 1 as a limit, which keeps the other nodes from raising it.
     """
-    names = [name for name in AUTOMATIC_NAMES if name not in chosen or (is_alone and chosen[name].strip() != "1")]
-    return {AUTOMATIC_REPLICATION_SETTINGS.name: ",".join(names)}
+    entries = []
+    for name in AUTOMATIC_NAMES:
+        if name not in chosen:
+            entries.append(name)
+        elif (value := chosen[name].strip()) == "1" or (is_alone and value.isdecimal()):
+            entries.append(f"{name}:{value}")
+    return {AUTOMATIC_REPLICATION_SETTINGS.name: ",".join(entries)}

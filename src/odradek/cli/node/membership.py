@@ -7,7 +7,7 @@ the same member.
 from __future__ import annotations
 
 import argparse
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
@@ -22,6 +22,8 @@ from odradek.cli.node.secured_node import check_folder_of_member, is_secured, se
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.config.broker.node_settings import NODE_ID
 from odradek.config.broker.settings_file import load_broker_settings
+from odradek.config.settings import Settings
+from odradek.storage.files.filesystem import RealFileSystem
 
 if TYPE_CHECKING:
     from odradek.client.connection.core.address import Address
@@ -38,8 +40,8 @@ class Membership:
     cluster_id: str | None = None
     # Releases the node id that was reserved for this node, if one was.
     release: Callable[[], None] | None = None
-    # Prepares the cluster for a new node, given the replication settings that follow the cluster's size.
-    prepare: Callable[[Collection[str]], None] | None = None
+    # Prepares the cluster for a new node, given the node's settings.
+    prepare: Callable[[Settings], None] | None = None
 
     @contextmanager
     def released_on_failure(self) -> Iterator[None]:
@@ -52,9 +54,9 @@ class Membership:
             raise
 
     def remember(self) -> None:
-        """Keep the settings beside the data, which is there by now."""
+        """Store the settings durably in the data directory, which has been formatted by now."""
         lines = (f"{name}={value}\n" for name, value in self.properties.items())
-        (self.directory / JOINED_PROPERTIES).write_text("".join(lines))
+        RealFileSystem().replace(str(self.directory / JOINED_PROPERTIES), "".join(lines).encode(), sync=True)
 
 
 def membership_of(options: argparse.Namespace, file: Mapping[str, str], assignments: Mapping[str, str]) -> Membership:

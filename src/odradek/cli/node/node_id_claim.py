@@ -19,6 +19,8 @@ from odradek.client.errors import ClientError, Refused
 log = logging.getLogger("odradek.cli")
 
 CLAIM_PREFIX: Final = "__odradek_joining_node_"
+# The principal of a broker needs no permission to create topics, and Apache Kafka can have a policy for new topics.
+_NOT_ALLOWED: Final = (ErrorCode.TOPIC_AUTHORIZATION_FAILED, ErrorCode.CLUSTER_AUTHORIZATION_FAILED, ErrorCode.POLICY_VIOLATION)
 
 
 def taken_node_ids(listing: ClusterListing, quorum: QuorumDescription) -> set[int]:
@@ -55,7 +57,10 @@ async def _claim(admin: AdminClient, node_id: int) -> bool:
     except Refused as error:
         if error.code == ErrorCode.TOPIC_ALREADY_EXISTS:
             return False
-        raise
+        if error.code not in _NOT_ALLOWED:
+            raise
+        log.warning("could not reserve the node id; join one node at a time", extra={"node": node_id, "reason": str(error)})
+        return True
     # Another node may have claimed this id, registered and released it since the caller listed the nodes.
     if node_id in taken_node_ids(await admin.describe_cluster(), await admin.describe_quorum()):
         await admin.delete_topics([topic])

@@ -13,10 +13,12 @@ import threading
 from collections.abc import Awaitable, Callable, Collection
 from typing import Final, final
 
+from odradek.base.identifiers import ZERO_UUID
 from odradek.broker.authentication.own_clients import controller_client_settings, own_client_settings
 from odradek.cli.cluster.status import SILENT_MS_MIN
 from odradek.cli.common.chosen_cluster import connector_with
 from odradek.cli.common.cluster_command import CLIENT_ID
+from odradek.cli.node.growth_marker import growth_marker
 from odradek.cli.node.node_id_claim import release_node_id
 from odradek.cli.node.replication_growth import raise_replication
 from odradek.client.admin.admin_client import AdminClient, connected
@@ -28,8 +30,10 @@ from odradek.client.connection.core.address import parse_addresses
 from odradek.client.errors import ClientError
 from odradek.config.broker.automatic_replication import FULL_REPLICATION_FACTOR
 from odradek.config.broker.node_settings import NODE_ID
-from odradek.config.broker.own_settings import AUTOMATIC_REPLICATION_SETTINGS
+from odradek.config.broker.precedence import metadata_log_directory
 from odradek.config.settings import Settings
+from odradek.storage.directories.meta_properties import read_meta_properties
+from odradek.storage.files.filesystem import RealFileSystem
 
 log = logging.getLogger("odradek.cli")
 
@@ -47,9 +51,9 @@ def grow_quorum_beside(settings: Settings, address: str) -> None:
     _in_background(settings, address, lambda admin: _Candidate(admin, settings).run())
 
 
-def raise_replication_beside(settings: Settings, address: str, automatic_names: Collection[str]) -> None:
+def raise_replication_beside(settings: Settings, address: str) -> None:
     """Run `raise_replication` in a background thread, for a cluster of `up --nodes` that was restarted with three nodes or more."""
-    _in_background(settings, address, lambda admin: raise_replication(admin, automatic_names))
+    _in_background(settings, address, lambda admin: raise_replication(admin, settings))
 
 
 def new_voters(voters_count: int, candidates: Collection[int]) -> list[int]:
@@ -77,10 +81,14 @@ class _Candidate:
         self._admin = admin
         self._settings = settings
         self._node_id = settings[NODE_ID]
+        meta = read_meta_properties(RealFileSystem(), metadata_log_directory(settings))
+        self._directory_id = None if meta is None else meta.directory_id
         self._raising: asyncio.Task[None] | None = None
 
     async def run(self) -> None:
         releasing = asyncio.create_task(release_node_id(self._admin, self._node_id))
+        if growth_marker(self._settings).exists():
+            self._raising = asyncio.create_task(raise_replication(self._admin, self._settings))
         failures_count = 0
         while True:
             try:
@@ -100,8 +108,13 @@ class _Candidate:
         """Make the changes that are possible now. Returns whether this node is a voter."""
         admin, node_id = self._admin, self._node_id
         quorum = await admin.describe_quorum()
-        if node_id in quorum.voters and node_id in quorum.observers:
-            # The vote belongs to the lost directory that this node replaces.
+        if (
+            node_id in quorum.voters
+            and self._directory_id is not None
+            and quorum.voters[node_id].directory_id not in (self._directory_id, ZERO_UUID)
+        ):
+            # The vote belongs to the lost directory that this node replaces. The list of observers cannot decide this, because an Apache
+            # Kafka leader lists a removed voter there for five minutes.
             await admin.remove_voter(node_id, quorum.voters[node_id].directory_id)
             return False
         if node_id in quorum.voters:
@@ -111,7 +124,7 @@ class _Candidate:
             return False
         serving = [one for one, broker in (await admin.describe_cluster()).brokers.items() if not broker.is_fenced]
         if self._raising is None and len(quorum.voters) < FULL_REPLICATION_FACTOR <= len(serving):
-            self._raising = asyncio.create_task(raise_replication(admin, self._settings[AUTOMATIC_REPLICATION_SETTINGS]))
+            self._raising = asyncio.create_task(raise_replication(admin, self._settings))
         return await self._add_voters(quorum, [one for one in observers if one in serving])
 
     async def _add_voters(self, quorum: QuorumDescription, observers: Collection[int]) -> bool:
@@ -122,7 +135,8 @@ class _Candidate:
             # This keeps a waiting node from undoing `quorum remove-voter` for another node that is still running.
             return False
         for one in added:
-            voter = NewVoter(quorum.observers[one].directory_id, quorum.listener_name or "CONTROLLER", controllers[one])
+            own = self._directory_id if one == self._node_id else None
+            voter = NewVoter(own or quorum.observers[one].directory_id, quorum.listener_name or "CONTROLLER", controllers[one])
             await self._admin.add_voter(one, voter)
         log.info("controllers have a vote now", extra={"nodes": ",".join(map(str, added))})
         return True

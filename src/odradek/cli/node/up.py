@@ -40,7 +40,6 @@ from odradek.cli.node.run import (
 from odradek.cli.node.secured_node import how_clients_connect, is_secured, secured
 from odradek.cli.node.security_folder import SecurityFolder
 from odradek.cli.problems import CommandFailed, ExitCode
-from odradek.config.broker.own_settings import AUTOMATIC_REPLICATION_SETTINGS
 from odradek.config.broker.precedence import log_directories
 from odradek.config.broker.settings_file import load_broker_settings
 from odradek.config.properties_file import PropertiesFile
@@ -95,7 +94,7 @@ def run(options: argparse.Namespace) -> int:
     if membership.cluster_id is not None:
         membership.remember()
     if membership.prepare is not None:
-        membership.prepare(settings[AUTOMATIC_REPLICATION_SETTINGS])
+        membership.prepare(settings)
     if wants_registry(options) or wants_connect(options):
         from odradek.cli.node.up_companions import run_with_companions
 

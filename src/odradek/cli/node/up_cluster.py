@@ -18,6 +18,7 @@ from odradek.broker.metrics.address import MetricsAddress
 from odradek.broker.ready_report import ReadyReport
 from odradek.cli.node.cluster_folder import described_cluster, format_nodes, has_fixed_voters, refuse_other_data
 from odradek.cli.node.cluster_run import ClusterRun, NodePlan, ServingNode
+from odradek.cli.node.growth_marker import growth_marker
 from odradek.cli.node.local_cluster import cluster_properties
 from odradek.cli.node.log_lines import name_node_in_log
 from odradek.cli.node.properties import SINGLE_NODE_PROPERTIES, data_directory_default
@@ -26,7 +27,7 @@ from odradek.cli.node.secured_node import how_clients_connect, is_secured, secur
 from odradek.cli.node.security_folder import SecurityFolder
 from odradek.cli.node.up_companions import Companions, bootstrap_of, companions_of
 from odradek.cli.problems import CommandFailed
-from odradek.config.broker.automatic_replication import AUTOMATIC_NAMES, FULL_REPLICATION_FACTOR
+from odradek.config.broker.automatic_replication import FULL_REPLICATION_FACTOR
 from odradek.config.broker.listeners import WILDCARD_HOSTS, listeners
 from odradek.config.broker.settings_file import load_broker_settings, start_notice
 from odradek.config.properties_file import PropertiesFile
@@ -71,15 +72,17 @@ def run_cluster(options: argparse.Namespace, file: PropertiesFile, assignments: 
     }
     companions = companions_of(options, settings_by_node[1], logins)
     if has_grown:
-        plans[1] = replace(plans[1], on_ready=partial(_raise_replication, settings_by_node[1], set(AUTOMATIC_NAMES) - given.keys()))
+        growth_marker(settings_by_node[1]).touch()
+    if options.nodes >= FULL_REPLICATION_FACTOR and growth_marker(settings_by_node[1]).exists():
+        plans[1] = replace(plans[1], on_ready=partial(_raise_replication, settings_by_node[1]))
     return ClusterRun(plans, partial(_say_serving, folder, settings_by_node, companions, logins), companions).run()
 
 
-def _raise_replication(settings: Settings, automatic_names: Collection[str], report: ReadyReport) -> None:
+def _raise_replication(settings: Settings, report: ReadyReport) -> None:
     # Loads the admin client, which other starts do not need.
     from odradek.cli.node.quorum_growth import raise_replication_beside
 
-    raise_replication_beside(settings, bootstrap_of(settings, report.client_addresses), automatic_names)
+    raise_replication_beside(settings, bootstrap_of(settings, report.client_addresses))
 
 
 def _folder(data: Path | None) -> Path:

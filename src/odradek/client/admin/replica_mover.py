@@ -17,6 +17,7 @@ from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.core.move_progress import MoveProgress, MovesUnderWay
 from odradek.client.admin.core.replica_calls import Replica
 from odradek.client.admin.core.replication_throttle import RATE_NAMES, limited_replicas
+from odradek.client.admin.replica_layout import ongoing_moves, target_replicas
 from odradek.client.connection.core.cluster import NO_LEADER, Cluster
 from odradek.client.errors import ClientError, Refused
 
@@ -75,6 +76,8 @@ async def move_replicas(
     while True:
         begun = under_way.begin()
         if begun:
+            under_way.refuse(await _outdated(admin, begun))
+            begun = {partition: move for partition, move in begun.items() if partition in under_way.moving}
             under_way.refuse(await _cancel_superseded(admin, begun))
             targets = {partition: move.after for partition, move in begun.items() if partition in under_way.moving}
             under_way.refuse((await admin.reassign_replicas(targets)).refused)
@@ -90,6 +93,17 @@ async def move_replicas(
             return under_way.refused
         await asyncio.sleep(pause_s)
         pause_s = min(pause_s * 2, PAUSE_S_MAX)
+
+
+async def _outdated(admin: AdminClient, moves: Mapping[TopicPartition, Move]) -> dict[TopicPartition, ClientError]:
+    """The moves whose partition has got another replication factor since they were planned. Submitting them would undo that change."""
+    ongoing = ongoing_moves(await admin.reassignments())
+    current = target_replicas(await admin.describe_topics({partition.topic for partition in moves}), ongoing)
+    return {
+        partition: ClientError("its replication factor has changed since the move was planned; repeat the command")
+        for partition, move in moves.items()
+        if partition in current and len(current[partition]) not in (len(move.before), len(move.after))
+    }
 
 
 async def _cancel_superseded(admin: AdminClient, moves: Mapping[TopicPartition, Move]) -> dict[TopicPartition, ClientError]:

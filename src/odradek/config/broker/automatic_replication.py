@@ -6,7 +6,7 @@ join it.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Final
 
 from odradek.config.broker.own_settings import AUTOMATIC_REPLICATION_SETTINGS
@@ -30,19 +30,35 @@ AUTOMATIC_NAMES: Final = (
 )
 
 
-def replication_factor_for(brokers_count: int) -> int:
-    """One replica per broker, up to three."""
-    return max(1, min(brokers_count, FULL_REPLICATION_FACTOR))
+def automatic_limits(entries: Iterable[str]) -> dict[str, int]:
+    """The highest value of each setting in `entries`, which are `NAME` or `NAME:LIMIT`."""
+    parts = (entry.partition(":") for entry in entries)
+    return {name: int(limit) if limit.isdecimal() else full_value(name) for name, _, limit in parts}
 
 
-def automatic_value(name: str, brokers_count: int) -> int:
-    """The value of one of `AUTOMATIC_NAMES`. The minimum ISR is 2 only where that still tolerates the loss of a broker."""
-    if name.endswith(".replication.factor"):
-        return replication_factor_for(brokers_count)
-    return FULL_MIN_ISR if brokers_count >= FULL_REPLICATION_FACTOR else 1
+def full_value(name: str) -> int:
+    """The default of one of `AUTOMATIC_NAMES` in a cluster of three or more brokers."""
+    return FULL_REPLICATION_FACTOR if name.endswith(".replication.factor") else FULL_MIN_ISR
+
+
+def replication_factor_for(brokers_count: int, limit: int) -> int:
+    """One replica per broker, up to `limit`."""
+    return max(1, min(brokers_count, limit))
+
+
+def automatic_value(name: str, brokers_count: int, limit: int) -> int:
+    """The value of one of `AUTOMATIC_NAMES`. The minimum ISR is 1 in a cluster of two, so that it tolerates the loss of a broker."""
+    if name.endswith(".replication.factor") or brokers_count >= FULL_REPLICATION_FACTOR:
+        return replication_factor_for(brokers_count, limit)
+    return 1
+
+
+def automatic_values(settings: Settings, brokers_count: int) -> dict[str, int]:
+    """The values of the automatic settings in a cluster with `brokers_count` registered brokers."""
+    limits = automatic_limits(settings[AUTOMATIC_REPLICATION_SETTINGS])
+    return {name: automatic_value(name, brokers_count, limit) for name, limit in limits.items()}
 
 
 def replication_setting(settings: Settings, setting: Setting[int], brokers_count: int) -> int:
     """The value of a replication factor or minimum ISR setting in a cluster with `brokers_count` registered brokers."""
-    is_automatic = setting.name in settings[AUTOMATIC_REPLICATION_SETTINGS]
-    return automatic_value(setting.name, brokers_count) if is_automatic else settings[setting]
+    return automatic_values(settings, brokers_count).get(setting.name, settings[setting])

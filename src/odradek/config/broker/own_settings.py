@@ -37,7 +37,8 @@ AUTOMATIC_REPLICATION_SETTINGS = listing(
     "odradek.automatic.replication.settings",
     (),
     "Replication factor and minimum ISR settings that follow the number of registered brokers instead of their configured value: up to "
-    "three replicas, and a minimum ISR of two from three brokers on. `odradek up` lists those that you did not set.",
+    "three replicas, and a minimum ISR of two from three brokers on. `NAME:LIMIT` sets another upper limit. `odradek up` "
+    "fills in this list.",
 )
 
 CONTROLLER_ADDRESSES = listing(

@@ -12,6 +12,7 @@ from typing import Final
 
 from odradek.base.errors import SettingError
 from odradek.base.quick_tuple import NamedTuple
+from odradek.config.broker.automatic_replication import automatic_values
 from odradek.config.broker.own_settings import REMOTE_STORE_URL
 from odradek.config.broker.remote_settings import (
     REMOTE_LOG_METADATA_MANAGER_IMPL_PREFIX,
@@ -90,20 +91,21 @@ class MetadataTopicSettings(NamedTuple):
     retention_ms: int
 
 
-def metadata_topic_settings(settings: Settings) -> MetadataTopicSettings:
-    """What is set under `rlmm.config.`, and Kafka's defaults.
+def metadata_topic_settings(settings: Settings, brokers_count: int = 1) -> MetadataTopicSettings:
+    """What is set under `rlmm.config.`, and Kafka's defaults. Automatic replication settings follow `brokers_count`.
 
     Raises:
         SettingError: a value is not a number, or out of range.
     """
     prefix = settings[REMOTE_LOG_METADATA_MANAGER_IMPL_PREFIX]
+    automatic = automatic_values(settings, brokers_count)
 
     def number(name: str, default: int, minimum: int) -> int:
         full_name = f"{prefix}remote.log.metadata.topic.{name}"
         text = settings.given.get(full_name, str(default)).strip()
         if not text.lstrip("-").isdecimal() or int(text) < minimum:
             raise SettingError(f"Invalid value {text} for configuration {full_name}: it is a number, at least {minimum}")
-        return int(text)
+        return automatic.get(full_name, int(text))
 
     return MetadataTopicSettings(
         partition_count=number("num.partitions", 50, 1),
