@@ -1,7 +1,7 @@
 """Which code reads a setting: found in the syntax trees of the sources, so that no table has to be kept of it.
 
 A setting is read where its constant is a key (`settings[NUM_PARTITIONS]`, `configuration[setting.NUM_PARTITIONS]`) or is asked for on
-behalf of a listener (`settings.of_listener(name, MAX_CONNECTIONS)`).
+behalf of a listener (`settings.of_listener(name, MAX_CONNECTIONS)`), or is passed to `replication_setting`.
 """
 
 from __future__ import annotations
@@ -52,8 +52,10 @@ def _keys(tree: ast.AST) -> Iterator[tuple[str, str, bool]]:
             key, asked = node.slice, node.value
         elif isinstance(node, ast.Call) and isinstance(node.func, ast.Attribute) and node.func.attr == "of_listener":
             key, asked = node.args[1], node.func.value
+        elif isinstance(node, ast.Call) and isinstance(node.func, ast.Name) and node.func.id == "replication_setting":
+            key, asked = node.args[1], node.args[0]
         else:
             continue
         constant = key.attr if isinstance(key, ast.Attribute) else key.id if isinstance(key, ast.Name) else ""
         if constant in SETTING_BY_CONSTANT:
-            yield constant, ast.unparse(asked), isinstance(node, ast.Call)
+            yield constant, ast.unparse(asked), isinstance(node, ast.Call) and isinstance(node.func, ast.Attribute)

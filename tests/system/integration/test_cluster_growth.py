@@ -12,8 +12,8 @@ from tests.support.odradek_node import free_port
 from tests.system.integration.test_up_cluster import START_S_MAX, running_up, until
 
 FEW_PARTITIONS = ("--set", "offsets.topic.num.partitions=2")
-# What a production configuration usually has. The first node lowers these values while it is alone.
-CHOSEN = ("--set", "min.insync.replicas=2", "--set", "offsets.topic.replication.factor=3")
+# The first node lowers this value while it is alone, so the growth has to restore it.
+CHOSEN = ("--set", "min.insync.replicas=2")
 
 
 @pytest.fixture

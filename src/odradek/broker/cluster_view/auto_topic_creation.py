@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Awaitable, Callable, Sequence
-from functools import partial
 from typing import TYPE_CHECKING, Final, cast, final
 
 from odradek.base.error_codes import ErrorCode
@@ -142,35 +141,50 @@ class AutoTopicCreation:
 
 def automatic_topic(settings: Settings, name: str, brokers_count: int = 1) -> CreatableTopic:
     """The request for the topic `name` with its default settings, in a cluster with `brokers_count` registered brokers."""
-    replication = partial(replication_setting, settings, brokers_count=brokers_count)
     if name == "__consumer_offsets":
         configs = {
             "cleanup.policy": "compact",
             "compression.type": "producer",
             "segment.bytes": str(settings[OFFSETS_TOPIC_SEGMENT_BYTES]),
         }
-        return _topic(name, settings[OFFSETS_TOPIC_NUM_PARTITIONS], replication(OFFSETS_TOPIC_REPLICATION_FACTOR), configs)
+        return _topic(
+            name,
+            settings[OFFSETS_TOPIC_NUM_PARTITIONS],
+            replication_setting(settings, OFFSETS_TOPIC_REPLICATION_FACTOR, brokers_count),
+            configs,
+        )
     if name == "__transaction_state":
         configs = {
             "unclean.leader.election.enable": "false",
             "compression.type": "uncompressed",
             "cleanup.policy": "compact",
-            "min.insync.replicas": str(replication(TRANSACTION_STATE_LOG_MIN_ISR)),
+            "min.insync.replicas": str(replication_setting(settings, TRANSACTION_STATE_LOG_MIN_ISR, brokers_count)),
             "segment.bytes": str(settings[TRANSACTION_STATE_LOG_SEGMENT_BYTES]),
         }
-        return _topic(name, settings[TRANSACTION_STATE_LOG_NUM_PARTITIONS], replication(TRANSACTION_STATE_LOG_REPLICATION_FACTOR), configs)
+        return _topic(
+            name,
+            settings[TRANSACTION_STATE_LOG_NUM_PARTITIONS],
+            replication_setting(settings, TRANSACTION_STATE_LOG_REPLICATION_FACTOR, brokers_count),
+            configs,
+        )
     if name == "__share_group_state":
         configs = {
             "cleanup.policy": "delete",
             "compression.type": "producer",
-            "min.insync.replicas": str(replication(SHARE_COORDINATOR_STATE_TOPIC_MIN_ISR)),
+            "min.insync.replicas": str(replication_setting(settings, SHARE_COORDINATOR_STATE_TOPIC_MIN_ISR, brokers_count)),
             "segment.bytes": str(settings[SHARE_COORDINATOR_STATE_TOPIC_SEGMENT_BYTES]),
             "retention.ms": "-1",
         }
         partitions = settings[SHARE_COORDINATOR_STATE_TOPIC_NUM_PARTITIONS]
-        return _topic(name, partitions, replication(SHARE_COORDINATOR_STATE_TOPIC_REPLICATION_FACTOR), configs)
+        return _topic(
+            name, partitions, replication_setting(settings, SHARE_COORDINATOR_STATE_TOPIC_REPLICATION_FACTOR, brokers_count), configs
+        )
     partitions = settings[NUM_PARTITIONS] if settings.is_given(NUM_PARTITIONS) else USE_DEFAULT
-    factor = replication(DEFAULT_REPLICATION_FACTOR) if settings.is_given(DEFAULT_REPLICATION_FACTOR) else USE_DEFAULT
+    factor = (
+        replication_setting(settings, DEFAULT_REPLICATION_FACTOR, brokers_count)
+        if settings.is_given(DEFAULT_REPLICATION_FACTOR)
+        else USE_DEFAULT
+    )
     return _topic(name, partitions, factor, {})
 
 
