@@ -10,7 +10,7 @@ from queue import SimpleQueue
 import pytest
 
 from odradek.base.errors import Misuse
-from odradek.client import NewTopic, OffsetAndMetadata, Producer, TopicPartition, blocking
+from odradek.client import BrokerError, NewTopic, OffsetAndMetadata, Producer, TopicPartition, blocking
 from odradek.client.consumer import ConsumerClosed, NoOffset
 from tests.client.consumer.groups import BOTH_PROTOCOLS, Group, run
 
@@ -263,5 +263,54 @@ def test_prefetch_is_bounded_across_partitions(node):
             await asyncio.sleep(0.3)
             assert consumer.statistics().queued_bytes <= 50_000
             assert len({(await consumer.get()).partition for _ in range(29)}) == 29
+
+    run(scenario())
+
+
+@pytest.mark.parametrize("is_explicit", [False, True])
+def test_commit_before_a_recreation_is_noticed_does_not_apply_to_the_new_topic(node, is_explicit):
+    group = Group(node, 10)
+
+    async def scenario():
+        async with group.consumer({"allow.auto.create.topics": False, "enable.auto.commit": False}) as consumer:
+            await consumer.assign([group.first])
+            await consumer.get_many()
+            consumer.pause([group.first])
+            await asyncio.sleep(0.2)
+            await recreate(group, 30)
+            with pytest.raises(BrokerError, match="deleted"):
+                await consumer.commit({group.first: 10} if is_explicit else None)
+
+    run(scenario())
+    assert run(group.committed()) is None
+
+
+def test_position_in_a_former_topic_is_not_offered_for_a_commit(node):
+    group = Group(node, 5)
+
+    async def scenario():
+        async with group.consumer({"allow.auto.create.topics": False, "auto.offset.reset": "none"}) as consumer:
+            await consumer.assign([group.first])
+            consumer.seek(group.first, 0)
+            await consumer.get_many()
+            await recreate(group, 30)
+            with pytest.raises(NoOffset):
+                await consumer.get()
+            assert consumer.offsets_to_commit() == {}
+            await consumer.commit()
+
+    run(scenario())
+    assert run(group.committed()) is None
+
+
+@BOTH_PROTOCOLS
+def test_poll_raises_for_an_invalid_topic_name(node, protocol):
+    group = Group(node, protocol=protocol)
+
+    async def scenario():
+        async with group.consumer() as consumer:
+            await consumer.subscribe("orders ")
+            with pytest.raises(BrokerError, match="'orders '"):
+                await consumer.get(timeout_s=5)
 
     run(scenario())

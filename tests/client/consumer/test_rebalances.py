@@ -1,6 +1,7 @@
 """Rebalances, evictions and closing, while the application or the broker misbehaves."""
 
 import asyncio
+import re
 import logging
 from contextlib import suppress
 
@@ -254,3 +255,52 @@ def test_sticky_user_data_has_the_layout_of_kafkas_assignor():
         (frozenset(), -1),
         (frozenset(), -1),
     ]
+
+
+@BOTH_PROTOCOLS
+def test_stalled_static_member_keeps_its_partitions_for_the_session_timeout(node, protocol):
+    group = Group(node, 1, protocol=protocol)
+
+    async def scenario():
+        async with group.consumer({"max.poll.interval.ms": 1000, "group.instance.id": "one"}) as slow, group.admin() as admin:
+            await slow.subscribe(group.name)
+            await slow.get()
+            while not slow.membership.is_lost:
+                await asyncio.sleep(0.05)
+            await asyncio.sleep(0.3)
+            assert next(one.state for one in await admin.list_groups() if one.group_id == group.name) != "Empty"
+            assert (await slow.get()).offset == 0
+
+    run(scenario())
+
+
+def test_member_acknowledges_a_revocation_of_partitions_that_it_never_took(node):
+    group = Group(node, 1, partitions=2, protocol="consumer")
+
+    async def scenario():
+        async with group.consumer() as first, group.consumer() as busy:
+            await first.subscribe(group.name)
+            await poll_until(lambda: len(first.assignment) == 2, first)
+            await busy.subscribe(group.name)
+            await poll_until(lambda: len(first.assignment) == 1, first)
+            await poll_until(lambda: busy.assignment, busy)
+            # While `busy` does not poll, it is offered the other partition, and the offer is withdrawn.
+            await first.unsubscribe()
+            await asyncio.sleep(0.4)
+            await first.subscribe(group.name)
+            await asyncio.sleep(0.4)
+            await asyncio.wait_for(poll_until(lambda: first.assignment, first, busy), 10)
+
+    run(scenario())
+
+
+@BOTH_PROTOCOLS
+def test_pattern_keeps_its_flags(node, protocol):
+    group = Group(node, 1, protocol=protocol)
+
+    async def scenario():
+        async with group.consumer() as consumer:
+            await consumer.subscribe(re.compile(group.name.upper(), re.IGNORECASE))
+            assert await consumer.get(timeout_s=15) is not None
+
+    run(scenario())

@@ -122,11 +122,14 @@ async def _print_records(consumer: Consumer, options: argparse.Namespace, printi
     left = options.count
     rate = RecordRate(time.monotonic())
     while (left is None or left > 0) and not wanted.is_finished():
-        if printing.is_plain:
+        if printing.is_plain and not wanted.is_skipping:
             count = await _write_values(consumer, line)
         else:
-            records = wanted.within(await consumer.get_many(RECORDS_PER_POLL, timeout_s=POLL_TIMEOUT_S))
-            count, printed = len(records), await _write_records(consumer, records, printing, left, line)
+            records, beyond = wanted.split(await consumer.get_many(RECORDS_PER_POLL, timeout_s=POLL_TIMEOUT_S))
+            count, (printed, rest) = len(records), await _write_records(records, printing, left, line)
+            # Only after the write: if it fails, the consumer has to return to the first record of the poll, and a seek would prevent that.
+            consumer.pause(rewind(consumer, beyond))
+            rewind(consumer, rest)
             left = left if left is None else left - printed
         if options.follow:
             rate.add(count, time.monotonic())
@@ -148,18 +151,17 @@ async def _write_values(consumer: Consumer, line: StatusLine | PlainLines) -> in
 
 
 async def _write_records(
-    consumer: Consumer, records: Sequence[ConsumerRecord], printing: RecordPrinting, left: int | None, line: StatusLine | PlainLines
-) -> int:
-    """Print up to `left` of the records that pass the filters, and return how many were printed."""
+    records: Sequence[ConsumerRecord], printing: RecordPrinting, left: int | None, line: StatusLine | PlainLines
+) -> tuple[int, Sequence[ConsumerRecord]]:
+    """Print up to `left` of the records that pass the filters. Return how many were printed, and the records after the last one."""
     if not records:
-        return 0
+        return 0, ()
     text = partial(printing.text, records, left)
     printed, count, rest = await asyncio.to_thread(text) if printing.waits else text()
     line.clear()
     sys.stdout.buffer.write(printed)
     sys.stdout.buffer.flush()
-    rewind(consumer, rest)
-    return count
+    return count, rest
 
 
 def _settings(options: argparse.Namespace) -> dict[str, object]:
@@ -168,7 +170,8 @@ def _settings(options: argparse.Namespace) -> dict[str, object]:
         "isolation.level": "read_committed",
         "allow.auto.create.topics": False,
         "max.partition.fetch.bytes": FETCH_BYTES,
-        **settings_for(CONSUMER_SETTINGS, options),
+        # A `group.id` of the context would let a read without `-g` overwrite that group's offsets.
+        **settings_for(CONSUMER_SETTINGS.keys() - {"group.id"}, options),
         **({"group.id": options.group} if options.group else {}),
         **parse_assignments(options.set, option="--set"),
     }

@@ -7,8 +7,8 @@ from collections.abc import Collection, Sequence
 from typing import final
 
 from odradek.base.identifiers import TopicPartition
-from odradek.cli.common.offset_argument import BEGINNING, OffsetArgument
-from odradek.cli.common.offset_lookup import offsets_of, rewind
+from odradek.cli.common.offset_argument import BEGINNING, END, OffsetArgument
+from odradek.cli.common.offset_lookup import offsets_of
 from odradek.client.consumer.consumer import Consumer
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
 
@@ -22,6 +22,8 @@ class ConsumeRange:
         self._start = start
         self._until = until
         self._ends: dict[TopicPartition, int] = {}
+        # The start of each partition that had not reached it yet.
+        self._late_starts: dict[TopicPartition, int] = {}
         self._is_note_printed = False
 
     async def assign(self, partitions: Collection[TopicPartition]) -> None:
@@ -40,16 +42,22 @@ class ConsumeRange:
                 print("note: the group's committed offsets override --from; `odradek group reset-offsets` moves them", file=sys.stderr)
         await self._find_ends(partitions)
 
-    def within(self, records: Sequence[ConsumerRecord]) -> Sequence[ConsumerRecord]:
-        """The records before the end. Their partitions are rewound to the others and paused, so that those are not committed."""
+    @property
+    def is_skipping(self) -> bool:
+        """Whether the consumer may deliver records before the start."""
+        return bool(self._late_starts)
+
+    def split(self, records: Sequence[ConsumerRecord]) -> tuple[Sequence[ConsumerRecord], Sequence[ConsumerRecord]]:
+        """The records within the range, and those after its end."""
+        if self._late_starts:
+            records = [one for one in records if one.offset >= self._late_starts.get(TopicPartition(one.topic, one.partition), 0)]
         if self._until is None:
-            return records
+            return records, ()
         inside: list[ConsumerRecord] = []
         beyond: list[ConsumerRecord] = []
         for record in records:
             (inside if record.offset < self._ends[TopicPartition(record.topic, record.partition)] else beyond).append(record)
-        self._consumer.pause(rewind(self._consumer, beyond))
-        return inside
+        return inside, beyond
 
     def is_finished(self) -> bool:
         """Whether every assigned partition is at its end. A partition whose position is not known yet is not."""
@@ -57,11 +65,16 @@ class ConsumeRange:
         if self._until is None or not assignment:
             return False
         positions = self._consumer.positions()
-        return all(one in positions and one in self._ends and positions[one] >= self._ends[one] for one in assignment)
+        return all(one in positions and one in self._ends and max(positions[one], self._late_starts.get(one, 0)) >= self._ends[one] for one in assignment)
 
     async def _seek(self, start: OffsetArgument, partitions: Collection[TopicPartition]) -> None:
-        for partition, offset in (await offsets_of(self._consumer, start, partitions)).items():
-            self._consumer.seek(partition, offset)
+        offsets = await offsets_of(self._consumer, start, partitions)
+        # A position beyond the end would be reset to the beginning, or be committed.
+        ends = await offsets_of(self._consumer, END, partitions) if (start.offset or 0) > 0 else offsets
+        for partition, offset in offsets.items():
+            if offset > ends[partition]:
+                self._late_starts[partition] = offset
+            self._consumer.seek(partition, min(offset, ends[partition]))
 
     async def _find_ends(self, partitions: Collection[TopicPartition]) -> None:
         if self._until is not None:

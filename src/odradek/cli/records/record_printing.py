@@ -13,7 +13,7 @@ from odradek.cli.output.colours import is_coloured
 from odradek.cli.output.status_line import PlainLines, StatusLine
 from odradek.cli.records.message_pack import NoMessagePack, unpacked
 from odradek.cli.records.record_json import envelope
-from odradek.cli.records.record_output import RAW, VALUE, printer, value_bytes
+from odradek.cli.records.record_output import RAW, VALUE, printer, readable, value_bytes
 from odradek.cli.records.shown_data import Decoded, plain
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
 
@@ -74,7 +74,7 @@ class RecordPrinting:
             return None
         value = envelope(_without_message_pack(self._unwanted))["value"]
         fields = f"; the last one has the fields {', '.join(list(value)[:FIELDS_MAX])}" if isinstance(value, dict) else ""
-        return f"none of {self._unwanted_count:,} records was wanted{fields}"
+        return f"none of {self._unwanted_count:,} records was wanted{readable(fields.encode(errors='backslashreplace'))}"
 
 
 def _decoding(options: argparse.Namespace, line: StatusLine | PlainLines, *, is_terminal: bool) -> tuple[list[Step], bool]:

@@ -62,6 +62,8 @@ def _of(table: Mapping[str, object], settings: Mapping[str, str]) -> dict[str, s
 
 async def _copy(options: argparse.Namespace, there: Mapping[str, str]) -> int:
     reading = {"isolation.level": "read_committed", "allow.auto.create.topics": "false", "client.id": CLIENT_ID}
+    # If the first offset is deleted, the copy starts at the oldest record. It never commits for a group of the context.
+    reading |= {"auto.offset.reset": "earliest", "enable.auto.commit": "false"}
     async with Consumer(options.bootstrap, {**settings_for(CONSUMER_SETTINGS, options), **reading}) as consumer:
         count = await consumer.partition_count(options.source)
         partitions = [TopicPartition(options.source, index) for index in range(count)]
@@ -72,7 +74,7 @@ async def _copy(options: argparse.Namespace, there: Mapping[str, str]) -> int:
             print(f"{total:,} offsets of {count} partitions would be copied to {options.target}")
             return ExitCode.DONE
         for partition, offset in begins.items():
-            consumer.seek(partition, offset)
+            consumer.seek(partition, min(offset, ends[partition]))
         target_count = await _prepared_target(options, there, count)
         async with Producer(None, {"linger.ms": "50", **_of(PRODUCER_SETTINGS, there)}) as producer:
             return await _pump(options, consumer, producer, ends, total, keeps_partitions=target_count == count)

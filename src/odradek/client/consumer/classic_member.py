@@ -271,7 +271,9 @@ class ClassicMember(GroupMember):
             if not is_alive():
                 member_id = self._member_id
                 self._forget_membership(STALLED)
-                await self._send_leave(member_id, STALLED)
+                # A static member only stops its heartbeats, so that a restart within the session timeout causes no rebalance.
+                if self._settings.instance_id is None:
+                    await self._send_leave(member_id, STALLED)
                 continue
             try:
                 await self._beat()

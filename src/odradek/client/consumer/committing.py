@@ -12,9 +12,10 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Final, final
 
 from odradek.base.error_codes import ErrorCode
-from odradek.base.identifiers import TopicPartition
+from odradek.base.identifiers import ZERO_UUID, TopicPartition, Uuid
 from odradek.client.admin.core.offset_calls import CommitOffsets
 from odradek.client.connection.requester import Deadline, Requester
+from odradek.client.connection.topic_leaders import TopicLeaders
 from odradek.client.consumer.core.offsets import OffsetAndMetadata
 from odradek.client.consumer.core.positions import PartitionState, Positions
 from odradek.client.consumer.errors import CommitFailed, ConsumerClosed
@@ -45,7 +46,7 @@ class OffsetCommitter:
         tasks: ClientTasks,
         member: Callable[[], GroupMember | None],
         *,
-        is_deleted: Callable[[str], bool],
+        leaders: TopicLeaders,
         group_id: str,
         interval_s: float | None,
         timeout_s: float,
@@ -57,7 +58,7 @@ class OffsetCommitter:
         self._requester = requester
         self._tasks = tasks
         self._member = member
-        self._is_deleted = is_deleted
+        self._leaders = leaders
         self._group_id = group_id
         self._timeout_s = timeout_s
         self._turn = asyncio.Lock()
@@ -75,7 +76,7 @@ class OffsetCommitter:
             CommitFailed: the group has rebalanced.
             ClientError: the commit was rejected for another reason, or timed out.
         """
-        await self._commit(offsets, self._states_of(offsets))
+        await self._commit(offsets, self._states_of(offsets), self._topic_ids_of(offsets))
 
     async def auto_commit_if_due(self, deadline_s: float | None) -> None:
         """Called by a poll, when the application has finished with all records that it received."""
@@ -84,7 +85,7 @@ class OffsetCommitter:
             return
         self.restart_interval()
         if offsets := self._automatic_offsets():
-            self._background = self._tasks.begin(self._commit_or_log(offsets, self._states_of(offsets)), "auto-commit")
+            self._background = self._tasks.begin(self._commit_or_log(offsets, self._states_of(offsets), self._topic_ids_of(offsets)), "auto-commit")
             wait_s = AUTO_COMMIT_WAIT_S if deadline_s is None else min(AUTO_COMMIT_WAIT_S, max(deadline_s - now_s, 0))
             await asyncio.wait([self._background], timeout=wait_s)
 
@@ -92,28 +93,43 @@ class OffsetCommitter:
         """Auto-commit if that is on. In any case, let commits that are in progress finish while the partitions are still owned."""
         offsets = self._automatic_offsets() if self.interval_s is not None else {}
         if offsets or self._turn.locked():
-            await self._commit_or_log(offsets, self._states_of(offsets))
+            await self._commit_or_log(offsets, self._states_of(offsets), self._topic_ids_of(offsets))
+
+    def offsets(self) -> dict[TopicPartition, OffsetAndMetadata]:
+        """The positions, except those in the predecessor of a recreated topic."""
+        return {one: offset for one, offset in self._positions.offsets().items() if not self._positions[one].is_in_former_topic}
 
     def _automatic_offsets(self) -> dict[TopicPartition, OffsetAndMetadata]:
-        # Commits identify topics by name, so a position in a deleted topic would be applied to a new topic of that name.
+        # Older brokers identify topics by name, so a position in a deleted topic would be applied to a new topic of that name.
         return {
             partition: offset
-            for partition, offset in self._positions.offsets().items()
-            if not self._is_deleted(partition.topic) and not self._positions[partition].is_in_former_topic
+            for partition, offset in self.offsets().items()
+            if self._leaders.error_of(partition.topic) != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
         }
 
     def _states_of(self, offsets: Mapping[TopicPartition, OffsetAndMetadata]) -> list[PartitionState]:
         return [state for partition in offsets if (state := self._positions.get(partition)) is not None]
 
-    async def _commit_or_log(self, offsets: Mapping[TopicPartition, OffsetAndMetadata], states: Sequence[PartitionState]) -> None:
+    def _topic_ids_of(self, offsets: Mapping[TopicPartition, OffsetAndMetadata]) -> dict[str, Uuid]:
+        """The ids of the topics that the positions were read from, or else those in the metadata."""
+        known = self._leaders.partition_counts()
+        described = (self._leaders.topic(name) for name in dict.fromkeys(one.topic for one in offsets) if name in known)
+        found = {topic.name: topic.topic_id for topic in described if topic is not None and topic.topic_id != ZERO_UUID}
+        return found | {state.partition.topic: state.topic_id for state in self._states_of(offsets) if state.topic_id != ZERO_UUID}
+
+    async def _commit_or_log(
+        self, offsets: Mapping[TopicPartition, OffsetAndMetadata], states: Sequence[PartitionState], topic_ids: Mapping[str, Uuid]
+    ) -> None:
         try:
-            await self.automatic_calls.run(self._commit(offsets, states))
+            await self.automatic_calls.run(self._commit(offsets, states, topic_ids))
         except (ClientError, ConsumerClosed) as error:
             # The next commit covers these offsets, or the next owner reads the records again.
             if offsets:
                 log.warning("auto-commit failed", extra={"group": self._group_id, "reason": str(error)})
 
-    async def _commit(self, offsets: Mapping[TopicPartition, OffsetAndMetadata], states: Sequence[PartitionState]) -> None:
+    async def _commit(
+        self, offsets: Mapping[TopicPartition, OffsetAndMetadata], states: Sequence[PartitionState], topic_ids: Mapping[str, Uuid]
+    ) -> None:
         deadline = Deadline.after(self._timeout_s)
         # The commit ahead started earlier with the same timeout, so this wait ends before the deadline.
         async with self._turn:
@@ -121,7 +137,7 @@ class OffsetCommitter:
                 member = self._member()
                 if member is not None:
                     self._check_ownership(member, offsets, states)
-                error = await self._send(CommitOffsets(offsets, None if member is None else member.membership), deadline)
+                error = await self._send(CommitOffsets(offsets, None if member is None else member.membership, topic_ids), deadline)
                 if error is None:
                     return
                 if error.code != ErrorCode.STALE_MEMBER_EPOCH or deadline.remaining_s() <= STALE_EPOCH_RETRY_S:

@@ -19,7 +19,6 @@ from contextlib import AbstractContextManager, nullcontext
 from types import TracebackType
 from typing import Any, Final, Self, TypeVar, final
 
-from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import Misuse
 from odradek.client.connection.broker_connection import VERSION, ClientIdentity
 from odradek.client.connection.connector import Connector, TokenSource, connector_for
@@ -188,7 +187,7 @@ class Consumer(RecordStream, ReadingPositions, PartitionSharing):
             self._offset_requester,
             self._tasks,
             lambda: self._member,
-            is_deleted=lambda topic: self._leaders.error_of(topic) == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
+            leaders=self._leaders,
             group_id=self._group_id or "",
             interval_s=interval_s,
             timeout_s=self._timeout_s,
@@ -325,6 +324,7 @@ class Consumer(RecordStream, ReadingPositions, PartitionSharing):
                 await self._committer.auto_commit_if_due(deadline_s)
                 if self._closing is not None or self._rebalancing.is_running:
                     continue
+                self._topics.raise_error()
                 self._finder.begin()
                 self._fetcher.arrived.clear()
                 if self._positions.has_news:
@@ -414,6 +414,8 @@ class Consumer(RecordStream, ReadingPositions, PartitionSharing):
         return idle_s < self._max_poll_interval_s or self._rebalancing.is_poll_waiting_for_commit
 
     def _on_metadata(self) -> None:
+        if self._topics.find_error():
+            self._fetcher.arrived.set()
         self._subscribe_member()
         if self._member is not None:
             self._member.on_topics()

@@ -60,6 +60,8 @@ class ConsumerMember(GroupMember):
         self._ids: dict[str, Uuid] = {}
         # The coordinator's target assignment, until it is fully applied.
         self._target: list[tuple[Uuid, int]] | None = None
+        # The latest target that the coordinator has sent.
+        self._received: frozenset[tuple[Uuid, int]] = frozenset()
         # Whether the next heartbeat has to carry all fields.
         self._is_news = True
         # The owned partitions that the coordinator last received.
@@ -135,7 +137,7 @@ class ConsumerMember(GroupMember):
             self._hurry.clear()
             if self._is_member and not is_alive():
                 self._forget_membership(STALLED)
-                await self._send_leave(LEAVING)
+                await self._send_leave(LEAVING if self._settings.instance_id is None else LEAVING_FOR_A_WHILE)
             elif self._is_member or self._may_join(is_alive):
                 try:
                     await self._beat()
@@ -165,8 +167,8 @@ class ConsumerMember(GroupMember):
         # A heartbeat can take effect despite an error. The next coordinator then repeats the target only in reply to a full heartbeat.
         self._is_news = self._is_news or response.error_code != ErrorCode.NONE
         if response.error_code == ErrorCode.NONE:
-            self._take_response(response)
             self._told = told
+            self._take_response(response)
         elif response.error_code in ELSEWHERE:
             self._coordinator.lost()
         elif response.error_code in _FENCED or (response.error_code == ErrorCode.GROUP_ID_NOT_FOUND and request.member_epoch != JOINING):
@@ -190,6 +192,11 @@ class ConsumerMember(GroupMember):
                 self._failure = None
         if response.assignment is not None:
             self._target = [(topic.topic_id, index) for topic in response.assignment.topic_partitions for index in topic.partitions]
+            received = frozenset(self._target)
+            if not self._received <= received:
+                # The coordinator waits for an acknowledgement even if no poll has taken the partitions that it now revokes.
+                self._told = None
+            self._received = received
             self.changed.set()
 
     def _forget_membership(self, reason: str) -> None:
@@ -207,10 +214,15 @@ class ConsumerMember(GroupMember):
             request.rebalance_timeout_ms = self._settings.rebalance_timeout_ms
             request.subscribed_topic_names = sorted(self.topics)
             # None would mean "unchanged", so an empty pattern removes an earlier one.
-            request.subscribed_topic_regex = self._pattern.pattern if self._pattern is not None else "" if self._had_pattern else None
+            request.subscribed_topic_regex = _with_flags(self._pattern) if self._pattern is not None else "" if self._had_pattern else None
             request.server_assignor = self._settings.server_assignor
             request.topic_partitions = [
                 ConsumerGroupHeartbeatRequestTopicPartitions(topic_id=self._ids[topic], partitions=indexes)
                 for topic, indexes in by_topic(self.owned if epoch != JOINING else ())
             ]
         return request
+
+
+def _with_flags(pattern: re.Pattern[str]) -> str:
+    """The pattern for the coordinator, which receives only text. It rejects `(?x)`, which RE2 lacks."""
+    return ("(?i)" if pattern.flags & re.IGNORECASE else "") + ("(?x)" if pattern.flags & re.VERBOSE else "") + pattern.pattern

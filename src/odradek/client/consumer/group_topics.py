@@ -3,13 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
-from typing import final
+from typing import Final, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.client.connection.requester import Deadline, Requester
 from odradek.client.connection.topic_leaders import TopicLeaders
 from odradek.client.consumer.core.positions import Positions
 from odradek.client.consumer.core.subscription import Subscription
+from odradek.client.errors import Refused
+
+# Waiting does not help with these errors, unlike with a topic that does not exist yet.
+_REASONS: Final[Mapping[int, str]] = {
+    ErrorCode.INVALID_TOPIC_EXCEPTION: "is not a valid topic name",
+    ErrorCode.TOPIC_AUTHORIZATION_FAILED: "is a topic that this user is not authorized to read",
+}
 
 
 @final
@@ -23,6 +30,7 @@ class WatchedTopics:
         self._requester = requester
         self._timeout_s = timeout_s
         self._of_group: frozenset[str] = frozenset()
+        self._is_error_due = False
 
     def subscribe(self, subscription: Subscription | None) -> None:
         """Replace the subscription, or drop it for None."""
@@ -39,6 +47,24 @@ class WatchedTopics:
         if not self._leaders.follows_all:
             subscribed = self.subscription.names if self.subscription is not None else ()
             self._leaders.use_only(sorted({*subscribed, *self._of_group, *(partition.topic for partition in self._positions)}))
+
+    def find_error(self) -> bool:
+        """Called after each metadata refresh. Return whether the next poll has to raise."""
+        self._is_error_due = self._error() is not None
+        return self._is_error_due
+
+    def raise_error(self) -> None:
+        """Raise Refused, once per metadata refresh, if a subscribed topic is invalid or access to it is denied."""
+        if self._is_error_due:
+            self._is_error_due = False
+            if (error := self._error()) is not None:
+                raise error
+
+    def _error(self) -> Refused | None:
+        for name in self.subscription.names if self.subscription is not None else ():
+            if (code := self._leaders.error_of(name)) in _REASONS:
+                return Refused(code, f"{name!r} {_REASONS[code]}")
+        return None
 
     async def watch(self, topics: Collection[str]) -> dict[str, int]:
         """Start watching these topics instead of the previous ones; return the current partition counts of those that exist."""

@@ -214,7 +214,7 @@ class ReadingPositions(ABC):
         >>> consumer.offsets_to_commit()
         {TopicPartition(topic='orders', partition=0): OffsetAndMetadata(offset=1, metadata='', leader_epoch=0)}
         """
-        return self._positions.offsets()
+        return self._committer.offsets()
 
     async def commit(self, offsets: Mapping[TopicPartition, int | OffsetAndMetadata] | None = None) -> None:
         """Commit the offsets of the next records to read; by default the positions, which cover every record that was received.
@@ -231,7 +231,7 @@ class ReadingPositions(ABC):
             raise Misuse("this consumer has no group.id")
         if offsets is None:
             self._delivery.confirm()
-            given = self._positions.offsets()
+            given = self._committer.offsets()
         else:
             given = {partition: self._with_epoch(partition, as_offset(offset)) for partition, offset in offsets.items()}
         if given:

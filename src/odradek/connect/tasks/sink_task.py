@@ -72,6 +72,8 @@ class SinkTask:
         self._originals: Sequence[ConsumerRecord] = ()
         self._original_at: dict[tuple[str, int | None, int | None], ConsumerRecord] = {}
         self._topics: set[str] = set()
+        # True during a poll whose only purpose is to stay in the group.
+        self._is_holding = False
         self._call: asyncio.Future[None] | None = None
         # Where partitions go on if the write in progress succeeds.
         self._being_written: dict[TopicPartition, int] = {}
@@ -107,6 +109,7 @@ class SinkTask:
             if self._signals.is_paused:
                 await self._rest()
                 continue
+            self._apply_rewind()
             wait_s = max(min(flushed_s + interval_s - loop.time(), IDLE_S), 0.0)
             records = await self._consumer.get_many(timeout_s=wait_s)
             if records:
@@ -121,9 +124,18 @@ class SinkTask:
         """Stay a member of the group, and take nothing."""
         await self._commit()
         while self._signals.is_paused and not self._signals.stop.is_set():
-            self._consumer.pause(self._consumer.assignment)
-            await self._consumer.get_many(timeout_s=IDLE_S)
+            await self._poll_paused(IDLE_S)
         self._consumer.resume(self._consumer.assignment)
+
+    async def _poll_paused(self, timeout_s: float) -> None:
+        """Poll without receiving records. `_assigned` pauses the partitions that arrive during the poll."""
+        self._consumer.pause(self._consumer.assignment)
+        self._is_holding = True
+        try:
+            records = await self._consumer.get_many(timeout_s=timeout_s)
+        finally:
+            self._is_holding = False
+        assert not records, "all partitions are paused"
 
     # Writing
 
@@ -143,10 +155,10 @@ class SinkTask:
                 log.warning("a connector tries again", extra={"task": str(self._plan.id), "reason": str(error), "pause_s": pause_s})
                 await self._busy(self._signals.pause_s(pause_s))
                 attempt += 1
-                # What went to others meanwhile is theirs to write.
-                ready = [
-                    one for one in ready if TopicPartition(one.original_topic, one.original_partition or 0) in self._consumer.assignment
-                ]
+                # The next owner writes the records of revoked partitions. If one comes back, they are read again.
+                assigned = self._consumer.assignment
+                positions = {partition: offset for partition, offset in positions.items() if partition in assigned}
+                ready = [one for one in ready if TopicPartition(one.original_topic, one.original_partition or 0) in positions]
         else:
             if ready:
                 return
@@ -205,10 +217,8 @@ class SinkTask:
         self._call = running
         try:
             while not (await asyncio.wait([running], timeout=BUSY_S))[0]:
-                held = self._consumer.assignment
-                self._consumer.pause(held)
-                await self._consumer.get_many(timeout_s=0)
-                self._consumer.resume(held & self._consumer.assignment)
+                await self._poll_paused(0)
+                self._consumer.resume(self._consumer.assignment)
             running.result()
         finally:
             self._call = None
@@ -229,9 +239,9 @@ class SinkTask:
     def rewind(self, offsets: Mapping[TopicPartition, int]) -> None:
         self._rewound.update(offsets)
 
-    def _apply_rewind(self) -> None:
-        rewound, self._rewound = self._rewound, {}
-        for partition, offset in rewound.items():
+    def _apply_rewind(self, partitions: Collection[TopicPartition] | None = None) -> None:
+        for partition in [one for one in self._rewound if partitions is None or one in partitions]:
+            offset = self._rewound.pop(partition)
             if partition in self._consumer.assignment:
                 self._consumer.seek(partition, offset)
                 self._written[partition] = offset
@@ -251,6 +261,9 @@ class SinkTask:
         self._apply_rewind()
 
     async def _commit_safe(self, offsets: Mapping[TopicPartition, int]) -> None:
+        # An offset beyond the position is obsolete: the topic was recreated, or its log was truncated.
+        positions = self._consumer.positions()
+        offsets = {one: min(offset, self._rewound.get(one, offset)) for one, offset in offsets.items() if offset <= positions.get(one, -1)}
         safe = self._sink.safe_offsets(offsets)
         new = {one: min(safe[one], offset) for one, offset in offsets.items() if one in safe and self._committed.get(one) != safe[one]}
         try:
@@ -265,7 +278,10 @@ class SinkTask:
     # Partitions that come and go
 
     async def _assigned(self, partitions: Collection[TopicPartition]) -> None:
+        if self._is_holding:
+            self._consumer.pause(partitions)
         await self._sink.on_assigned(partitions)
+        self._apply_rewind(partitions)
 
     async def _revoked(self, partitions: Collection[TopicPartition]) -> None:
         await self._let_go(partitions, is_committed=True)
@@ -288,4 +304,5 @@ class SinkTask:
                 log.warning("records were not made safe in time", extra={"task": str(self._plan.id), "reason": str(error)})
         for one in partitions:
             self._committed.pop(one, None)
+            self._rewound.pop(one, None)
         await self._sink.on_revoked(partitions)

@@ -10,7 +10,7 @@ from itertools import groupby
 from typing import Final, final
 
 from odradek.base.error_codes import ERROR_TABLE, ErrorCode
-from odradek.base.identifiers import CONSUMER_REPLICA_ID, TopicPartition
+from odradek.base.identifiers import CONSUMER_REPLICA_ID, ZERO_UUID, TopicPartition, Uuid
 from odradek.base.quick_dataclass import dataclass
 from odradek.client.connection.core.cluster import NO_LEADER_EPOCH
 from odradek.client.connection.core.keyed_call import AT_COORDINATOR, ApiResult, Ask, RetryDecision, RetryRule, in_parts
@@ -161,7 +161,14 @@ class FetchOffsets:
 class CommitOffsets:
     """Sets the committed offsets of a group: as one of its members, or without one if it has none."""
 
-    def __init__(self, offsets: Mapping[TopicPartition, int | OffsetAndMetadata], member: GroupMembership | None = None) -> None:
+    def __init__(
+        self,
+        offsets: Mapping[TopicPartition, int | OffsetAndMetadata],
+        member: GroupMembership | None = None,
+        topic_ids: Mapping[str, Uuid] | None = None,
+    ) -> None:
+        """With the ids of all topics, a broker that supports them rejects the offsets of a topic that was recreated."""
+        self._topic_ids = topic_ids if topic_ids and all(one.topic in topic_ids for one in offsets) else {}
         self.lookup = CoordinatorLookup(CoordinatorKind.GROUP)
         self._offsets = {
             partition: offset if isinstance(offset, OffsetAndMetadata) else OffsetAndMetadata(offset)
@@ -176,6 +183,7 @@ class CommitOffsets:
             topics = [
                 OffsetCommitRequestTopic(
                     name=name,
+                    topic_id=self._topic_ids.get(name, ZERO_UUID),
                     partitions=[
                         OffsetCommitRequestPartition(
                             partition_index=partition.partition,
@@ -193,21 +201,26 @@ class CommitOffsets:
                 request.generation_id_or_member_epoch = self._member.generation
                 request.member_id = self._member.member_id
                 request.group_instance_id = self._member.instance_id
-            yield Ask(request, OffsetCommitResponse, [group_id], version_max=OFFSET_COMMIT_NAME_UNTIL)
+            yield Ask(request, OffsetCommitResponse, [group_id], version_max=None if self._topic_ids else OFFSET_COMMIT_NAME_UNTIL)
 
     def read(self, node_id: int, ask: Ask[str], response: Message) -> ApiResult[str, ErrorByPartition]:
         assert isinstance(response, OffsetCommitResponse)
         (group_id,) = ask.keys
         api_result: ApiResult[str, ErrorByPartition] = ApiResult()
         errors: ErrorByPartition = {}
+        names = {topic_id: name for name, topic_id in self._topic_ids.items()}
         for topic in response.topics:
+            name = names.get(topic.topic_id, topic.name)
             for partition in topic.partitions:
                 code = partition.error_code
                 if code != ErrorCode.NONE and self._rule.of(code) is not RetryDecision.REFUSED:
                     # The coordinator could not decide anything; what it says of one partition holds for all.
                     api_result.add_error(group_id, code, None, self._rule)
                     return api_result
-                errors[TopicPartition(topic.name, partition.partition_index)] = None if code == ErrorCode.NONE else Refused(code)
+                error = None if code == ErrorCode.NONE else Refused(code)
+                if code == ErrorCode.UNKNOWN_TOPIC_ID:
+                    error = Refused(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"the topic {name} that these offsets belong to was deleted")
+                errors[TopicPartition(name, partition.partition_index)] = error
         api_result.done[group_id] = errors
         return api_result
 
