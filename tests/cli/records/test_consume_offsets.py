@@ -2,6 +2,7 @@
 
 import errno
 import sys
+import threading
 from types import SimpleNamespace
 
 from odradek.cli.context.store import FILE_NAME
@@ -23,19 +24,21 @@ def test_failed_write_of_the_last_records_before_until_is_not_committed(node, mo
     assert run(group.committed()) in (None, 0)
 
 
-def test_from_beyond_the_end_of_a_partition_prints_nothing_of_it(node, capsys):
-    group = Group(node, 2, partitions=2)
-    run(group.write(5))
+def test_from_beyond_the_end_waits_for_that_offset(node, capsys):
+    group = Group(node, 2)
+    writer = threading.Timer(1, lambda: run(group.write(5)))
+    writer.start()
 
-    assert main(["consume", group.name, "--from", "5", "-n", "2", "-f", r"%p:%o\n", "--until", "7", "-b", node.bootstrap]) == 0
-    assert capsys.readouterr().out.split() == ["0:5", "0:6"]
+    assert main(["consume", group.name, "--from", "5", "-n", "2", "-f", r"%o\n", "-b", node.bootstrap]) == 0
+    writer.join()
+    assert capsys.readouterr().out.split() == ["5", "6"]
 
 
-def test_from_beyond_the_end_is_not_committed(node):
+def test_from_beyond_the_end_prints_nothing_and_commits_the_end(node, capsys):
     group = Group(node, 2)
 
     assert main(["consume", group.name, "-g", group.name, "--from", "1000", "-e", "-b", node.bootstrap]) == 0
-    assert run(group.committed()) == 2
+    assert (capsys.readouterr().out, run(group.committed())) == ("", 2)
 
 
 def test_group_id_of_the_context_is_not_committed_to_without_g(node, tmp_path, monkeypatch):

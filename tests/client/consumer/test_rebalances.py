@@ -1,8 +1,8 @@
 """Rebalances, evictions and closing, while the application or the broker misbehaves."""
 
 import asyncio
-import re
 import logging
+import re
 from contextlib import suppress
 
 import pytest
@@ -275,15 +275,15 @@ def test_stalled_static_member_keeps_its_partitions_for_the_session_timeout(node
 
 
 def test_member_acknowledges_a_revocation_of_partitions_that_it_never_took(node):
-    group = Group(node, 1, partitions=2, protocol="consumer")
+    group, other = Group(node, protocol="consumer"), Group(node)
 
     async def scenario():
         async with group.consumer() as first, group.consumer() as busy:
             await first.subscribe(group.name)
-            await poll_until(lambda: len(first.assignment) == 2, first)
-            await busy.subscribe(group.name)
-            await poll_until(lambda: len(first.assignment) == 1, first)
+            await poll_until(lambda: first.assignment, first)
+            await busy.subscribe([group.name, other.name])
             await poll_until(lambda: busy.assignment, busy)
+            await busy.get(timeout_s=0.3)
             # While `busy` does not poll, it is offered the other partition, and the offer is withdrawn.
             await first.unsubscribe()
             await asyncio.sleep(0.4)

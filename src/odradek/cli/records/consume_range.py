@@ -65,7 +65,10 @@ class ConsumeRange:
         if self._until is None or not assignment:
             return False
         positions = self._consumer.positions()
-        return all(one in positions and one in self._ends and max(positions[one], self._late_starts.get(one, 0)) >= self._ends[one] for one in assignment)
+        return all(
+            one in positions and one in self._ends and max(positions[one], self._late_starts.get(one, 0)) >= self._ends[one]
+            for one in assignment
+        )
 
     async def _seek(self, start: OffsetArgument, partitions: Collection[TopicPartition]) -> None:
         offsets = await offsets_of(self._consumer, start, partitions)

@@ -85,7 +85,9 @@ class OffsetCommitter:
             return
         self.restart_interval()
         if offsets := self._automatic_offsets():
-            self._background = self._tasks.begin(self._commit_or_log(offsets, self._states_of(offsets), self._topic_ids_of(offsets)), "auto-commit")
+            self._background = self._tasks.begin(
+                self._commit_or_log(offsets, self._states_of(offsets), self._topic_ids_of(offsets)), "auto-commit"
+            )
             wait_s = AUTO_COMMIT_WAIT_S if deadline_s is None else min(AUTO_COMMIT_WAIT_S, max(deadline_s - now_s, 0))
             await asyncio.wait([self._background], timeout=wait_s)
 
