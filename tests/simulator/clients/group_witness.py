@@ -14,7 +14,12 @@ from odradek.protocol.headers import decode_request_header, decode_response_head
 from odradek.protocol.message import Message
 from odradek.protocol.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse
 from odradek.protocol.messages.heartbeat import HeartbeatRequest, HeartbeatResponse
-from odradek.protocol.messages.offset_commit import OffsetCommitRequest, OffsetCommitResponse
+from odradek.protocol.messages.offset_commit import (
+    OffsetCommitRequest,
+    OffsetCommitRequestTopic,
+    OffsetCommitResponse,
+    OffsetCommitResponseTopic,
+)
 from tests.simulator.checkers.transaction_operations import OffsetAcknowledged, OffsetSent, Place
 from tests.simulator.coordinator_scene import CoordinatedScene
 
@@ -64,7 +69,12 @@ class GroupWitness:
                         if part.error_code == ErrorCode.NONE:
                             self._scene.count("offsets committed")
                             at = self._scene.transactions.moment()
-                            self._scene.transactions.add(OffsetAcknowledged(at=at, commit=commits[topic.name, part.partition_index]))
+                            commit = commits[self._name_of(topic), part.partition_index]
+                            self._scene.transactions.add(OffsetAcknowledged(at=at, commit=commit))
+
+    def _name_of(self, topic: OffsetCommitRequestTopic | OffsetCommitResponseTopic) -> str:
+        """From version 10 on, OffsetCommit identifies topics by id."""
+        return topic.name or next(one.name for one in self._scene.growing.values() if one.topic_id == topic.topic_id)
 
     def _commits_of(self, request: OffsetCommitRequest) -> dict[Place, str]:
         """Tell the history that these offsets may count from now on."""
@@ -73,14 +83,14 @@ class GroupWitness:
         for topic in request.topics:
             for part in topic.partitions:
                 at = history.moment()
-                commit = commits[topic.name, part.partition_index] = f"{self._member}/{at}"
+                commit = commits[self._name_of(topic), part.partition_index] = f"{self._member}/{at}"
                 history.add(
                     OffsetSent(
                         at=at,
                         commit=commit,
                         transaction=None,
                         group=request.group_id,
-                        topic=topic.name,
+                        topic=self._name_of(topic),
                         partition=part.partition_index,
                         offset=part.committed_offset,
                     )
