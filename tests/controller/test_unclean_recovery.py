@@ -16,8 +16,9 @@ from odradek.protocol.messages.assign_replicas_to_dirs import (
     AssignReplicasToDirsRequestPartitionData,
     AssignReplicasToDirsRequestTopicData,
 )
+from odradek.protocol.messages.broker_heartbeat import BrokerHeartbeatRequest
 from odradek.protocol.messages.elect_leaders import ElectLeadersRequest, TopicPartitions
-from tests.controller.a_cluster import Cluster, registration
+from tests.controller.a_cluster import Cluster, directory_of, registration
 from tests.controller.test_elections import WITHOUT_ELR, catch_up, come_back, crash, create, leave, partition, wait
 
 EMPTY, SHORT, LONG = LogEnd(-1, 0), LogEnd(0, 50), LogEnd(0, 100)
@@ -241,4 +242,24 @@ def test_unclean_election_of_an_operator_prefers_a_silent_replica_to_an_empty_on
 
     cluster.decide(ElectLeadersRequest(election_type=1, topic_partitions=[TopicPartitions(topic="orders", partitions=[0])]))
 
+    assert partition(cluster).leader == 2
+
+
+def test_fenced_broker_is_not_elected_by_the_heartbeat_that_reports_its_failed_disk():
+    cluster = Cluster(2)
+    request = registration(1)
+    request.log_dirs = [directory_of(1), NEW_DISK]
+    epoch = cluster.decide(request)[0].broker_epoch
+    cluster.heartbeat(1)
+    create(cluster, "orders", [1, 2], min_insync_replicas="2")
+    assign_new_disk(cluster, 1)
+    leave(cluster, 2)
+    cluster.heartbeat(1, want_fence=True)
+
+    for _ in range(2):
+        offset = cluster.next_offset
+        cluster.decide(BrokerHeartbeatRequest(broker_id=1, broker_epoch=epoch, current_metadata_offset=offset, offline_log_dirs=[NEW_DISK]))
+    come_back(cluster, 2)
+
+    assert not cluster.image.cluster.brokers[1].is_fenced
     assert partition(cluster).leader == 2

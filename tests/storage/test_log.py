@@ -314,10 +314,10 @@ def test_greatest_time_of_records_without_times_is_not_looked_for_in_an_empty_se
     """A follower's first batch does not begin at 0 and begins a segment: the one before it stays empty."""
     shelf = Shelf(small_segments(500, segment_index_bytes=4))
 
-    shelf.log.append_as_follower(encode_batch([Record(1, -1, None, b"x")], base_offset=1, leader_epoch=3))
+    shelf.log.append_as_follower(encode_batch([Record(1, -1, None, b"x")], base_offset=1 << 31, leader_epoch=3))
 
     assert len(shelf.log.segments) == 2
-    assert shelf.log.offset_of_max_timestamp() == TimestampAt(-1, 1, 3)
+    assert shelf.log.offset_of_max_timestamp() == TimestampAt(-1, 1 << 31, 3)
 
 
 def test_slice_stays_readable_when_its_segment_is_removed(tmp_path: object) -> None:

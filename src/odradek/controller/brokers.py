@@ -243,7 +243,9 @@ class BrokerDecisions:
         if broker.is_fenced:
             if request.want_shut_down:
                 return [], True, True
-            if request.want_fence or not is_caught_up:
+            # A failed directory is recorded first. Unfencing in the same heartbeat, as Kafka does, would elect the replicas in it.
+            has_new_failure = any(directory in request.offline_log_dirs for directory in broker.directories)
+            if request.want_fence or not is_caught_up or has_new_failure:
                 return [], True, False
             return self.leadership.on_unfenced(broker), False, False
         if broker.in_controlled_shutdown:

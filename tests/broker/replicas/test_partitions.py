@@ -260,3 +260,15 @@ def test_topic_with_one_replica_cannot_ask_for_two_in_sync() -> None:
 
     assert node.partition("orders").has_enough_in_sync
     assert node.partition("orders").high_watermark == 1
+
+
+@pytest.mark.parametrize(("eligible", "restarts"), [([], True), ([NODE_ID], False)])
+def test_empty_elr_member_keeps_its_log_end_when_its_leader_starts_earlier(eligible: list[int], restarts: bool) -> None:
+    node = SmallNode()
+    topic_id = node.create_topic("orders", leader=2, replicas=(2, NODE_ID))
+    partition = node.partition("orders")
+    partition.log.truncate_fully_and_start_at(4)
+
+    node.replay(PartitionChangeRecord(topic_id=topic_id, partition_id=0, isr=[2], eligible_leader_replicas=eligible))
+
+    assert partition.starts_after(0) == restarts

@@ -358,7 +358,7 @@ def _lacks_log_start(partition: Partition, fetch: PartitionFetch, replica_id: in
     if fetch.last_fetched_epoch >= 0 or fetch.offset != fetch.log_start_offset or fetch.offset <= partition.log.log_start_offset:
         return False
     registration = partition.registration
-    return registration is not None and replica_id not in registration.isr
+    return registration is not None and replica_id not in registration.isr + registration.eligible_leader_replicas
 
 
 def _agrees_on_epoch(partition: Partition, fetch: PartitionFetch, result: PartitionResult) -> bool:

@@ -392,12 +392,13 @@ class Partition:
         """Whether this log is empty, has no epoch, and starts after the leader's log.
 
         Without an epoch the leader cannot detect divergence. After an unclean election it may have new records below this log's start.
-        An ISR member has not diverged. It must keep its log end offset, because it can be elected at any time.
+        An ISR or ELR member has not diverged. It must keep its log end offset, because it can be elected at any time.
         """
         log = self.log
         if not leader_log_start_offset < log.log_start_offset == log.log_end_offset or log.leader_epochs.latest_epoch != NO_LEADER_EPOCH:
             return False
-        return self.registration is None or self.node_id not in self.registration.isr
+        registration = self.registration
+        return registration is None or self.node_id not in registration.isr + registration.eligible_leader_replicas
 
     def end_of_epoch(self, leader_epoch: int) -> tuple[int, int]:
         """The largest epoch not above `leader_epoch` that the log has, and the offset behind its last record; -1, -1 if none (KIP-320)."""

@@ -26,6 +26,7 @@ from odradek.storage.producers.states import CompletedTransaction
 from odradek.storage.recovery.loader import LoadedLog
 from odradek.storage.recovery.rebuild import marker_in, replay_batch
 from odradek.storage.segment.segment import Segment
+from odradek.storage.segment.segment_end import INT32_MAX
 from odradek.storage.segment.segments import Segments
 
 
@@ -193,7 +194,9 @@ class LogWriter:
             self._location.clock.now_ms(),
         )
         if due:
-            self.roll_at(offset)
+            # A compacted log has offset gaps. They stay inside a segment, because recovery takes a gap between two for lost records.
+            overflows_index = header.last_offset() - self.tail.end.base_offset > INT32_MAX
+            self.roll_at(offset if overflows_index else int(self.tail.staged_end_offset))
         if header.partition_leader_epoch > self.tail.leader_epoch:
             self.note_leader_epoch(int(header.partition_leader_epoch), offset)
             self.tail.leader_epoch = header.partition_leader_epoch
