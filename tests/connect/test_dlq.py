@@ -56,7 +56,7 @@ def test_letters_are_written_once_after_the_reason_has_gone(
     until(lambda: SEEN == [1, 2])
 
     def letters(words: str, code: int = 0) -> list[str]:
-        assert main(["connect", "letters", *words.split()]) == code
+        assert main(["connect", "dlq" if "show" not in words else "letters", *words.split()]) == code
         return capsys.readouterr().out.splitlines()
 
     kinds = {one["reason"]: (one["kind"], one["letters"]) for one in map(json.loads, letters("list small -o json"))}
@@ -65,10 +65,10 @@ def test_letters_are_written_once_after_the_reason_has_gone(
     assert (len(kinds), count, [one["value"] for one in shown]) == (2, 3, [8, 9, 10])
 
     LARGEST[0] = 9
-    assert letters(f"retry small --kind {too_large} --yes", code=3) == ["2 letters written"]
+    assert letters(f"retry small --kind {too_large} --yes", code=3) == ["2 records written"]
     assert SEEN == [1, 2, 8, 9]
-    assert letters("discard small --all --dry-run")[0].startswith("would discard 2 letters: ")
-    assert letters("discard small --all --yes") == ["2 letters discarded"]
+    assert letters("discard small --all --dry-run")[0].startswith("would discard 2 records: ")
+    assert letters("discard small --all --yes") == ["2 records discarded"]
     assert letters("list small -o json") == []
     assert len(broker.topic("unmoved").records(at_least=4)) == 4
     assert letters(f"retry small {shown[0]['id']} --yes", code=1) == []
@@ -92,12 +92,12 @@ def test_letters_belong_to_the_connector_that_wrote_them_when_several_share_a_to
         worker(f"PUT /connectors/{name}/config", settings)
 
     def places() -> list[tuple[str, int]]:
-        return [(one["topic"], one["offset"]) for one in worker("GET /connectors/other/letters")[1]]
+        return [(one["topic"], one["offset"]) for one in worker("GET /connectors/other/dlq")[1]]
 
     until(lambda: len(broker.topic("shared").records(at_least=6)) == 6)
     assert places() == [("other", 0), ("other", 1)]
     ids = [one["id"] for one in worker("GET /connectors/other/letters")[1]]
-    assert worker("POST /connectors/other/letters/discard", {"ids": ids}) == (200, {"discarded": 2})
+    assert worker("POST /connectors/other/dlq/discard", {"ids": ids}) == (200, {"discarded": 2})
     assert places() == [("other", 2)]
 
     assert main(["topic", "delete", "shared", "--yes", "-b", broker.bootstrap]) == 0

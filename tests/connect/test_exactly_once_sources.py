@@ -33,7 +33,7 @@ class Ticks(SourceConnector[NoSettings]):
     """Two records at once for each task, of which the second may have no offset; then nothing more."""
 
     @classmethod
-    async def divide(cls, settings: NoSettings, task_count_max: int) -> Sequence[Mapping[str, str]]:
+    async def task_configs(cls, settings: NoSettings, task_count_max: int) -> Sequence[Mapping[str, str]]:
         return [{"number": str(number)} for number in range(task_count_max)]
 
     async def poll(self) -> Sequence[ConnectRecord]:

@@ -117,8 +117,9 @@ class CommandParser(argparse.ArgumentParser):
         """Add the commands below this one without importing them; `run_of_noun` is for those that have further ones below them."""
         below = self.add_subparsers(title="commands", metavar="COMMAND", parser_class=cast("type[CommandParser]", _UnmadeParser))
         for name, entry in entries.items():
-            unmade = cast("_UnmadeParser", below.add_parser(name, aliases=entry.aliases, help=entry.summary))
-            unmade.entry, unmade.run_of_noun = entry, run_of_noun
+            parsers = [below.add_parser(name, aliases=entry.aliases, help=entry.summary), *map(below.add_parser, entry.former_names)]
+            for unmade in cast("list[_UnmadeParser]", parsers):
+                unmade.entry, unmade.run_of_noun = entry, run_of_noun
 
     def _check_value(self, action: argparse.Action, value: object) -> None:
         if action.metavar == "COMMAND" and action.choices is not None and value not in action.choices:

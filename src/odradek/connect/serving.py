@@ -36,7 +36,7 @@ from odradek.connect.routes.server import ServerRoutes
 from odradek.connect.store.memory_store import MemoryStore
 from odradek.connect.store.state import Kind, State, Store
 from odradek.connect.store.topic_store import TopicStore
-from odradek.connect.worker import signing
+from odradek.connect.worker import metrics, signing
 from odradek.connect.worker.connectors import Connectors
 from odradek.connect.worker.fencing import Fencing
 from odradek.connect.worker.letters import LetterBox
@@ -48,6 +48,7 @@ from odradek.connect.worker.status_writer import StatusWriter
 from odradek.connect.worker.worker import Worker
 from odradek.web.application import JsonApplication, Login
 from odradek.web.limits import Limits
+from odradek.web.metrics import HttpMetrics
 from odradek.web.refusal import HttpRefusal
 from odradek.web.serving import Served, ServerAddress, TlsFiles, serving
 
@@ -143,6 +144,12 @@ async def serving_worker(plan: WorkerPlan, catalog: Catalog) -> AsyncIterator[Se
             ],
             limits=plan.limits,
             login=plan.login,
+            metrics=HttpMetrics(
+                metrics.PREFIX,
+                lambda: metrics.families(
+                    url.partition("://")[2], state.statuses.by_task, worker.record_counts(), is_leader=membership.place.is_leading
+                ),
+            ),
         )
         log.addHandler(logs)
         stack.callback(log.removeHandler, logs)

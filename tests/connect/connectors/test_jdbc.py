@@ -271,7 +271,7 @@ def test_source_reads_the_table_of_the_schema_that_is_named(url: str, selection:
     run(url, "CREATE SCHEMA IF NOT EXISTS sales", *(f"CREATE TABLE IF NOT EXISTS {name} AS SELECT {n} AS id" for name, n in tables.items()))
     config = {"connection.url": url, "topic.prefix": "", "mode": "incrementing", "incrementing.column.mapping": ".*:id", **selection}
 
-    assert asyncio.run(JdbcSource.divide(settings_from(JdbcSourceSettings, config), 5)) == [{"tables": "twin"}]
+    assert asyncio.run(JdbcSource.task_configs(settings_from(JdbcSourceSettings, config), 5)) == [{"tables": "twin"}]
     (found,) = try_source(JdbcSource, config, count=1).records
     assert (found.value, found.source_partition) == ({"id": 2}, {"protocol": "1", "table": "postgres.sales.twin"})
 
@@ -307,7 +307,7 @@ def test_tables_are_shared_among_tasks(tmp_path: Path) -> None:
     url = f"jdbc:sqlite:{tmp_path / 'many.db'}"
     run(url, *(f"CREATE TABLE {name} (id INT)" for name in "abcd"))
     settings = settings_from(JdbcSourceSettings, {"connection.url": url, "topic.prefix": "", "mode": "bulk", "table.blacklist": "b"})
-    assert asyncio.run(JdbcSource.divide(settings, 2)) == [{"tables": "a,d"}, {"tables": "c"}]
+    assert asyncio.run(JdbcSource.task_configs(settings, 2)) == [{"tables": "a,d"}, {"tables": "c"}]
 
 
 def test_rows_come_again_when_the_database_cannot_be_reached() -> None:

@@ -10,17 +10,17 @@ COMMAND: Final = Entry(
     "move data between topics and databases, search engines, files",
     verbs={
         "run": Entry(
-            "start a worker of Kafka Connect over any Kafka cluster",
+            "start a Kafka Connect worker for any Kafka cluster",
             "odradek.cli.connect.run",
             examples=("odradek connect run", "odradek connect run -b kafka:9092 orders-to-search.json"),
         ),
         "create": Entry(
-            "create connectors from files, or change those that there are",
+            "create or update connectors from files",
             "odradek.cli.connect.create",
             examples=("odradek connect create orders-to-search.json", "odradek connect create *.json --url http://connect:8083"),
         ),
         "validate": Entry(
-            "say what is wrong with the configuration of a connector, and create nothing",
+            "validate a connector configuration without creating the connector",
             "odradek.cli.connect.validate",
             examples=("odradek connect validate orders-to-search.json", "odradek connect validate orders-to-search.json -o json"),
         ),
@@ -33,7 +33,7 @@ COMMAND: Final = Entry(
             ),
         ),
         "list": Entry(
-            "list connectors, and how they are doing",
+            "list connectors and their states",
             "odradek.cli.connect.list",
             examples=("odradek connect list", "odradek connect list -o json"),
         ),
@@ -53,61 +53,67 @@ COMMAND: Final = Entry(
             examples=("odradek connect logs orders-to-search", "odradek connect logs orders-to-search -o json"),
         ),
         "pause": Entry(
-            "have connectors rest; they keep their connections, with --stop they give them up",
+            "pause connectors; --stop also closes their connections",
             "odradek.cli.connect.pause",
             examples=("odradek connect pause orders-to-search", "odradek connect pause orders-to-search --stop"),
         ),
         "resume": Entry(
-            "have connectors go on that rest or are stopped",
+            "resume paused or stopped connectors",
             "odradek.cli.connect.resume",
             examples=("odradek connect resume orders-to-search", "odradek connect resume orders-to-search files-in"),
         ),
         "restart": Entry(
-            "start connectors anew with their tasks, or only what has failed",
+            "restart connectors and their tasks, or only the failed ones",
             "odradek.cli.connect.restart",
             examples=("odradek connect restart orders-to-search", "odradek connect restart orders-to-search --failed"),
         ),
         "offsets": Entry(
-            "show how far a connector has come, or have it begin anew",
+            "show or reset a connector's offsets",
             "odradek.cli.connect.offsets",
             examples=("odradek connect offsets orders-to-search", "odradek connect offsets orders-to-search --reset --yes"),
         ),
-        "letters": Entry(
-            "bring back records that a connector could not move",
+        "plugins": Entry(
+            "list a worker's connectors, transformations and converters, or the settings of one",
+            "odradek.cli.connect.plugins",
+            examples=("odradek connect plugins", "odradek connect plugins RegexRouter"),
+        ),
+        "dlq": Entry(
+            "inspect and retry a connector's dead letter queue (DLQ)",
+            former_names=("letters",),
             verbs={
                 "list": Entry(
-                    "show what went wrong, and how often",
+                    "count the records by failure reason",
                     "odradek.cli.connect.dlq_list",
-                    examples=("odradek connect letters list orders-to-search", "odradek connect letters list orders-to-search -o json"),
+                    examples=("odradek connect dlq list orders-to-search", "odradek connect dlq list orders-to-search -o json"),
                 ),
                 "show": Entry(
                     "show the records, each with its reason",
                     "odradek.cli.connect.dlq_show",
                     examples=(
-                        "odradek connect letters show orders-to-search",
-                        "odradek connect letters show orders-to-search 0:5 -o json",
+                        "odradek connect dlq show orders-to-search",
+                        "odradek connect dlq show orders-to-search 0:5 -o json",
                     ),
                 ),
                 "retry": Entry(
-                    "send records through the connector again, exactly these and once",
+                    "send the selected records through the connector again",
                     "odradek.cli.connect.dlq_retry",
                     examples=(
-                        "odradek connect letters retry orders-to-search --kind a41f09 --yes",
-                        "odradek connect letters retry orders-to-search --all --dry-run",
+                        "odradek connect dlq retry orders-to-search --kind a41f09 --yes",
+                        "odradek connect dlq retry orders-to-search --all --dry-run",
                     ),
                 ),
                 "discard": Entry(
-                    "give records up for good",
+                    "mark records as no longer needed",
                     "odradek.cli.connect.dlq_discard",
                     examples=(
-                        "odradek connect letters discard orders-to-search 0:5 0:6 --yes",
-                        "odradek connect letters discard orders-to-search --all --dry-run",
+                        "odradek connect dlq discard orders-to-search 0:5 0:6 --yes",
+                        "odradek connect dlq discard orders-to-search --all --dry-run",
                     ),
                 ),
             },
         ),
         "delete": Entry(
-            "delete connectors; how far they have come stays known",
+            "delete connectors; their offsets are kept",
             "odradek.cli.connect.delete",
             examples=("odradek connect delete orders-to-search --dry-run", "odradek connect delete orders-to-search --yes"),
         ),

@@ -1,4 +1,4 @@
-"""`odradek connect letters discard`: these records are not needed any more. They stay in their topic until that forgets them."""
+"""`odradek connect dlq discard`: these records are not needed any more. They stay in their topic until that forgets them."""
 
 from __future__ import annotations
 

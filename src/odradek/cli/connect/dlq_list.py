@@ -1,4 +1,4 @@
-"""`odradek connect letters list`: what went wrong, and how often."""
+"""`odradek connect dlq list`: what went wrong, and how often."""
 
 from __future__ import annotations
 
@@ -26,4 +26,4 @@ def run(options: argparse.Namespace) -> int:
         {"kind": kind, "letters": len(found), "stage": found[0]["stage"], "reason": found[0]["reason"]}
         for kind, found in sorted(by_kind.items(), key=lambda one: -len(one[1]))
     ]
-    return listing(options.output, COLUMNS, rows, none=f"{options.connector} has no dead letters").show()
+    return listing(options.output, COLUMNS, rows, none=f"{options.connector} has no records in its DLQ").show()

@@ -1,4 +1,4 @@
-"""`odradek connect letters retry`: exactly these records go through the connector again. Exit code 3 where some fail again."""
+"""`odradek connect dlq retry`: exactly these records go through the connector again. Exit code 3 where some fail again."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def run(options: argparse.Namespace) -> int:
             report.failures.append(failure)
             break
         report.done_count += done["written"]
-        report.failures += [CommandFailed(f"letter {one} has failed again: {reason}") for one, reason in done["failed"].items()]
+        report.failures += [CommandFailed(f"record {one} failed again: {reason}") for one, reason in done["failed"].items()]
         # A slow target takes a part of many letters at a time.
         ids = done["untried"]
         if ids:

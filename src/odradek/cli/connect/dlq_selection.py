@@ -1,4 +1,4 @@
-"""Which dead letters a command is about: by number, by reason, or all."""
+"""Selects DLQ records for a command: by ID, by reason, or all."""
 
 from __future__ import annotations
 
@@ -10,20 +10,21 @@ from odradek.cli.connect.client import ConnectClient, add_worker_arguments
 from odradek.cli.problems import CommandFailed, ExitCode
 
 Letter = dict[str, Any]
+# The former name of the `/dlq` route, which the workers of earlier releases serve too.
 LETTERS: Final = "letters"
 
 
 def add_letter_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("connector", metavar="CONNECTOR")
-    parser.add_argument("letters", nargs="*", metavar="LETTER", help="their numbers, such as 0:5")
+    parser.add_argument("letters", nargs="*", metavar="ID", help="DLQ records as PARTITION:OFFSET, such as 0:5")
     parser.add_argument(
-        "--kind", action="append", default=[], metavar="KIND", help="all that went wrong for one reason, as `letters list` says"
+        "--kind", action="append", default=[], metavar="KIND", help="all records that failed for one reason, as printed by `dlq list`"
     )
 
 
 def add_letter_change_arguments(parser: argparse.ArgumentParser) -> None:
     add_letter_arguments(parser)
-    parser.add_argument("--all", action="store_true", help="all letters of the connector")
+    parser.add_argument("--all", action="store_true", help="all DLQ records of the connector")
     add_change_arguments(parser)
     add_worker_arguments(parser)
 
@@ -37,16 +38,16 @@ def waiting_letters(client: ConnectClient, connector: str) -> list[Letter]:
 def chosen_letters(options: argparse.Namespace, client: ConnectClient) -> list[Letter]:
     """Raises CommandFailed when none is chosen, or one that there is not."""
     if not options.letters and not options.kind and not options.all:
-        raise CommandFailed("no letters are chosen", help_line="name some (0:5), a --kind of them, or --all", code=ExitCode.WRONG_USAGE)
+        raise CommandFailed("no records are selected", help_line="specify IDs (0:5), --kind or --all", code=ExitCode.WRONG_USAGE)
     waiting = waiting_letters(client, options.connector)
     known = {one["id"] for one in waiting} | {one["kind"] for one in waiting}
     missing = [one for one in (*options.letters, *options.kind) if one not in known]
     if missing:
         raise CommandFailed(
-            f"{options.connector} has no letter {missing[0]}", help_line=f"odradek connect letters show {options.connector}"
+            f"{options.connector} has no DLQ record {missing[0]}", help_line=f"odradek connect dlq show {options.connector}"
         )
     return [one for one in waiting if options.all or one["id"] in options.letters or one["kind"] in options.kind]
 
 
 def counted(letters: int) -> str:
-    return f"{letters} letter{'' if letters == 1 else 's'}"
+    return f"{letters} record{'' if letters == 1 else 's'}"

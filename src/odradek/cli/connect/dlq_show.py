@@ -1,4 +1,4 @@
-"""`odradek connect letters show`: the records that could not be moved, each with its reason."""
+"""`odradek connect dlq show`: the records that could not be moved, each with its reason."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from odradek.cli.connect.dlq_selection import add_letter_arguments, chosen_lette
 from odradek.cli.output.report import add_output_argument, listing
 from odradek.cli.output.table import JSON
 
-COLUMNS = ("letter", "from", "key", "value", "reason")
+COLUMNS = ("id", "from", "key", "value", "reason")
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -23,7 +23,7 @@ def run(options: argparse.Namespace) -> int:
     letters = chosen_letters(options, ConnectClient(options))
     rows = [
         {
-            "letter": one["id"],
+            "id": one["id"],
             "from": None if one["topic"] is None else f"{one['topic']}-{one['partition']}@{one['offset']}",
             "key": one["key"],
             "value": one["value"],
@@ -31,8 +31,8 @@ def run(options: argparse.Namespace) -> int:
         }
         for one in letters
     ]
-    report = listing(options.output, COLUMNS, letters if options.output == JSON else rows, none=f"{options.connector} has no dead letters")
+    report = listing(options.output, COLUMNS, letters if options.output == JSON else rows, none=f"{options.connector} has no records in its DLQ")
     unclear = [one["id"] for one in letters if one["being_tried"]]
     if unclear:
-        report.notes.append(f"a worker ended while it tried {', '.join(unclear)}: look whether they have arrived before you retry them")
+        report.notes.append(f"a worker stopped while retrying {', '.join(unclear)}: check whether they were delivered before you retry them")
     return report.show()

@@ -1,6 +1,6 @@
 """What sources have in common that bring each record once with some settings only.
 
-Connect asks for that with `exactly.once.support=required`. Such a source says `goes_on_exactly`, looks at this setting in its `validate`,
+Connect asks for that with `exactly.once.support=required`. Such a source says `supports_exactly_once`, looks at this setting in its `validate`,
 and names there what stands in the way.
 """
 

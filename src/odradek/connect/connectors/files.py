@@ -45,11 +45,11 @@ class FileSource(SourceConnector[FileSourceSettings]):
     """A record for each line of a file, also for those that are added later."""
 
     aliases = (f"{PACKAGE}FileStreamSourceConnector",)
-    goes_on_exactly = True
+    supports_exactly_once = True
     _input: FileIO | None = None
 
     @classmethod
-    def offset_complaint(cls, partition: Mapping[str, Any], offset: Mapping[str, Any] | None) -> str | None:
+    def validate_offset(cls, partition: Mapping[str, Any], offset: Mapping[str, Any] | None) -> str | None:
         if offset is None:
             return None
         if _FILE not in partition:

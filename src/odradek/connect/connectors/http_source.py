@@ -123,7 +123,7 @@ class HttpSource(SourceConnector[HttpSourceSettings]):
         "http.throttler.*": Unsupported("it was renamed to http.timer.*"),
     }
     # Where each record says how far was read, and the next request asks for what is behind that.
-    goes_on_exactly = True
+    supports_exactly_once = True
 
     @classmethod
     async def validate(cls, settings: HttpSourceSettings) -> Mapping[str, str]:

@@ -85,7 +85,7 @@ class SampleSource(SourceConnector[SampleSettings]):
     unsupported_settings: ClassVar[Mapping[str, Unsupported]] = each(
         "schema.string schema.filename", Unsupported("only the schemas of quickstart are generated")
     )
-    goes_on_exactly = True
+    supports_exactly_once = True
 
     async def open(self) -> None:
         """Go on where the last run has ended."""

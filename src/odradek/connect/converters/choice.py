@@ -11,14 +11,15 @@ from collections.abc import Callable, Mapping
 from difflib import get_close_matches
 from importlib import import_module
 from importlib.metadata import entry_points
-from typing import Final, Literal
+from typing import Final, Literal, get_args
 
 from odradek.base.errors import SettingError
 from odradek.connect.converters.converter import AsHeaderConverter, Converter, HeaderConverter
 from odradek.connect.converters.header_text import SimpleHeaderConverter
 from odradek.connect.converters.json_converter import LenientKeys, LenientValues
 from odradek.connect.data.errors import DataError
-from odradek.connect.plugin.settings import NoSettings, settings_from
+from odradek.connect.plugin.settings import Definition, NoSettings, definitions_of, settings_from
+from odradek.connect.plugin.compatibility import classify
 
 Part = Literal["key", "value", "header"]
 
@@ -69,6 +70,33 @@ def header_converter_for(connector: Mapping[str, str], worker: Mapping[str, str]
     if _short(name or SIMPLE_HEADER) == _short(SIMPLE_HEADER):
         return SimpleHeaderConverter(NoSettings())
     return AsHeaderConverter(_made("header", name or JSON, settings))
+
+
+def converter_definitions(kind: Callable[..., Converter]) -> tuple[Definition, ...]:
+    """The settings of a converter class."""
+    if definitions := getattr(kind, "definitions", None):
+        return tuple(definitions())
+    return definitions_of(getattr(kind, "settings_class", NoSettings))
+
+
+def converter_warnings(connector: Mapping[str, str], worker: Mapping[str, str]) -> dict[str, str]:
+    """A warning for each converter setting in `connector` that has no effect, by its full name."""
+    warnings: dict[str, str] = {}
+    for part in get_args(Part):
+        prefix = f"{part}.converter."
+        # The framework handles `plugin.version`.
+        given = {name: text for name, text in connector.items() if name.startswith(prefix) and name != f"{prefix}plugin.version"}
+        if not given:
+            continue
+        try:
+            kind = converter_class(_named(part, connector, worker)[0] or (SIMPLE_HEADER if part == "header" else JSON))
+        except SettingError:
+            continue  # a validation error
+        ignored = {prefix + name: reason for name, reason in getattr(kind, "ignored_settings", {}).items()}
+        # A converter with `from_config` rejects unknown names itself.
+        known = given.keys() - ignored if hasattr(kind, "from_config") else [prefix + one.name for one in converter_definitions(kind)]
+        warnings |= classify(given, known, ignored, {}).warnings
+    return warnings
 
 
 def _named(part: Part, connector: Mapping[str, str], worker: Mapping[str, str]) -> tuple[str | None, dict[str, str]]:

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Any, Final, NamedTuple, Protocol, Self
+from typing import Any, ClassVar, Final, NamedTuple, Protocol, Self
 from uuid import UUID
 
-from odradek.connect.converters.registry_settings import RegistrySettings, registry_settings
+from odradek.connect.converters.registry_settings import WITHOUT_EFFECT, RegistrySettings, registry_definitions, registry_settings
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.inference import inferred_schema
 from odradek.connect.data.schema import Schema
@@ -39,6 +39,9 @@ class Serde(Protocol):
 
 class RegistryConverter(ABC):
     """Values without a schema get one that fits them."""
+
+    ignored_settings: ClassVar = dict.fromkeys(WITHOUT_EFFECT, "this converter has one fixed mapping of schemas and values")
+    definitions = staticmethod(registry_definitions)
 
     def __init__(self, settings: RegistrySettings, *, is_key: bool) -> None:
         self._registry, self._settings = settings

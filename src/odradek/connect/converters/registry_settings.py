@@ -9,13 +9,14 @@ from typing import Final, NamedTuple
 from odradek.base.errors import SettingError
 from odradek.config.client.registry_settings import REGISTRY_SETTINGS
 from odradek.config.client.serde_settings import SERDE_SETTINGS
+from odradek.connect.plugin.settings import Definition
 from odradek.serde.registry_client import RegistryClient
 
 log = logging.getLogger("odradek.connect")
 
 _TLS: Final = ("ssl.", "schema.registry.ssl.")
 # Of Java's converters; what they switch on or off is always, or never, so here.
-_WITHOUT_USE: Final = frozenset(
+WITHOUT_EFFECT: Final = frozenset(
     {
         "schemas.cache.config", "schemas.cache.size", "enhanced.avro.schema.support", "allow.optional.map.keys", "flatten.singleton.unions",
         "discard.type.doc.default", "generalized.sum.type.support", "ignore.default.for.nullables", "object.additional.properties",
@@ -34,12 +35,18 @@ class RegistrySettings(NamedTuple):
     serde: Mapping[str, str]
 
 
+def registry_definitions() -> list[Definition]:
+    """The settings of the registry client and of the serializers, for the REST API."""
+    rows = {**SERDE_SETTINGS, **REGISTRY_SETTINGS}.values()
+    return [Definition(name=row.name, type=row.type, doc=row.doc, default=row.default, importance=row.importance) for row in rows]
+
+
 def registry_settings(config: Mapping[str, str]) -> RegistrySettings:
     """Raises SettingError when there is no registry, or a name that means nothing."""
     of_registry = {name: text for name, text in config.items() if name in REGISTRY_SETTINGS or name.startswith(_TLS)}
     of_serde = {name: text for name, text in config.items() if name in SERDE_SETTINGS and name not in of_registry}
     idle = config.keys() - of_registry.keys() - of_serde.keys()
-    if unknown := idle - _WITHOUT_USE:
+    if unknown := idle - WITHOUT_EFFECT:
         raise SettingError(f"no converter has the setting {', '.join(sorted(unknown))}")
     if idle:
         log.info("settings without effect in this converter: %s", ", ".join(sorted(idle)))

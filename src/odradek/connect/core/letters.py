@@ -21,7 +21,7 @@ from odradek.records.record import Header
 NAME_PREFIX: Final = "odradek.letters:"
 SETTLED: Final = "settled"
 BEING_TRIED: Final = "being tried"
-NO_REASON: Final = "unknown; errors.deadletterqueue.context.headers.enable=true has new letters say it"
+NO_REASON: Final = "unknown; errors.deadletterqueue.context.headers.enable=true adds the reason to new records"
 _REASON_LENGTH: Final = 6
 # What differs between two letters with one reason.
 _PARTICULARS: Final = re.compile(r"""b?'(?:[^'\\]|\\.)*'|b?"(?:[^"\\]|\\.)*"|\{.*\}|\d+""")

@@ -16,7 +16,7 @@ An entry point of the group `odradek.connectors` makes it known by its name. `od
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
-from typing import Any, ClassVar, Generic, Protocol, TypeVar, get_args
+from typing import Any, ClassVar, Final, Generic, Protocol, TypeVar, get_args
 
 from odradek.base.identifiers import TopicPartition
 from odradek.connect.data.record import ConnectRecord
@@ -29,6 +29,14 @@ S = TypeVar("S")
 SourcePartition = Mapping[str, Any]
 SourceOffset = Mapping[str, Any]
 
+# Connectors that were written for an earlier release define and call these names.
+_FORMER_NAMES: Final = {
+    "ignored_settings": "inert",
+    "task_configs": "divide",
+    "supports_exactly_once": "goes_on_exactly",
+    "validate_offset": "offset_complaint",
+}
+
 
 class TaskContext(Protocol):
     """What a task may know of where it runs. `config` is its whole configuration as text."""
@@ -39,9 +47,9 @@ class TaskContext(Protocol):
 
 
 class SinkContext(TaskContext, Protocol):
-    """What the worker does for a sink. `tries_letters` is true where dead letters come again, in no order, beside the connector's tasks."""
+    """What the worker does for a sink. `is_dlq_retry` is true while DLQ records are retried, unordered and alongside the tasks."""
 
-    tries_letters: bool
+    is_dlq_retry: bool
 
     async def report(self, record: ConnectRecord, error: Exception) -> None:
         """Give up one record: it is skipped or goes to the dead letters, as the configuration says.
@@ -73,18 +81,19 @@ class Connector(Generic[S]):
     # Settings of the Java connector that are not in `settings_class`; see `odradek.connect.plugin.compatibility`.
     ignored_settings: ClassVar[Mapping[str, str]] = {}
     unsupported_settings: ClassVar[Mapping[str, Unsupported]] = {}
-    # The former name of `ignored_settings`.
-    inert: ClassVar[Mapping[str, str]] = {}
     settings_class: ClassVar[type] = NoSettings
 
     settings: S
 
     def __init_subclass__(cls, **options: object) -> None:
         super().__init_subclass__(**options)
-        if "ignored_settings" in cls.__dict__:
-            cls.inert = cls.ignored_settings
-        elif "inert" in cls.__dict__:
-            cls.ignored_settings = cls.inert
+        for name, former in _FORMER_NAMES.items():
+            # The most derived definition, under either name, is available under both.
+            for attributes in map(vars, cls.__mro__):
+                if (defined := name if name in attributes else former) in attributes:
+                    setattr(cls, name, attributes[defined])
+                    setattr(cls, former, attributes[defined])
+                    break
         for base in cls.__dict__.get("__orig_bases__", ()):
             for given in get_args(base):
                 if isinstance(given, type):
@@ -110,7 +119,7 @@ class SinkConnector(Connector[S]):
         self.context = context
 
     @classmethod
-    async def divide(cls, settings: S, task_count_max: int) -> Sequence[Mapping[str, str]]:
+    async def task_configs(cls, settings: S, task_count_max: int) -> Sequence[Mapping[str, str]]:
         """One mapping for each task, with what it needs beside the configuration. Tasks of a sink share its partitions by themselves."""
         return [{} for _ in range(task_count_max)]
 
@@ -145,15 +154,15 @@ class SinkConnector(Connector[S]):
 class SourceConnector(Connector[S]):
     """Brings records into topics, and says with each where it would go on."""
 
-    # Whether it brings exactly the records behind an offset when it goes on there, so that each can count once.
-    goes_on_exactly: ClassVar[bool] = False
+    # Whether resuming at an offset yields exactly the records after it, which exactly-once delivery requires.
+    supports_exactly_once: ClassVar[bool] = False
 
     def __init__(self, settings: S, context: SourceContext) -> None:
         self.settings = settings
         self.context = context
 
     @classmethod
-    async def divide(cls, settings: S, task_count_max: int) -> Sequence[Mapping[str, str]]:
+    async def task_configs(cls, settings: S, task_count_max: int) -> Sequence[Mapping[str, str]]:
         """One mapping for each task, at most `task_count_max`, with what it needs beside the configuration. By default there is one task.
 
         It is asked again at times: where the mappings differ then, as after a new table, the tasks are started anew.
@@ -161,8 +170,8 @@ class SourceConnector(Connector[S]):
         return [{}]
 
     @classmethod
-    def offset_complaint(cls, partition: Mapping[str, Any], offset: Mapping[str, Any] | None) -> str | None:
-        """What is wrong with an offset that somebody wants to set; None for one that the source could go on from, or forget."""
+    def validate_offset(cls, partition: Mapping[str, Any], offset: Mapping[str, Any] | None) -> str | None:
+        """The validation error for an offset that a user sets, or resets with None; None if it is valid."""
         return None
 
     async def poll(self) -> Sequence[ConnectRecord]:

@@ -43,7 +43,12 @@ class SinkRun:
     committed: dict[TopicPartition, int] = field(default_factory=dict)
     connector: str = NAME
     task: int = 0
+    # The former name of `is_dlq_retry`.
     tries_letters: bool = False
+    is_dlq_retry: bool = False
+
+    def __post_init__(self) -> None:
+        self.is_dlq_retry = self.tries_letters = self.is_dlq_retry or self.tries_letters
 
     async def report(self, record: ConnectRecord, error: Exception) -> None:
         self.reported.append((record, error))

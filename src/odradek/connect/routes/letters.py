@@ -1,4 +1,4 @@
-"""Dead letters of connectors. Kafka has no such routes; its workers only write the letters."""
+"""Routes for a connector's dead letter queue (DLQ). Apache Kafka has no such routes; its workers only write to the DLQ."""
 
 from __future__ import annotations
 
@@ -14,14 +14,19 @@ from odradek.web.refusal import HttpRefusal
 
 @final
 class LetterRoutes:
-    """`{"ids": ["0:5"]}` chooses letters."""
+    """`{"ids": ["0:5"]}` selects records."""
 
     def __init__(self, letters: LetterBox) -> None:
         self._letters = letters
 
     def routes(self) -> list[Route]:
-        one = "/connectors/{connector:segment}/letters"
-        return [route("GET", one, self.waiting), route("POST", f"{one}/retry", self.retry), route("POST", f"{one}/discard", self.discard)]
+        handlers = (("GET", "", self.waiting), ("POST", "/retry", self.retry), ("POST", "/discard", self.discard))
+        # `letters` is the former name.
+        return [
+            route(method, f"/connectors/{{connector:segment}}/{name}{action}", handler)
+            for name in ("dlq", "letters")
+            for method, action, handler in handlers
+        ]
 
     async def waiting(self, request: Request) -> object:
         return await self._letters.listed(request.path_params["connector"])
@@ -36,5 +41,5 @@ class LetterRoutes:
 def _ids(request: Request) -> list[str]:
     ids = body_of(request).get("ids")
     if not isinstance(ids, list) or not ids or not all(isinstance(one, str) for one in ids):
-        raise HttpRefusal(400, 'the request has to choose letters, as {"ids": ["0:5"]}')
+        raise HttpRefusal(400, 'the request must select DLQ records, as in {"ids": ["0:5"]}')
     return [str(one) for one in ids]

@@ -10,7 +10,6 @@ from starlette.routing import Route
 
 from odradek.base.json_value import JsonObject
 from odradek.client.connection.broker_connection import VERSION
-from odradek.connect.converters.choice import CONVERTERS, SIMPLE_HEADER
 from odradek.connect.core.config_infos import definitions_json
 from odradek.connect.core.configs import LevelRequest, level_record
 from odradek.connect.core.connector_settings import SinkSettings, SourceSettings
@@ -18,7 +17,7 @@ from odradek.connect.plugin.catalog import ConnectorClass, UnknownConnector, can
 from odradek.connect.plugin.connector import SinkConnector
 from odradek.connect.plugin.settings import definitions_of
 from odradek.connect.routes.route import FORWARD, body_of, forwarded, route, texts_in
-from odradek.connect.transforms.chain import OF_PARTS, OF_RECORDS, PACKAGE, PREDICATES
+from odradek.connect.routes.plugins import other_definitions, other_plugins
 from odradek.connect.worker import signing
 from odradek.connect.worker.connectors import Connectors
 from odradek.connect.worker.fencing import Fencing
@@ -77,7 +76,9 @@ class ServerRoutes:
             {"class": canonical_name(one), "type": "sink" if issubclass(one, SinkConnector) else "source", "version": one.version}
             for one in self._connectors.catalog.all()
         ]
-        return connectors if request.query_params.get("connectorsOnly", "true").lower() != "false" else connectors + _other_plugins()
+        if request.query_params.get("connectorsOnly", "true").lower() != "false":
+            return connectors
+        return connectors + [{"class": name, "type": kind, "version": KAFKA_VERSION} for kind, name in other_plugins()]
 
     def _plugin(self, request: Request) -> ConnectorClass:
         name = request.path_params["plugin"]
@@ -87,7 +88,12 @@ class ServerRoutes:
             raise HttpRefusal(404, f"Unknown plugin {name}. {error}") from error
 
     async def definitions(self, request: Request) -> object:
-        connector = self._plugin(request)
+        try:
+            connector = self._plugin(request)
+        except HttpRefusal:
+            if (found := other_definitions(request.path_params["plugin"])) is None:
+                raise
+            return definitions_json(found)
         common = SinkSettings if issubclass(connector, SinkConnector) else SourceSettings
         return definitions_json([*definitions_of(common), *definitions_of(connector.settings_class)])
 
@@ -168,15 +174,3 @@ class ServerRoutes:
         signing.check(self._connectors.store.state.configs.session_key, request.headers, request.state.body)
         await self._fencing.carry_out(request.path_params["connector"])
         return Reply(status=204)
-
-
-def _other_plugins() -> list[dict[str, str]]:
-    """What connectors use on the way, by the names that configurations have for it."""
-    names = [
-        *(("transformation", f"{PACKAGE}{name}${part}") for name in sorted(OF_PARTS) for part in ("Key", "Value")),
-        *(("transformation", f"{PACKAGE}{name}") for name in sorted(OF_RECORDS)),
-        *(("predicate", f"{PACKAGE}predicates.{name}") for name in sorted(PREDICATES)),
-        *(("converter", name) for name in sorted(CONVERTERS) if name != SIMPLE_HEADER),
-        ("header_converter", SIMPLE_HEADER),
-    ]
-    return [{"class": name, "type": kind, "version": KAFKA_VERSION} for kind, name in names]

@@ -57,6 +57,10 @@ class Host(Protocol):
         """The task uses a topic; said once for each."""
         ...
 
+    def on_records(self, count: int) -> None:
+        """The task has polled this many more records from its source, or passed them to its sink."""
+        ...
+
     async def store_offsets(self, offsets: Sequence[tuple[Mapping[str, Any], Mapping[str, Any] | None]]) -> None:
         """Raises StoreFailed."""
         ...

@@ -25,6 +25,7 @@ class OwnOffsetsHost:
         self._offsets = SourceOffsets()
         self.on_running = host.on_running
         self.on_topic = host.on_topic
+        self.on_records = host.on_records
         self.fence = host.fence
 
     async def first_offsets(self) -> list[tuple[Fields, Fields]]:

@@ -130,6 +130,9 @@ class _WorkerHost:
     def on_topic(self, topic: str) -> None:
         self.send(Call("on_topic", (topic,)))
 
+    def on_records(self, count: int) -> None:
+        self.send(Call("on_records", (count,)))
+
     async def store_offsets(self, offsets: Sequence[tuple[Mapping[str, Any], Mapping[str, Any] | None]]) -> None:
         await self._asked("store_offsets", offsets)
 

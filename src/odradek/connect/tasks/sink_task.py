@@ -57,7 +57,7 @@ class SinkTask:
         self.connector = plan.id.connector
         self.task = plan.id.task
         self.config = plan.config
-        self.tries_letters = False
+        self.is_dlq_retry = self.tries_letters = False  # the second name is the former one
         self._plan = plan
         self._settings = settings
         self._intake = intake
@@ -148,6 +148,7 @@ class SinkTask:
             self._being_written = positions
             try:
                 await self._busy(self._sink.write(ready))
+                self._host.on_records(len(ready))
                 break
             except RetriableError as error:
                 self._being_written = {}

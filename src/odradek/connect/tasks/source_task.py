@@ -115,7 +115,9 @@ class SourceTask:
                 records = await self._poll(stopped)
                 for record in records[self._send_plain(records) :]:
                     await self._send(record)
-                if not records:
+                if records:
+                    self._host.on_records(len(records))
+                else:
                     await self._signals.pause_s(EMPTY_POLL_S)
                 await self._tell(await self._writing.on_polled())
         finally:

@@ -58,6 +58,7 @@ class TaskThread:
         self.plan = plan
         self.is_paused = is_paused
         self.is_abandoned = False
+        self.record_count = 0
         self.ended = asyncio.Event()
         self._owner = owner
         self._worker = asyncio.get_running_loop()
@@ -121,6 +122,9 @@ class TaskThread:
 
     def on_topic(self, topic: str) -> None:
         self._call(lambda: self._owner.on_topic(self, topic))
+
+    def on_records(self, count: int) -> None:
+        self.record_count += count
 
     async def store_offsets(self, offsets: Offsets) -> None:
         """Raises StoreFailed."""

@@ -45,6 +45,10 @@ OF_RECORDS: Final[Mapping[str, Callable[[Any], Transformation]]] = {
     "TimestampRouter": TimestampRouter,
     "ValueToKey": ValueToKey,
 }
+_DEBEZIUM_PACKAGES: Final = {
+    "ByLogicalTableRouter": "io.debezium.transforms.",
+    "ExtractNewRecordState": "io.debezium.transforms.",
+}
 PREDICATES: Final[Mapping[str, Callable[[Any], Predicate]]] = {
     "HasHeaderKey": HasHeaderKey,
     "RecordIsTombstone": RecordIsTombstone,
@@ -103,6 +107,11 @@ class Step:
         if self._predicate is not None and self._predicate.test(record) is self._is_negated:
             return record
         return self._apply(record)
+
+
+def class_name_of(name: str) -> str:
+    """The Java class of a transformation in OF_RECORDS."""
+    return f"{_DEBEZIUM_PACKAGES.get(name, PACKAGE)}{name}"
 
 
 def chain_of(config: Mapping[str, str]) -> list[Step]:

@@ -42,8 +42,8 @@ async def task_configs(connector: ConnectorClass, config: Config, providers: Con
     common = settings_from(ConnectorSettings, resolved)
     own: Any = settings_from(connector.settings_class, resolved)
     # A class from somewhere else may be asked for the wrong thing; the type of the settings is its own affair.
-    divide: Callable[[Any, int], Any] = connector.divide
-    parts = await isolated(lambda: divide(own, common.tasks_max), DIVIDE_S, common.name)
+    task_configs: Callable[[Any, int], Any] = connector.task_configs
+    parts = await isolated(lambda: task_configs(own, common.tasks_max), DIVIDE_S, common.name)
     if len(parts) > common.tasks_max and common.tasks_max_enforce:
         raise ConnectError(
             f"The connector {common.name} has generated {len(parts)} tasks, which is greater than {common.tasks_max}, tasks.max"
@@ -95,7 +95,7 @@ class ConnectorRun:
             if not is_running:
                 self._statuses.say(self._id, State.RUNNING, version=connector.version)
             attempt, is_running = 0, True
-            if issubclass(connector, SinkConnector) or connector.divide.__func__ is SourceConnector.divide.__func__:  # type: ignore[attr-defined]
+            if issubclass(connector, SinkConnector) or connector.task_configs.__func__ is SourceConnector.task_configs.__func__:  # type: ignore[attr-defined]
                 # The answer would be the same.
                 await asyncio.Event().wait()
             await asyncio.sleep(AGAIN_S)

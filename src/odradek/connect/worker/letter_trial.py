@@ -32,7 +32,7 @@ class LetterTrial:
         self.connector = config["name"]
         self.task = 0
         self.config = config
-        self.tries_letters = True
+        self.is_dlq_retry = self.tries_letters = True  # the second name is the former one
         self.failed: dict[str, Exception] = {}
         self._letters = letters
         # Given to the connector, and not refused by it.

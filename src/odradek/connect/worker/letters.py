@@ -71,7 +71,7 @@ class LetterBox:
         config = self._connectors.config(name)
         topic = config.get(LETTERS_TOPIC, "").strip()
         if not topic:
-            raise HttpRefusal(400, f"The connector {name} keeps no dead letters: {LETTERS_TOPIC} names a topic for them")
+            raise HttpRefusal(400, f"The connector {name} has no dead letter queue: set {LETTERS_TOPIC}")
         try:
             # Another worker may have led until now.
             await self._connectors.store.catch_up()
@@ -147,7 +147,7 @@ class LetterBox:
         try:
             await store.write(Kind.OFFSET, records)
         except StoreFailed as error:
-            raise HttpRefusal(500, f"Nobody would remember what became of the letters: {error}") from error
+            raise HttpRefusal(500, f"Cannot store the state of the DLQ records: {error}") from error
 
     async def discard(self, name: str, ids: Collection[str]) -> int:
         """Forget letters; how many."""
@@ -165,7 +165,7 @@ class LetterBox:
             config = self._connectors.resolved(name)
             connector = self._connectors.catalog.find(config["connector.class"])
             if not issubclass(connector, SinkConnector):
-                raise HttpRefusal(400, "Only sinks have dead letters")
+                raise HttpRefusal(400, "Only sink connectors have a dead letter queue")
             marks = self._marks(box)
             for partition, letters in _by_partition(chosen).items():
                 marks[partition] = marks[partition].tried(letters)
@@ -180,7 +180,7 @@ class LetterBox:
                 if unclear:
                     raise HttpRefusal(
                         500,
-                        f"The connector has failed after it was given letters: {type(error).__name__}: {error}. {len(unclear)} of them are "
+                        f"The connector failed while it retried DLQ records: {type(error).__name__}: {error}. {len(unclear)} of them are "
                         "marked as being tried: look whether they have arrived, then discard or retry them",
                     ) from error
                 raise HttpRefusal(500, f"The connector could not begin: {type(error).__name__}: {error}") from error

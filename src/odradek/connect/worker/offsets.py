@@ -75,7 +75,7 @@ class ConnectorOffsets:
         except UnknownConnector:
             return
         for partition, offset in offsets:
-            complaint = connector.offset_complaint(partition, offset) if issubclass(connector, SourceConnector) else None
+            complaint = connector.validate_offset(partition, offset) if issubclass(connector, SourceConnector) else None
             if complaint is not None:
                 raise HttpRefusal(400, complaint)
 

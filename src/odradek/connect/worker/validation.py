@@ -13,7 +13,7 @@ from odradek.config.client.load import load_client_settings
 from odradek.config.client.producer_settings import PRODUCER_SETTINGS
 from odradek.connect.client_settings import ClientSettings
 from odradek.connect.config_providers import ConfigProviders, UnresolvedSetting
-from odradek.connect.converters.choice import converter_for, header_converter_for
+from odradek.connect.converters.choice import converter_for, converter_warnings, header_converter_for
 from odradek.connect.core.config_infos import config_infos
 from odradek.connect.core.configs import Config
 from odradek.connect.core.connector_settings import SinkSettings, SourceSettings, problems_in
@@ -68,7 +68,8 @@ async def validated(catalog: Catalog, config: Config, worker: Config, providers:
         problems = await _problems(connector, resolved, worker, findings.errors)
     except UnresolvedSetting as error:
         problems = {error.setting: [str(error)]}
-    return Validated(connector, {name: [providers.hidden(one) for one in several] for name, several in problems.items()}, findings.warnings)
+    warnings = findings.warnings | converter_warnings(config, worker)
+    return Validated(connector, {name: [providers.hidden(one) for one in several] for name, several in problems.items()}, warnings)
 
 
 async def _problems(connector: ConnectorClass, config: Config, worker: Config, unsupported: Mapping[str, str]) -> dict[str, list[str]]:
@@ -96,7 +97,7 @@ def _exactness_problems(connector: ConnectorClass, config: Config, worker: Confi
         return
     if worker.get(WORKER_SUPPORT, "").strip().lower() != "enabled":
         yield EXACTLY_ONCE, f"This worker does not have exactly-once source support enabled ({WORKER_SUPPORT})."
-    elif issubclass(connector, SourceConnector) and not connector.goes_on_exactly:
+    elif issubclass(connector, SourceConnector) and not connector.supports_exactly_once:
         yield EXACTLY_ONCE, "The connector does not support exactly-once semantics with the provided configuration."
 
 

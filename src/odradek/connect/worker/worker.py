@@ -92,6 +92,10 @@ class Worker:
                 one.cancel()
             await asyncio.wait(running[:2])
 
+    def record_counts(self) -> dict[TaskId, int]:
+        """The number of records that each running task has handled."""
+        return {task: thread.record_count for task, thread in self._tasks.items()}
+
     def _held(self) -> frozenset[TaskId]:
         return frozenset(self._tasks) | self._connectors.held()
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from odradek.base.errors import Misuse
+from odradek.base.install_hint import install_command
 
 try:
     import sqlalchemy as sqlalchemy
@@ -16,4 +17,4 @@ except ImportError:
 def check_library() -> None:
     """Raises Misuse when it is missing."""
     if sqlalchemy is None:
-        raise Misuse("connectors for databases need SQLAlchemy and a driver: pip install 'odradek[connect]'")
+        raise Misuse(f"the database connectors need SQLAlchemy and a driver: {install_command('connect')}")

@@ -62,7 +62,7 @@ class JdbcSourceSettings(DatabaseSettings, ExactSourceSettings):
     timestamp_columns_mapping: tuple[str, ...] = setting("The timestamp columns of each table, as `regex:[column|column]`.", default=())
     timestamp_initial: int | None = setting("The time to start from, in milliseconds since 1970; -1 is now.", default=None, importance=LOW)
     timestamp_delay_interval_ms: int = setting(
-        "The minimum age of a row, so that transactions that started earlier have committed.", default=0, minimum=0, importance=HIGH
+        "The minimum age of a row, so that transactions that started earlier have committed.", default=0, importance=HIGH
     )
     timestamp_granularity: str = setting(
         "How to represent timestamps. Converters keep only the milliseconds of connect_logical.", default="connect_logical",
@@ -82,7 +82,7 @@ class JdbcSourceSettings(DatabaseSettings, ExactSourceSettings):
     catalog_pattern: str | None = setting("In MySQL, the name of the only database to read. Elsewhere it must be the URL's.", default=None)
     query: str = setting("A query to read instead of tables. Its topic is topic.prefix.", default="")
     query_masked: Password | None = setting("The same as query, but hidden in validation results.", default=None)
-    topic_prefix: str = setting("The text before the table name in each topic name.", may_be_empty=True)
+    topic_prefix: str = setting("The text before the table name in each topic name.", default="")
     poll_interval_ms: int = setting("How often to poll each table.", default=5_000, minimum=0, importance=HIGH)
     batch_max_rows: int = setting("The maximum number of rows per poll.", default=1_000, minimum=1, importance=LOW)
     numeric_mapping: str = setting(

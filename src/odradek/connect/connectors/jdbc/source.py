@@ -67,7 +67,7 @@ class JdbcSource(SourceConnector[JdbcSourceSettings]):
     ignored_settings: ClassVar[Mapping[str, str]] = SOURCE_IGNORED
     unsupported_settings: ClassVar[Mapping[str, Unsupported]] = SOURCE_UNSUPPORTED
     # Except in bulk mode. Rows with the same timestamp come in one batch, so they are committed together.
-    goes_on_exactly = True
+    supports_exactly_once = True
 
     @classmethod
     async def validate(cls, settings: JdbcSourceSettings) -> Mapping[str, str]:
@@ -100,7 +100,7 @@ class JdbcSource(SourceConnector[JdbcSourceSettings]):
         return problems
 
     @classmethod
-    async def divide(cls, settings: JdbcSourceSettings, task_count_max: int) -> Sequence[Mapping[str, str]]:
+    async def task_configs(cls, settings: JdbcSourceSettings, task_count_max: int) -> Sequence[Mapping[str, str]]:
         """Distribute the tables among the tasks. A query has one task."""
         if settings.query_text:
             return [{}]

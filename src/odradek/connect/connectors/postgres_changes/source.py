@@ -64,7 +64,7 @@ class PostgresChanges(SourceConnector[ChangesSettings]):
     aliases = ("io.debezium.connector.postgresql.PostgresConnector",)
     ignored_settings: ClassVar[Mapping[str, str]] = IGNORED
     unsupported_settings: ClassVar[Mapping[str, Unsupported]] = UNSUPPORTED
-    goes_on_exactly = True
+    supports_exactly_once = True
 
     @classmethod
     async def validate(cls, settings: ChangesSettings) -> Mapping[str, str]:

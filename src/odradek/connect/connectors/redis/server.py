@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
+from odradek.base.install_hint import install_command
 from odradek.base.errors import Misuse, OdradekError, SettingError
 from odradek.connect.connectors.tls import Tls, TlsSettings
 from odradek.connect.plugin.errors import ConnectError, RetriableError
@@ -79,7 +80,7 @@ def redis_client(settings: RedisServerSettings, config: Mapping[str, str]) -> An
         from redis.asyncio.retry import Retry
         from redis.backoff import NoBackoff
     except ImportError:
-        raise Misuse("connectors for Redis need its library: pip install 'odradek[connect]'") from None
+        raise Misuse(f"the Redis connectors need the redis library: {install_command('connect')}") from None
     # Protocol 2: its servers say plainly that a password is missing, and all have it.
     options: dict[str, Any] = {"socket_timeout": settings.redis_timeout, "socket_connect_timeout": settings.redis_timeout, "protocol": 2}
     options |= {"username": settings.redis_username} if settings.redis_username else {}

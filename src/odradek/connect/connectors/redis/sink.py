@@ -74,7 +74,7 @@ class RedisSink(SinkConnector[RedisSinkSettings]):
     async def open(self) -> None:
         """Connect."""
         # A letter is older than what was written since, and is no reason to write that again.
-        self._counts_once = self.settings.redis_multiexec and not self.context.tries_letters
+        self._counts_once = self.settings.redis_multiexec and not self.context.is_dlq_retry
         self._layout = layout_of(self.settings, self.context.config)
         self._next_offsets: dict[TopicPartition, int] = {}
         self._client = redis_client(self.settings, self.context.config)

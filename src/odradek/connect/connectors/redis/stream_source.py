@@ -45,7 +45,7 @@ class RedisStreamSource(SourceConnector[RedisStreamSettings]):
         "redis.stream.claim.idle": "see redis.stream.consumer.group",
         "redis.stream.delivery": "no entry is lost, and with exactly.once.source.support none comes twice",
     }
-    goes_on_exactly = True
+    supports_exactly_once = True
 
     async def open(self) -> None:
         """Go on behind the last entry that was brought."""

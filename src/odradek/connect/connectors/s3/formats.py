@@ -7,6 +7,8 @@ import io
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final, NamedTuple
 
+from odradek.base.install_hint import install_command
+from odradek.base.install_hint import install_command
 from odradek.base.errors import SettingError
 from odradek.connect.converters.avro_schemas import avro_of, value_changes
 from odradek.connect.converters.json_text import json_bytes
@@ -35,7 +37,7 @@ def _avro(records: Sequence[ConnectRecord]) -> bytes:
     try:
         import fastavro
     except ImportError as error:
-        raise SettingError("format.class=AvroFormat needs fastavro: install Odradek's `serde` extra") from error
+        raise SettingError(f"format.class=AvroFormat needs fastavro: {install_command('serde')}") from error
     schema = records[0].value_schema
     assert schema is not None, "others were reported"
     change = value_changes(schema, is_reading=False)
@@ -49,7 +51,7 @@ def _parquet(records: Sequence[ConnectRecord]) -> bytes:
         import pyarrow
         from pyarrow import parquet
     except ImportError as error:
-        raise SettingError("format.class=ParquetFormat needs pyarrow: install Odradek's `tables` extra") from error
+        raise SettingError(f"format.class=ParquetFormat needs pyarrow: {install_command('tables')}") from error
     from odradek.connect.connectors.s3.parquet_schemas import table_of
 
     schema = records[0].value_schema

@@ -7,6 +7,7 @@ from os import environ
 from pathlib import Path
 from typing import Any, Final
 
+from odradek.base.install_hint import install_command
 from odradek.base.errors import Misuse, OdradekError, SettingError
 from odradek.connect.connectors.s3.settings import S3Settings
 from odradek.connect.connectors.tls import Tls
@@ -54,7 +55,7 @@ def store_of(settings: S3Settings) -> Any:
     try:
         from obstore.store import LocalStore, S3Store
     except ImportError as error:
-        raise Misuse("the S3 sink needs obstore: install Odradek's `tiered` extra") from error
+        raise Misuse(f"the S3 connectors need obstore: {install_command('tiered')}") from error
     url = settings.store_url or ""
     given = {
         "endpoint": url or None,

@@ -1,0 +1,78 @@
+"""The worker describes its plugins, warns of converter settings without effect, and exports metrics."""
+
+import asyncio
+import json
+
+import httpx
+import pytest
+from prometheus_client.parser import text_string_to_metric_families
+
+from odradek.cli.main import main
+from odradek.connect.converters.choice import converter_warnings
+from odradek.connect.plugin.connector import SourceConnector
+from odradek.connect.plugin.harness import SinkRun
+from odradek.connect.plugin.settings import NoSettings
+from tests.connect.worker_server import WorkerServer, until
+
+
+@pytest.fixture(scope="module")
+def worker(broker):
+    with WorkerServer(broker.bootstrap) as worker:
+        yield worker
+
+
+def test_every_listed_plugin_has_a_settings_page(worker, capsys):
+    def plugins(*words):
+        assert main(["connect", "plugins", *words, "--url", worker.url, "-o", "json"]) == 0
+        return [json.loads(line) for line in capsys.readouterr().out.splitlines()]
+
+    listed = {one["class"] for one in plugins()}
+    assert "io.debezium.transforms.ExtractNewRecordState" in listed
+    assert [name for name in listed if worker(f"GET /connector-plugins/{name}/config")[0] != 200] == []
+    assert [one["name"] for one in plugins("RegexRouter")] == ["regex", "replacement"]
+    assert "schema.registry.url" in [one["name"] for one in plugins("AvroConverter")]
+    assert worker("GET /connector-plugins/Nothing/config")[0] == 404
+
+
+def test_converter_settings_without_effect_cause_warnings(worker):
+    config = {"topics": "t", "name": "n", "value.converter": "JsonConverter", "value.converter.schema.enable": "false"}
+    _, infos = worker("PUT /connector-plugins/FileStreamSink/config/validate?warnings=true", config)
+    assert [one["message"].partition("; ")[2] for one in infos["warnings"]] == ["did you mean value.converter.schemas.enable?"]
+    avro = {"key.converter.schema.registry.url": "http://127.0.0.1", "key.converter.schemas.enable": "true"}
+    assert list(converter_warnings(avro, {"key.converter": "AvroConverter"})) == ["key.converter.schemas.enable"]
+
+
+def test_metrics_have_states_and_record_counts(worker):
+    name = 'sam"ple'
+    worker(f"PUT /connectors/{name}/config", {"connector.class": "Datagen", "kafka.topic": "s", "iterations": "7", "max.interval": "0"})
+    worker.wait_for(name, "RUNNING", "RUNNING")
+
+    def samples():
+        families = text_string_to_metric_families(httpx.get(f"{worker.url}/metrics").text)
+        return {(one.name.removeprefix("odradek_connect_"), *one.labels.values()): one.value for f in families for one in f.samples}
+
+    until(lambda: samples().get(("task_records_total", name, "0")) == 7)
+    found = samples()
+    assert (found["task_state", name, "0", "running"], found["task_state", name, "0", "failed"]) == (1, 0)
+    assert found["connector_state", name, "running"] == found["leader",] == 1
+
+
+def test_former_names_of_the_connector_api_work():
+    class Former(SourceConnector[NoSettings]):
+        goes_on_exactly = True
+
+        @classmethod
+        async def divide(cls, settings, task_count_max):
+            return [*await super().divide(settings, task_count_max), {"second": "yes"}]
+
+        @classmethod
+        def offset_complaint(cls, partition, offset):
+            return super().offset_complaint(partition, offset) or cls.__name__
+
+    class Derived(Former):
+        supports_exactly_once = False
+
+    assert (Former.supports_exactly_once, Derived.goes_on_exactly) == (True, False)
+    assert asyncio.run(Derived.task_configs(NoSettings(), 2)) == [{}, {"second": "yes"}]
+    assert Derived.validate_offset({}, None) == "Derived"
+    assert SinkRun({}, tries_letters=True).is_dlq_retry
