@@ -15,6 +15,7 @@ import pytest
 from odradek.connect.connectors.jdbc.database import Database
 from odradek.connect.connectors.jdbc.sink import JdbcSink
 from odradek.connect.connectors.jdbc.source import JdbcSource
+from odradek.connect.connectors.mysql_changes.source import MySqlChanges
 from odradek.connect.connectors.postgres_changes.source import PostgresChanges
 from odradek.connect.converters.choice import converter_for
 from odradek.connect.data.record import ConnectRecord
@@ -174,6 +175,32 @@ def test_postgres_cdc_and_jdbc_sink_copy_a_changing_table_exactly(databases, con
     run(database, f"DELETE FROM {tables.name} WHERE id = {ROWS}", f"UPDATE {tables.name} SET id = 200 WHERE id = {ROWS - 1}")
     changes, _ = read_with_restarts(PostgresChanges, config, ROWS + 5, offsets, rng)
     run(database, f"SELECT pg_drop_replication_slot('{tables.name}')")
+
+    unwrap = transformation_of("ExtractNewRecordState", {}, "")
+    rows = [unwrap.apply(record) for record in converted(snapshot + changes, converter)]
+    write_with_replay(
+        rows, {"connection.url": url, "table.name.format": tables.copy, "pk.mode": "record_key", "delete.enabled": "true"}, rng
+    )
+
+    assert tables.differences() == {}
+
+
+@pytest.mark.parametrize("converter", LACKS)
+def test_mysql_cdc_and_jdbc_sink_copy_a_changing_table_exactly(databases, converter, rng):
+    url, database, server = databases("mariadb")
+    tables = Tables(database, samples_for(column_samples.MARIADB, LACKS[converter]), rng)
+    tables.insert(1)
+    config = {
+        "database.hostname": "127.0.0.1", "database.port": str(server.port), "database.user": server.user, "database.server.id": "77",
+        "topic.prefix": "my-shop", "table.include.list": f"test.{tables.name}", "max.batch.size": "4", "poll.interval.ms": "10",
+        "tombstones.on.delete": "false", "schema.name.adjustment.mode": "avro", "bigint.unsigned.handling.mode": "precise",
+    }  # fmt: skip
+
+    snapshot, offsets = read_with_restarts(MySqlChanges, config, ROWS, (), rng)
+    tables.insert(101)
+    run(database, f"DELETE FROM {tables.name} WHERE id = {ROWS}", f"UPDATE {tables.name} SET id = id + 200 WHERE id < 4")
+    changes, _ = read_with_restarts(MySqlChanges, config, ROWS + 7, offsets, rng)
+    assert (len(snapshot), len(changes)) == (ROWS, ROWS + 7)
 
     unwrap = transformation_of("ExtractNewRecordState", {}, "")
     rows = [unwrap.apply(record) for record in converted(snapshot + changes, converter)]

@@ -54,6 +54,12 @@ BUILT_IN: Final[Mapping[str, BuiltIn]] = {
             "io.confluent.connect.jdbc.JdbcSourceConnector",
             "io.aiven.connect.jdbc.JdbcSourceConnector",
         ),
+        (
+            "mysql-changes",
+            "mysql_changes.source:MySqlChanges",
+            "io.debezium.connector.mysql.MySqlConnector",
+            "io.debezium.connector.mariadb.MariaDbConnector",
+        ),
         ("postgres-changes", "postgres_changes.source:PostgresChanges", "io.debezium.connector.postgresql.PostgresConnector"),
         ("redis-keys", "redis.keys_source:RedisKeysSource", "com.redis.kafka.connect.RedisKeysSourceConnector"),
         (

@@ -84,7 +84,7 @@ class Connections:
             except Exception as error:  # each driver has its own classes
                 if attempt is not self._attempts[-1]:
                     continue
-                if (reason := _tls_failure(error)) is not None:
+                if (reason := tls_failure(error)) is not None:
                     raise ConnectError(
                         f"cannot connect to {self._address.host} with TLS mode {self._address.tls.mode}: {reason}. "
                         "Check the server's TLS configuration; a private CA needs tls.ca.file."
@@ -115,7 +115,7 @@ def tls_attempts(driver: str, tls: Tls) -> list[dict[str, Any]]:
     return {"allow": [plaintext, encrypted], "prefer": [encrypted, plaintext]}.get(tls.mode, [encrypted])
 
 
-def _tls_failure(error: BaseException) -> str | None:
+def tls_failure(error: BaseException) -> str | None:
     """The reason, if this is a TLS error that a retry would not fix."""
     cause: BaseException | None = error
     while cause is not None:

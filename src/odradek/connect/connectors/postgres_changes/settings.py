@@ -7,16 +7,15 @@ from dataclasses import dataclass
 from typing import Final
 
 from odradek.connect.connectors.debezium_types import UNAVAILABLE_VALUE
-from odradek.connect.connectors.exactness import ExactSourceSettings
+from odradek.connect.connectors.cdc.settings import CdcSettings
 from odradek.connect.connectors.tls import MODES, Tls, TlsSettings
 from odradek.connect.plugin.compatibility import Unsupported, each
 from odradek.connect.plugin.settings import Password, setting, setting_family
 
-_ADJUSTMENTS: Final = ("none", "avro", "avro_unicode")
 
 
 @dataclass(frozen=True, kw_only=True)
-class ChangesSettings(ExactSourceSettings, TlsSettings):
+class ChangesSettings(CdcSettings):
     """The implemented settings."""
 
     database_hostname: str = setting("The host of the server.")
@@ -29,8 +28,6 @@ class ChangesSettings(ExactSourceSettings, TlsSettings):
     database_sslcert: str | None = setting("The same as tls.certificate.file.", default=None)
     database_sslkey: str | None = setting("The same as tls.key.file. It must be in PEM format, not DER.", default=None)
     database_sslpassword: Password | None = setting("The same as tls.key.password.", default=None)
-    topic_prefix: str = setting("The first part of each topic name: PREFIX.SCHEMA.TABLE. Characters that Kafka forbids become `_`.")
-    topic_delimiter: str = setting("The separator between the parts of a topic name.", default=".")
     slot_name: str = setting("The replication slot, which retains the WAL until the changes are in Kafka.", default="debezium")
     slot_drop_on_stop: bool = setting("Drop the slot when the task stops. Changes made while it is stopped are lost.", default=False)
     publication_name: str = setting("The publication to stream.", default="dbz_publication")
@@ -43,37 +40,10 @@ class ChangesSettings(ExactSourceSettings, TlsSettings):
     )
     schema_include_list: tuple[str, ...] = setting("Regular expressions for the schemas to capture; all if empty.", default=())
     schema_exclude_list: tuple[str, ...] = setting("Regular expressions for the schemas to skip.", default=())
-    table_include_list: tuple[str, ...] = setting("Regular expressions for SCHEMA.TABLE to capture; all if empty.", default=())
-    table_exclude_list: tuple[str, ...] = setting("Regular expressions for SCHEMA.TABLE to skip.", default=())
-    column_include_list: tuple[str, ...] = setting(
-        "Regular expressions for SCHEMA.TABLE.COLUMN to include in record values; all if empty.", default=()
-    )
-    column_exclude_list: tuple[str, ...] = setting(
-        "Regular expressions for SCHEMA.TABLE.COLUMN to omit from record values. Key columns stay in the record key.", default=()
-    )
-    column_masks: Mapping[str, str] = setting_family(
-        "`column.mask.with.N.chars` lists string columns whose values become N asterisks.", name="column.mask.with.*"
-    )
-    column_hashes: Mapping[str, str] = setting_family(
-        "`column.mask.hash.[v2.]ALGORITHM.with.salt.SALT` lists string columns whose values become hashes.", name="column.mask.hash.*"
-    )
-    column_truncations: Mapping[str, str] = setting_family(
-        "`column.truncate.to.N.chars` lists string and binary columns to truncate.", name="column.truncate.to.*"
-    )
-    message_key_columns: str = setting(
-        "Record keys other than the primary key: `schema.table:column,column;...`. Deletes need REPLICA IDENTITY FULL.", default=""
-    )
-    skipped_operations: tuple[str, ...] = setting(
-        "Operations to skip: c (insert), u (update), d (delete), t (truncate), or none.", default=("t",)
-    )
     snapshot_mode: str = setting(
         "When to read the existing rows: at the first start, at every start, never, or also after the slot was lost (when_needed).",
         default="initial", one_of=("initial", "always", "never", "no_data", "when_needed"),
     )  # fmt: skip
-    snapshot_include_collection_list: tuple[str, ...] = setting(
-        "Regular expressions for the captured tables that a snapshot reads; all if empty.", default=()
-    )
-    decimal_handling_mode: str = setting("How to represent numeric and money.", default="precise", one_of=("precise", "string", "double"))
     time_precision_mode: str = setting(
         "How to represent dates, times and timestamps. connect uses Kafka Connect's types, which have only milliseconds.",
         default="adaptive", one_of=("adaptive", "adaptive_time_microseconds", "microseconds", "connect"),
@@ -82,21 +52,17 @@ class ChangesSettings(ExactSourceSettings, TlsSettings):
         "Represent an interval as microseconds, with average months, or exactly in ISO 8601.", default="numeric",
         one_of=("numeric", "string"),
     )  # fmt: skip
-    binary_handling_mode: str = setting("How to represent bytea.", default="bytes", one_of=("bytes", "base64", "base64-url-safe", "hex"))
     hstore_handling_mode: str = setting("How to represent hstore.", default="json", one_of=("json", "map"))
     unavailable_value_placeholder: str = setting(
         "The value of a TOASTed column that an update did not change, without REPLICA IDENTITY FULL.", default=UNAVAILABLE_VALUE
     )
-    event_converting_failure_handling_mode: str = setting(
-        "What to do with a value that its schema cannot hold: fail the task, or publish null with or without a warning. "
-        "Debezium defaults to warn.",
-        default="fail", one_of=("fail", "warn", "skip"),
-    )  # fmt: skip
-    schema_name_adjustment_mode: str = setting("How to make schema names valid in Avro.", default="none", one_of=_ADJUSTMENTS)
-    field_name_adjustment_mode: str = setting("How to make field names valid in Avro.", default="none", one_of=_ADJUSTMENTS)
-    tombstones_on_delete: bool = setting("Whether a tombstone follows each delete event.", default=True)
-    poll_interval_ms: int = setting("How often to poll for changes.", default=500, minimum=1)
-    max_batch_size: int = setting("The number of changes per poll. A transaction is never split.", default=2_048, minimum=1)
+    schema_whitelist: tuple[str, ...] = setting("Debezium 1's name for schema.include.list.", default=())
+    schema_blacklist: tuple[str, ...] = setting("Debezium 1's name for schema.exclude.list.", default=())
+
+    @property
+    def schema_filter(self) -> tuple[tuple[str, ...], tuple[str, ...]]:
+        """The patterns of the schemas to capture, and of those to skip."""
+        return self.schema_include_list or self.schema_whitelist, self.schema_exclude_list + self.schema_blacklist
 
     @property
     def tls(self) -> Tls:
@@ -113,7 +79,6 @@ class ChangesSettings(ExactSourceSettings, TlsSettings):
 
 IGNORED: Final[Mapping[str, str]] = {
     "plugin.name": "the connector always uses pgoutput, which is part of PostgreSQL",
-    "database.server.name": "Debezium 2 renamed it to topic.prefix",
     **each(
         "heartbeat.interval.ms heartbeat.topics.prefix topic.heartbeat.prefix topic.heartbeat.name status.update.interval.ms",
         "no heartbeat records are written; the slot advances automatically while the captured tables are idle",
@@ -172,11 +137,6 @@ IGNORED: Final[Mapping[str, str]] = {
 }
 _JAVA: Final = "it names a Java class"
 UNSUPPORTED: Final[Mapping[str, Unsupported]] = {
-    **{
-        f"{kind}.{old}": Unsupported(f"Debezium 2 renamed it to {kind}.{new}.list")
-        for kind in ("schema", "table", "column")
-        for old, new in (("whitelist", "include"), ("blacklist", "exclude"))
-    },
     "column.mask.*": Unsupported("the masks are column.mask.with.N.chars and column.mask.hash.ALGORITHM.with.salt.SALT"),
     **each("converters post.processors sourceinfo.struct.maker database.sslfactory database.connection.factory.class", Unsupported(_JAVA)),
     "topic.naming.strategy": Unsupported(f"{_JAVA}; RegexRouter renames topics", ("io.debezium.schema.SchemaTopicNamingStrategy",)),

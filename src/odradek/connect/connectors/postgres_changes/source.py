@@ -20,7 +20,7 @@ from odradek.connect.connectors.jdbc.library import sqlalchemy
 from odradek.connect.connectors.postgres_changes.envelope import Origin, TableLayout, TableRecords
 from odradek.connect.connectors.postgres_changes.pgoutput import Begin, Change, Commit, Relation, Truncate
 from odradek.connect.connectors.postgres_changes.replication import Replication
-from odradek.connect.connectors.postgres_changes.selection import InvalidSelection, Selection
+from odradek.connect.connectors.cdc.selection import InvalidSelection, Selection
 from odradek.connect.connectors.postgres_changes.settings import IGNORED, UNSUPPORTED, ChangesSettings
 from odradek.connect.connectors.postgres_changes.tables import Tables
 from odradek.connect.data.record import ConnectRecord
@@ -69,7 +69,7 @@ class PostgresChanges(SourceConnector[ChangesSettings]):
     @classmethod
     async def validate(cls, settings: ChangesSettings) -> Mapping[str, str]:
         """Check patterns, masks, TLS files, and settings that conflict with exactly-once delivery."""
-        problems = {}
+        problems = settings.problems()
         try:
             Selection(settings)
             settings.tls.context()
@@ -77,8 +77,6 @@ class PostgresChanges(SourceConnector[ChangesSettings]):
             problems[error.setting] = str(error)
         except SettingError as error:
             problems["database.sslmode"] = str(error)
-        if unknown := set(settings.skipped_operations) - {"c", "u", "d", "t", "none"}:
-            problems["skipped.operations"] = f"skipped.operations accepts c, u, d, t and none, but not {', '.join(sorted(unknown))}"
         if settings.has_to_be_exact and settings.snapshot_mode.lower() == "always":
             problems["snapshot.mode"] = (
                 "snapshot.mode=always repeats all rows at each start, which exactly.once.support=required forbids: use initial"
@@ -214,7 +212,7 @@ class PostgresChanges(SourceConnector[ChangesSettings]):
                     if held:
                         yield held
                     now_ms = int(time.time() * 1_000)
-                    held = [builder.record("r", None, row, Origin(now_ms, "true"), now_ms) for row in rows]
+                    held = [builder.record("r", None, row, builder.source(Origin(now_ms, "true")), now_ms) for row in rows]
                     for record, row in zip(held, rows, strict=True):
                         record.source_partition = self._partition
                         record.source_offset = {SNAPSHOT: True, _TABLE: position, _AFTER: [row[index] for index in key_indexes]}
@@ -266,19 +264,9 @@ class PostgresChanges(SourceConnector[ChangesSettings]):
                 return []
             # Truncating a partition does not empty the table whose topic receives its rows.
             builders = [builder for one in event.relation_ids if (builder := self._builders.get(one)) and builder.table.id == one]
-            return [builder.record("t", None, None, origin, now_ms) for builder in builders]
+            return [builder.record("t", None, None, builder.source(origin), now_ms) for builder in builders]
         table = self._builders.get(event.relation_id)
-        if table is None or event.operation in self.settings.skipped_operations:
-            return []
-        is_moved = table.key_has_changed(event.before, event.after)
-        if event.operation != "d" and not is_moved:
-            return [table.record(event.operation, event.before, event.after, origin, now_ms)]
-        records = [table.record("d", event.before, None, origin, now_ms)]
-        if self.settings.tombstones_on_delete and records[0].key is not None:
-            records.append(records[0].with_value(None))
-        if is_moved:
-            records.append(table.record("c", None, event.after, origin, now_ms))
-        return records
+        return [] if table is None else table.change(event.operation, event.before, event.after, table.source(origin), now_ms)
 
 
 def _require_primary_keys(layouts: Sequence[TableLayout]) -> None:

@@ -10,7 +10,7 @@ from odradek.connect.connectors.postgres.text_format import quoted
 from odradek.connect.connectors.postgres_changes.column_values import ColumnReaders
 from odradek.connect.connectors.postgres_changes.envelope import TableLayout, TableRecords
 from odradek.connect.connectors.postgres_changes.pgoutput import Relation
-from odradek.connect.connectors.postgres_changes.selection import Selection, Table
+from odradek.connect.connectors.cdc.selection import Selection, Table
 from odradek.connect.connectors.postgres_changes.settings import ChangesSettings
 
 if TYPE_CHECKING:
@@ -51,7 +51,7 @@ class Tables:
     def __init__(self, settings: ChangesSettings) -> None:
         """Raises SettingError if a pattern or a mask is invalid."""
         self._settings = settings
-        self.selection = Selection(settings)
+        self.selection = Selection(settings, prefers_root=settings.publish_via_partition_root)
         self._types = TypeCatalog()
 
     def captured(self, connection: Connection) -> list[CapturedTable]:

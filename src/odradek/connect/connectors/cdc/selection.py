@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Final, NamedTuple, final
 
 from odradek.base.errors import SettingError
-from odradek.connect.connectors.postgres_changes.settings import ChangesSettings
+from odradek.connect.connectors.cdc.settings import CdcSettings
 
 _ASTERISKS: Final = re.compile(r"column\.mask\.with\.(\d{1,6})\.chars")
 _TRUNCATE: Final = re.compile(r"column\.truncate\.to\.(\d{1,9})\.chars")
@@ -21,7 +21,7 @@ _JAVA_SHORT_STRING_MAX: Final = 0xFFFF
 
 
 class Table(NamedTuple):
-    """A table by its OID and name."""
+    """A table by its name and, in PostgreSQL, its OID."""
 
     id: int
     schema: str
@@ -51,11 +51,12 @@ class InvalidSelection(SettingError):
 class Selection:
     """A `lineage` is a table followed by the partitioned tables that it is a partition of, up to the root."""
 
-    def __init__(self, settings: ChangesSettings) -> None:
+    def __init__(self, settings: CdcSettings, *, prefers_root: bool = False) -> None:
         """Raises InvalidSelection."""
-        self.prefers_root = settings.publish_via_partition_root
-        self._schemas = _compiled("schema.include.list", settings.schema_include_list or (".*",))
-        self._excluded_schemas = _compiled("schema.exclude.list", settings.schema_exclude_list)
+        self.prefers_root = prefers_root
+        included, excluded = settings.schema_filter
+        self._schemas = _compiled(f"{settings.schema_noun}.include.list", included or (".*",))
+        self._excluded_schemas = _compiled(f"{settings.schema_noun}.exclude.list", excluded)
         self._tables = _compiled("table.include.list", settings.table_include_list or (".*",))
         self._excluded_tables = _compiled("table.exclude.list", settings.table_exclude_list)
         self._columns = _compiled("column.include.list", settings.column_include_list or (".*",))
@@ -72,6 +73,10 @@ class Selection:
             return None
         included = [one for one in lineage if self._schemas.fullmatch(one.schema) and self._tables.fullmatch(str(one))]
         return included[-1 if self.prefers_root else 0] if included else None
+
+    def has_schema(self, schema: str) -> bool:
+        """Whether tables of this schema can be captured."""
+        return bool(self._schemas.fullmatch(schema)) and not self._excluded_schemas.fullmatch(schema)
 
     def is_in_snapshot(self, lineage: Sequence[Table]) -> bool:
         """Whether a snapshot reads a table that is captured."""

@@ -1,0 +1,165 @@
+"""Builds Debezium's change events: `{"before": ..., "after": ..., "source": ..., "op": "u", "ts_ms": ...}`, keyed by the primary key."""
+
+from __future__ import annotations
+
+import logging
+import re
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, Final, NamedTuple, final
+
+from odradek.connect.connectors.cdc.selection import Mask, Selection, Table
+from odradek.connect.connectors.cdc.settings import CdcSettings
+from odradek.connect.data.record import ConnectRecord
+from odradek.connect.data.schema import BYTES, INT64, OPTIONAL_STRING, STRING, Schema, struct_of
+from odradek.connect.plugin.errors import ConnectError
+
+log = logging.getLogger("odradek.connect")
+
+VERSION: Final = "3.0.0.Final"
+_OPTIONAL_INT64: Final = INT64.as_optional()
+Values = Sequence[Any]
+
+
+class Column(NamedTuple):
+    """`read` converts a non-null value for `schema`, or raises ValueError or OverflowError. `is_text` marks character columns."""
+
+    schema: Schema
+    read: Callable[[Any], Any]
+    is_text: bool = False
+    length_max: int | None = None
+
+
+class Layout(NamedTuple):
+    """`columns` is in the order of the values in a row, and `field_order` in that of the fields. For `lineage`, see `Selection`."""
+
+    target: Table
+    lineage: Sequence[Table]
+    columns: Mapping[str, Column]
+    field_order: Sequence[str]
+    primary_key: Sequence[str]
+
+
+class EventField(NamedTuple):
+    """`position` is the index of the value in a row. `if_null` is only set for a column that is masked with asterisks."""
+
+    name: str
+    position: int
+    schema: Schema
+    read: Callable[[Any], Any]
+    if_null: str | None = None
+
+
+class ChangeEvents:
+    """Builds the records of one version of a table."""
+
+    def __init__(self, settings: CdcSettings, selection: Selection, layout: Layout, source_schema: Schema) -> None:
+        """Raises ConnectError if a mask cannot be applied."""
+        self._settings = settings
+        self.table = layout.target
+        parts = (settings.topic_prefix, layout.target.schema, layout.target.name)
+        self.topic = topic_name(settings.topic_delimiter.join(parts))
+        rank = {name: index for index, name in enumerate(layout.field_order)}
+        names = sorted(layout.columns, key=lambda name: rank.get(name, len(rank)))
+        keys = selection.key_columns(layout.lineage, names) or [name for name in names if name in layout.primary_key]
+        fields = {}
+        for position, (name, kind) in enumerate(layout.columns.items()):
+            if name not in keys and not selection.has_column(layout.lineage, name):
+                continue
+            field = EventField(_adjusted(name, settings.field_name_adjustment_mode), position, kind.schema, kind.read)
+            if (mask := selection.mask(layout.lineage, name)) is not None:
+                field = _masked(field, mask, kind, f"{self.table}.{name}", is_key=name in keys)
+            fields[name] = field._replace(schema=field.schema.as_optional()) if kind.schema.is_optional else field
+        self._keys = [fields[name] for name in keys]
+        self._fields = [fields[name] for name in names if selection.has_column(layout.lineage, name)]
+        if len({one.name for one in fields.values()}) < len(fields):
+            raise ConnectError(f"field.name.adjustment.mode gives two columns of {self.table} the same name; use avro_unicode")
+
+        namespace = ".".join(_adjusted(part, settings.schema_name_adjustment_mode) for part in self.topic.split("."))
+        row = struct_of({one.name: one.schema for one in self._fields}, name=f"{namespace}.Value", is_optional=True)
+        self._key_schema = struct_of({one.name: one.schema for one in self._keys}, name=f"{namespace}.Key") if keys else None
+        envelope: dict[str, Schema] = {
+            "before": row, "after": row, "source": source_schema, "op": STRING, "ts_ms": _OPTIONAL_INT64, "ts_us": _OPTIONAL_INT64,
+            "ts_ns": _OPTIONAL_INT64,
+        }  # fmt: skip
+        self._schema = struct_of(envelope, name=f"{namespace}.Envelope", version=1)
+
+    def record(self, operation: str, before: Values | None, after: Values | None, source: Mapping[str, Any], now_ms: int) -> ConnectRecord:
+        """One change event. Raises ConnectError if a value cannot be converted."""
+        value = {
+            "before": self._struct(self._fields, before), "after": self._struct(self._fields, after), "source": source, "op": operation,
+            "ts_ms": now_ms, "ts_us": now_ms * 1_000, "ts_ns": now_ms * 1_000_000,
+        }  # fmt: skip
+        key = self._struct(self._keys, after or before) if self._keys else None
+        return ConnectRecord(self.topic, value, key, key_schema=self._key_schema if key else None, value_schema=self._schema)
+
+    def change(self, operation: str, before: Values | None, after: Values | None, source: Mapping[str, Any], now_ms: int) -> list[ConnectRecord]:
+        """The records of one changed row, with the tombstone of a delete. Raises ConnectError if a value cannot be converted."""
+        if operation in self._settings.skipped_operations:
+            return []
+        is_moved = self.key_has_changed(before, after)
+        if operation != "d" and not is_moved:
+            return [self.record(operation, before, after, source, now_ms)]
+        records = [self.record("d", before, None, source, now_ms)]
+        if self._settings.tombstones_on_delete and records[0].key is not None:
+            records.append(records[0].with_value(None))
+        if is_moved:
+            records.append(self.record("c", None, after, source, now_ms))
+        return records
+
+    def key_has_changed(self, before: Values | None, after: Values | None) -> bool:
+        """Whether an update moves a row to another key, which is published as a delete and a create."""
+        return before is not None and after is not None and any(before[one.position] != after[one.position] for one in self._keys)
+
+    def _struct(self, fields: Sequence[EventField], values: Values | None) -> dict[str, Any] | None:
+        return None if values is None else {field.name: self._value(field, values[field.position]) for field in fields}
+
+    def _value(self, field: EventField, text: Any) -> Any:
+        if text is None or field.if_null is not None:
+            return field.if_null
+        try:
+            return field.read(text)
+        except (ValueError, OverflowError) as error:
+            return self._on_failure(field, str(error))
+
+    def _on_failure(self, field: EventField, reason: str) -> Any:
+        mode = self._settings.event_converting_failure_handling_mode.lower()
+        column = f"{self.table}.{field.name}"
+        if mode == "fail" or not field.schema.is_optional:
+            raise ConnectError(
+                f"cannot convert a value of {column}: {reason}. If the column is optional, "
+                "event.converting.failure.handling.mode=warn publishes null instead, and column.exclude.list omits the column."
+            )
+        if mode == "warn":
+            log.warning("a column value was replaced with null", extra={"column": column, "reason": reason})
+        return None
+
+
+def topic_name(text: str) -> str:
+    """`text` with `_` for each character that Kafka forbids."""
+    return re.sub(r"[^\w.-]", "_", text, flags=re.ASCII)
+
+
+def _masked(field: EventField, mask: Mask, kind: Column, column: str, *, is_key: bool) -> EventField:
+    read, is_string = field.read, field.schema.type == "string"
+    if mask.kind == "truncate":
+        if is_key or not (kind.is_text or field.schema.as_optional() == BYTES.as_optional()):
+            return field
+        return field._replace(read=lambda text: mask.apply(read(text)))
+    # Debezium publishes the clear value in both of these cases.
+    if is_key:
+        raise ConnectError(f"{column} is masked, but the record key would reveal it: choose another key with message.key.columns")
+    if not is_string:
+        raise ConnectError(f"{column} cannot be masked, because it is not a string: omit it with column.exclude.list")
+    if mask.kind == "asterisks":
+        return field._replace(schema=STRING, if_null=mask.apply(""))
+    return field._replace(schema=STRING, read=lambda text: mask.apply(read(text))[: kind.length_max])
+
+
+def _adjusted(name: str, mode: str) -> str:
+    """A name that is valid in Avro, unless the mode is `none`."""
+    match mode.lower():
+        case "avro":
+            return re.sub(r"\W|^(?=\d)", "_", name, flags=re.ASCII)
+        case "avro_unicode":
+            return re.sub(r"[^A-Za-z0-9]|^[0-9]", lambda found: f"_u{ord(found[0]):04x}", name)
+    return name

@@ -1,0 +1,1 @@
+"""Change data capture (CDC) from the binlog of MySQL and MariaDB."""

@@ -1,0 +1,168 @@
+"""Reads the binlog as a replica, and tracks its transactions."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from typing import Any, Final, NamedTuple, final
+
+from pymysqlreplication import BinLogStreamReader, event as events, row_event  # type: ignore[import-untyped]
+
+from odradek.connect.connectors.cdc.selection import Table
+from odradek.connect.connectors.mysql_changes.binlog_table import BinlogTable, redeclare_columns
+from odradek.connect.connectors.mysql_changes.position import Position, with_mariadb_gtid, with_mysql_gtid
+from odradek.connect.connectors.mysql_changes.server import Server
+from odradek.connect.connectors.mysql_changes.settings import MySqlSettings
+from odradek.connect.plugin.errors import ConnectError
+
+log = logging.getLogger("odradek.connect")
+
+# Bounds the time for which a read blocks, and with it the time that a task needs to stop.
+HEARTBEAT_S_MAX: Final = 1.0
+_OPERATIONS: Final = {row_event.WriteRowsEvent: "c", row_event.UpdateRowsEvent: "u", row_event.DeleteRowsEvent: "d"}
+_EVENTS: Final = (
+    *_OPERATIONS, row_event.PartialUpdateRowsEvent, row_event.TableMapEvent, events.QueryEvent, events.XidEvent, events.XAPrepareEvent,
+    events.GtidEvent, events.MariadbGtidEvent, events.HeartbeatLogEvent, events.RotateEvent, events.NotImplementedEvent,
+    events.ExecuteLoadQueryEvent,
+)  # fmt: skip
+# Types that the library does not decode and that change no rows: ignorable, anonymous GTID, transaction context, view change, heartbeat.
+_HARMLESS_EVENT_TYPES: Final = frozenset({28, 34, 36, 37, 41})
+_MARIADB_STANDALONE: Final = 1
+
+
+class Rows(NamedTuple):
+    """The changed rows of one event, as pairs of the row before and after."""
+
+    table: Table
+    decoder: BinlogTable
+    operation: str
+    changes: list[tuple[list[Any] | None, list[Any] | None]]
+
+
+class Statement(NamedTuple):
+    """An SQL statement with its default database."""
+
+    sql: str
+    database: str
+
+
+class Idle(NamedTuple):
+    """The server has no more events."""
+
+
+@final
+class Binlog:
+    """One replication connection. `position` is the start of the current transaction, and moves when `read` has seen its end."""
+
+    def __init__(self, settings: MySqlSettings, server: Server, position: Position, is_captured: Callable[[Table], bool]) -> None:
+        self.position = position
+        self.gtid: str | None = None
+        self.time_ms = self.server_id = 0
+        self._server = server
+        self._is_captured = is_captured
+        self._is_in_transaction = self._has_ended = self.has_ended_transactions = False
+        # The captured tables by name, with the columns of their last table maps.
+        self._tables: dict[Table, tuple[object, BinlogTable]] = {}
+        self._connections: list[Any] = []
+        self._timeout_s = settings.connect_timeout_ms / 1_000
+        start = {"auto_position": position.gtids, "is_mariadb": server.is_mariadb} if position.gtids else {}
+        self._reader = BinLogStreamReader(
+            {}, settings.database_server_id, resume_stream=True, blocking=True, log_file=position.file, log_pos=position.pos,
+            only_events=_EVENTS, filter_non_implemented_events=False, pymysql_wrapper=self._connect, enable_logging=False,
+            slave_heartbeat=min(settings.poll_interval_ms / 1_000, HEARTBEAT_S_MAX), **start,
+        )  # fmt: skip
+
+    def _connect(self, **options: Any) -> Any:
+        # The library opens one connection for events and one for queries. If it reconnected, it would repeat events without notice.
+        if len(self._connections) == 2:
+            raise ConnectionError("the replication connection was lost")
+        cursor = {"cursorclass": options["cursorclass"]} if "cursorclass" in options else {}
+        self._connections.append(self._server.connect(read_timeout=self._timeout_s, **cursor))
+        return self._connections[-1]
+
+    def close(self) -> None:
+        """Close the connections."""
+        for connection in self._connections:
+            if connection.open:
+                connection.close()
+
+    def read(self) -> Rows | Statement | Idle | None:
+        """The next event, or None if it needs no record. Raises ConnectError if it cannot be decoded."""
+        if self._has_ended:
+            self._end_transaction()
+            return None
+        event = self._reader.fetchone()
+        if event is None:
+            raise ConnectionError("the server ended the binlog stream")
+        if isinstance(event, events.HeartbeatLogEvent):
+            return Idle()
+        self.time_ms, self.server_id = event.timestamp * 1_000, event.packet.server_id
+        match event:
+            case events.MariadbGtidEvent():
+                self.gtid, self._is_in_transaction = event.gtid, not event.flags & _MARIADB_STANDALONE
+            case events.GtidEvent():
+                self.gtid = event.gtid
+            case events.XidEvent() | events.XAPrepareEvent():
+                self._end_transaction()
+            case events.RotateEvent():
+                if event.timestamp:  # the server also sends one without a timestamp when the stream starts
+                    self.position = self.position._replace(file=event.next_binlog, pos=event.position)
+            case events.QueryEvent():
+                return self._statement(event)
+            case row_event.TableMapEvent():
+                self._map_table(event)
+            case row_event.RowsEvent():
+                return self._rows(event)
+            case _ if event.event_type not in _HARMLESS_EVENT_TYPES:
+                raise ConnectError(
+                    f"the binlog has an event of the unsupported type {event.event_type} after {self.position.file}:{self.position.pos}. "
+                    "The server must use binlog_format=ROW, without log_bin_compress or binlog_transaction_compression."
+                )
+        return None
+
+    def _end_transaction(self) -> None:
+        gtids = self.position.gtids
+        # MySQL's set is only complete if it included the transactions before the first position.
+        if self.gtid is not None and (gtids or self._server.is_mariadb):
+            gtids = (with_mariadb_gtid if self._server.is_mariadb else with_mysql_gtid)(gtids, self.gtid)
+        self.position = Position(self._reader.log_file, self._reader.log_pos, gtids)
+        self.gtid, self._is_in_transaction, self._has_ended = None, False, False
+        self.has_ended_transactions = True
+
+    def _statement(self, event: Any) -> Statement | None:
+        sql = event.query.strip()
+        if sql.startswith(("XA ROLLBACK", "ROLLBACK TO")):
+            log.warning("the binlog has a rollback of changes that may have been published", extra={"binlog_file": self.position.file})
+        if sql in ("COMMIT", "ROLLBACK"):
+            self._end_transaction()
+            return None
+        if sql == "BEGIN" or sql.startswith("XA START") or sql.endswith(" START TRANSACTION"):
+            self._is_in_transaction = True
+        # The position moves at the next read, so that this statement still belongs to its transaction.
+        self._has_ended = not self._is_in_transaction
+        return Statement(sql, event.schema.decode())
+
+    def _map_table(self, event: Any) -> None:
+        table = Table(0, event.schema, event.table)
+        if not self._is_captured(table):
+            return
+        signature = [column.data for column in event.columns], event.null_bitmask
+        if table not in self._tables or self._tables[table][0] != signature:
+            self._tables[table] = signature, BinlogTable(event, self._server.definition(table))
+        redeclare_columns(event)
+
+    def _rows(self, event: Any) -> Rows | None:
+        table = Table(0, event.schema, event.table)
+        if table not in self._tables:
+            return None
+        operation, decoder = _OPERATIONS.get(type(event)), self._tables[table][1]
+        bitmaps = (event.columns_present_bitmap, getattr(event, "columns_present_bitmap2", event.columns_present_bitmap))
+        all_columns = (1 << len(event.columns)) - 1
+        if operation is None or any(int.from_bytes(bitmap, "little") & all_columns != all_columns for bitmap in bitmaps):
+            raise ConnectError(
+                f"the binlog has a partial row of {table}: all sessions must use binlog_row_image=FULL, without binlog_row_value_options"
+            )
+        if operation == "u":
+            return Rows(table, decoder, "u", [(decoder.row(one["before_values"]), decoder.row(one["after_values"])) for one in event.rows])
+        rows = [decoder.row(one["values"]) for one in event.rows]
+        return Rows(table, decoder, operation, [(None, row) if operation == "c" else (row, None) for row in rows])

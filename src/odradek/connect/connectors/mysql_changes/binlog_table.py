@@ -1,0 +1,159 @@
+"""Decodes the rows of one table from the binlog, using the column definitions that `binlog_row_metadata=FULL` writes before them.
+
+The library's own conversions lose data for some types: negative fractional times, UTF-16 text, the order of set members and JSON's null.
+For those, the column is redeclared as a bit field or as bytes, so that the library returns the stored value, which is decoded here.
+"""
+
+from __future__ import annotations
+
+import codecs
+import re
+from collections.abc import Callable, Mapping
+from datetime import timedelta
+from decimal import Decimal
+from typing import Any, Final, final
+
+from pymysqlreplication.constants import FIELD_TYPE  # type: ignore[import-untyped]
+from pymysqlreplication.json_binary import parse_json  # type: ignore[import-untyped]
+
+from odradek.connect.connectors.mysql_changes.columns import EPOCH, FIXED_BINARY_SIZES, ColumnType, zero_date
+from odradek.connect.connectors.mysql_changes.server import Definition
+from odradek.connect.converters.json_text import json_text
+from odradek.connect.plugin.errors import ConnectError
+
+Decode = Callable[[Any], Any]
+
+_NAMES: Final = {
+    FIELD_TYPE.TINY: "tinyint", FIELD_TYPE.SHORT: "smallint", FIELD_TYPE.INT24: "mediumint", FIELD_TYPE.LONG: "int",
+    FIELD_TYPE.LONGLONG: "bigint", FIELD_TYPE.FLOAT: "float", FIELD_TYPE.DOUBLE: "double", FIELD_TYPE.NEWDECIMAL: "decimal",
+    FIELD_TYPE.DATE: "date", FIELD_TYPE.TIME2: "time", FIELD_TYPE.DATETIME2: "datetime", FIELD_TYPE.TIMESTAMP2: "timestamp",
+    FIELD_TYPE.YEAR: "year", FIELD_TYPE.BIT: "bit", FIELD_TYPE.ENUM: "enum", FIELD_TYPE.SET: "set", FIELD_TYPE.JSON: "json",
+    FIELD_TYPE.GEOMETRY: "geometry", FIELD_TYPE.VARCHAR: "text", FIELD_TYPE.STRING: "text", FIELD_TYPE.BLOB: "text",
+}  # fmt: skip
+_CODECS: Final = {
+    "utf8mb3": "utf8", "utf8mb4": "utf8", "ucs2": "utf-16-be", "utf16": "utf-16-be", "utf16le": "utf-16-le", "utf32": "utf-32-be",
+    "koi8r": "koi8-r", "koi8u": "koi8-u", "latin7": "iso8859-13",
+}  # fmt: skip
+# MySQL's latin1 is cp1252, with the five undefined bytes mapped to control characters.
+_LATIN1: Final = "".join(bytes([byte]).decode("cp1252", "ignore") or chr(byte) for byte in range(256))
+# MariaDB's hidden column for a unique index on a long value.
+_HIDDEN: Final = re.compile(r"DB_ROW_HASH_\d+")
+_ZERO_YEAR: Final = 1900
+
+
+@final
+class BinlogTable:
+    """One version of a table."""
+
+    def __init__(self, event: Any, catalog: Definition) -> None:
+        """`catalog` supplies what the table map `event` lacks. Raises ConnectError if the rows cannot be decoded."""
+        self._name = f"{event.schema}.{event.table}"
+        if any(column.name is None for column in event.columns):
+            raise ConnectError(f"the binlog has no column names for {self._name}: it was written without binlog_row_metadata=FULL")
+        kinds: dict[str, ColumnType] = {}
+        self._decoders: list[tuple[str, ColumnType, Decode]] = []
+        for index, column in enumerate(event.columns):
+            if not _HIDDEN.fullmatch(column.name):
+                is_nullable = bool(event.null_bitmask[index // 8] >> index % 8 & 1)
+                kinds[column.name], decode = self._described(column, catalog.columns.get(column.name), is_nullable=is_nullable)
+                self._decoders.append((column.name, kinds[column.name], decode))
+        metadata = event.optional_metadata
+        key = metadata.simple_primary_key_list or metadata.primary_keys_with_prefix
+        self.definition = Definition(kinds, [event.columns[index].name for index in key])
+
+    def row(self, values: Mapping[str, Any]) -> list[Any]:
+        """The library's row with the values that a snapshot has."""
+        return [
+            # Only a zero date is missing in a column that is not nullable.
+            zero_date(kind) if (value := values[name]) is None else decode(value)
+            for name, kind, decode in self._decoders
+        ]
+
+    def _described(self, column: Any, current: ColumnType | None, *, is_nullable: bool) -> tuple[ColumnType, Decode]:
+        if column.type not in _NAMES:
+            raise ConnectError(
+                f"{self._name}.{column.name} has the unsupported binlog type {column.type}. "
+                "If it is a temporal column from before MySQL 5.6, ALTER TABLE ... FORCE upgrades it."
+            )
+        kind = ColumnType(_NAMES[column.type], is_nullable, column.unsigned, scale=getattr(column, "fsp", 0))
+        match kind.name:
+            case "decimal":
+                return kind._replace(precision=column.precision, scale=column.decimals), Decimal
+            case "bit":
+                return kind._replace(precision=column.bits), lambda bits: int(bits, 2)
+            case "time":
+                return kind, _time
+            case "timestamp":
+                return kind, lambda value: zero_date(kind) if value == EPOCH else value
+            case "year":
+                return kind, lambda year: 0 if year == _ZERO_YEAR else year
+            case "json":
+                return kind, lambda data: json_text(_json_value(parse_json(data[0], data[1:]))) if data else "null"
+            case "enum" | "set":
+                return self._labelled(kind, column, current)
+            case "text":
+                return self._string(kind, column, current)
+        return kind, lambda value: value
+
+    def _labelled(self, kind: ColumnType, column: Any, current: ColumnType | None) -> tuple[ColumnType, Decode]:
+        labels = tuple(column.enum_values[1:] if kind.name == "enum" else column.set_values)
+        # The library decodes labels as UTF-8, and returns an empty label if that fails.
+        if not column.character_set_name.startswith("utf8") and not all(one and one.isascii() and one.isprintable() for one in labels):
+            if current is None or len(current.labels) < len(labels):
+                raise ConnectError(f"the labels of {self._name}.{column.name} are not in UTF-8, and the column has changed since")
+            labels = current.labels[: len(labels)]
+        size, is_enum = column.size, kind.name == "enum"
+
+        def decode(bits: str) -> str:
+            number = int.from_bytes(int(bits, 2).to_bytes(size), "little")
+            if is_enum:
+                return labels[number - 1] if number else ""
+            return ",".join(label for index, label in enumerate(labels) if number >> index & 1)
+
+        return kind._replace(labels=labels), decode
+
+    def _string(self, kind: ColumnType, column: Any, current: ColumnType | None) -> tuple[ColumnType, Decode]:
+        charset = column.character_set_name
+        if charset == "binary":
+            # The binlog omits the trailing zeros of BINARY(n).
+            size = column.max_length if column.type == FIELD_TYPE.STRING else 0
+            name = current.name if current is not None and FIXED_BINARY_SIZES.get(current.name) == size else "bytes"
+            return kind._replace(name=name), lambda data: data.ljust(size, b"\0")
+        kind = kind._replace(length_max=None if current is None else current.length_max)
+        if charset in ("latin1", "cp1252"):
+            return kind, lambda data: codecs.charmap_decode(data, "strict", _LATIN1)[0]  # type: ignore[arg-type]
+        try:
+            codec = codecs.lookup(_CODECS.get(charset, charset))
+        except LookupError:
+            raise ConnectError(f"{self._name}.{column.name} has the unsupported character set {charset}") from None
+        return kind, lambda data: codec.decode(data)[0]
+
+
+def redeclare_columns(event: Any) -> None:
+    """Make the library return stored values for the rows that follow a table map. `BinlogTable` must have read the event before."""
+    for column in event.columns:
+        column.character_set_name = "binary"
+        if column.type == FIELD_TYPE.JSON:
+            column.type = FIELD_TYPE.BLOB
+        elif column.type in (FIELD_TYPE.TIME2, FIELD_TYPE.ENUM, FIELD_TYPE.SET):
+            column.bytes = 3 + (column.fsp + 1) // 2 if column.type == FIELD_TYPE.TIME2 else column.size
+            column.type, column.bits = FIELD_TYPE.BIT, column.bytes * 8
+
+
+def _time(bits: str) -> timedelta:
+    """TIME is a biased integer: 24 bits for hours, minutes and seconds, and two decimal digits in each further byte."""
+    number, fraction_bits = int(bits, 2) - (1 << len(bits) - 1), len(bits) - 24
+    whole, fraction = divmod(abs(number), 1 << fraction_bits)
+    span = timedelta(hours=whole >> 12, minutes=whole >> 6 & 63, seconds=whole & 63, microseconds=fraction * 100 ** (3 - fraction_bits // 8))
+    return -span if number < 0 else span
+
+
+def _json_value(value: Any) -> Any:
+    match value:
+        case dict():
+            return {key.decode(): _json_value(one) for key, one in value.items()}
+        case list():
+            return [_json_value(one) for one in value]
+        case bytes():
+            return value.decode()
+    return value if value is None or isinstance(value, int | float | Decimal) else str(value)

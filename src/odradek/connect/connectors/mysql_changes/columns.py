@@ -1,0 +1,129 @@
+"""Maps MySQL's types to Debezium's. A snapshot and the binlog supply the same `ColumnType` and the same Python values."""
+
+from __future__ import annotations
+
+import base64
+from collections.abc import Callable, Mapping
+from datetime import UTC, date, datetime, time, timedelta
+from decimal import Decimal
+from ipaddress import ip_address
+from typing import Any, Final, NamedTuple
+from uuid import UUID
+
+from odradek.connect.connectors import debezium_types as debezium
+from odradek.connect.connectors.cdc.envelope import Column
+from odradek.connect.connectors.mysql_changes.settings import MySqlSettings
+from odradek.connect.data import logical_types as logical
+from odradek.connect.data.schema import BOOLEAN, BYTES, FLOAT32, FLOAT64, INT16, INT32, INT64, STRING, replace_schema
+
+EPOCH: Final = datetime(1970, 1, 1)
+_MICROSECOND: Final = timedelta(microseconds=1)
+_MILLISECOND_DIGITS: Final = 3
+_BIGINT_DIGITS: Final = 20
+_SRID_BYTES: Final = 4
+INTEGER_BITS: Final = {"tinyint": 8, "smallint": 16, "mediumint": 24, "int": 32, "bigint": 64}
+# MariaDB's types that the binlog describes as BINARY(n), with their sizes.
+FIXED_BINARY_SIZES: Final = {"uuid": 16, "inet6": 16, "inet4": 4}
+_BINARY_ENCODERS: Final[Mapping[str, Callable[[bytes], str]]] = {
+    "hex": bytes.hex,
+    "base64": lambda data: base64.b64encode(data).decode(),
+    "base64-url-safe": lambda data: base64.urlsafe_b64encode(data).decode(),
+}
+
+
+class ColumnType(NamedTuple):
+    """`name` is `text` for all character types and `bytes` for all binary ones. `scale` also counts the digits of fractional seconds."""
+
+    name: str
+    is_nullable: bool
+    is_unsigned: bool = False
+    precision: int = 0
+    scale: int = 0
+    labels: tuple[str, ...] = ()
+    length_max: int | None = None
+
+
+def column_of(kind: ColumnType, settings: MySqlSettings) -> Column:
+    """The schema and the conversion of a column."""
+    column = _column(kind, settings)
+    return column._replace(schema=column.schema.as_optional()) if kind.is_nullable else column
+
+
+def zero_date(kind: ColumnType) -> date | None:
+    """What stands for a date such as 0000-00-00. As in Debezium, it is null, or the epoch if the column is not nullable."""
+    return None if kind.is_nullable else EPOCH.date() if kind.name == "date" else EPOCH
+
+
+def _column(kind: ColumnType, settings: MySqlSettings) -> Column:
+    match kind.name:
+        case "bigint" if kind.is_unsigned and settings.bigint_unsigned_handling_mode.lower() == "precise":
+            return Column(logical.decimal_schema(0, precision=_BIGINT_DIGITS), Decimal)
+        case name if name in INTEGER_BITS:
+            bits = INTEGER_BITS[name] + kind.is_unsigned
+            return Column(INT16 if bits <= 16 else INT32 if bits <= 32 else INT64, _int64)
+        case "float" | "double":
+            return Column(FLOAT32 if kind.name == "float" else FLOAT64, float)
+        case "decimal":
+            mode = settings.decimal_handling_mode.lower()
+            if mode == "precise":
+                return Column(logical.decimal_schema(kind.scale, precision=kind.precision), Decimal)
+            return Column(FLOAT64, float) if mode == "double" else Column(STRING, "{:f}".format)
+        case "bit" if kind.precision == 1:
+            return Column(BOOLEAN, bool)
+        case "bit":
+            schema = replace_schema(debezium.BITS, parameters={"length": str(kind.precision)})
+            return Column(schema, lambda number: number.to_bytes((kind.precision + 7) // 8, "little"))
+        case "bytes":
+            encode = _BINARY_ENCODERS.get(settings.binary_handling_mode.lower())
+            return Column(BYTES, bytes) if encode is None else Column(STRING, encode)
+        case "enum" | "set":
+            schema = debezium.ENUM if kind.name == "enum" else debezium.ENUM_SET
+            return Column(replace_schema(schema, parameters={"allowed": ",".join(kind.labels)}), str)
+        case "date" | "time" | "datetime":
+            return _temporal(kind, is_connect=settings.time_precision_mode.lower() == "connect")
+        case "timestamp":
+            return Column(debezium.ZONED_TIMESTAMP, lambda value: _zoned_text(value, kind.scale))
+        case "year":
+            return Column(debezium.YEAR, int)
+        case "json":
+            return Column(debezium.JSON, str)
+        case "geometry":
+            return Column(debezium.GEOMETRY, _geometry)
+        case "uuid":
+            return Column(debezium.UUID, lambda data: str(UUID(bytes=data)))
+        case "inet4" | "inet6":
+            return Column(STRING, lambda data: str(ip_address(data)))
+    return Column(STRING, str, is_text=True, length_max=kind.length_max)
+
+
+def _temporal(kind: ColumnType, *, is_connect: bool) -> Column:
+    if kind.name == "date":
+        return Column(logical.DATE, lambda day: day) if is_connect else Column(debezium.DATE, lambda day: (day - EPOCH.date()).days)
+    if kind.name == "time":
+        return Column(logical.TIME, _time_of_day) if is_connect else Column(debezium.MICRO_TIME, lambda span: span // _MICROSECOND)
+    if is_connect:
+        return Column(logical.TIMESTAMP, lambda value: value.replace(tzinfo=UTC))
+    if kind.scale <= _MILLISECOND_DIGITS:
+        return Column(debezium.TIMESTAMP, logical.milliseconds_of)
+    return Column(debezium.MICRO_TIMESTAMP, lambda value: (value - EPOCH) // _MICROSECOND)
+
+
+def _int64(number: int) -> int:
+    if number >= 1 << 63:
+        raise OverflowError("the value does not fit int64, but bigint.unsigned.handling.mode=precise can hold it")
+    return number
+
+
+def _time_of_day(span: timedelta) -> time:
+    if not timedelta() <= span < timedelta(days=1):
+        raise ValueError("time.precision.mode=connect can only hold a time of day")
+    return (EPOCH + span).time()
+
+
+def _zoned_text(value: datetime, digits: int) -> str:
+    fraction = f".{value.microsecond:06}"[: digits + 1] if digits else ""
+    return f"{value.isoformat(timespec='seconds')}{fraction}Z"
+
+
+def _geometry(data: bytes) -> dict[str, Any]:
+    return {"wkb": data[_SRID_BYTES:], "srid": int.from_bytes(data[:_SRID_BYTES], "little") or None}

@@ -1,0 +1,65 @@
+"""Builds the records of the MySQL CDC source: change events, schema changes and heartbeats. It does no I/O."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from odradek.connect.connectors.cdc.envelope import VERSION, ChangeEvents, Layout, topic_name
+from odradek.connect.connectors.cdc.selection import Selection, Table
+from odradek.connect.connectors.mysql_changes.columns import column_of
+from odradek.connect.connectors.mysql_changes.position import Position
+from odradek.connect.connectors.mysql_changes.server import Definition
+from odradek.connect.connectors.mysql_changes.settings import MySqlSettings
+from odradek.connect.data.record import ConnectRecord
+from odradek.connect.data.schema import INT32, INT64, OPTIONAL_STRING, STRING, array_of, struct_of
+
+_SOURCE_FIELDS: Final = {
+    "version": STRING, "connector": STRING, "name": STRING, "ts_ms": INT64, "snapshot": OPTIONAL_STRING, "db": STRING,
+    "table": OPTIONAL_STRING, "server_id": INT64, "gtid": OPTIONAL_STRING, "file": STRING, "pos": INT64, "row": INT32,
+    "thread": INT64.as_optional(), "query": OPTIONAL_STRING,
+}  # fmt: skip
+_TABLE_CHANGES: Final = array_of(struct_of({"type": STRING, "id": STRING}, name="io.debezium.connector.schema.Change", version=1))
+_HEARTBEAT_KEY: Final = struct_of({"serverName": STRING}, name="io.debezium.connector.common.ServerNameKey", version=1)
+_HEARTBEAT: Final = struct_of({"ts_ms": INT64}, name="io.debezium.connector.common.Heartbeat", version=1)
+
+
+class Records:
+    """`flavor` is `mysql` or `mariadb`, as in the name of the connector class."""
+
+    def __init__(self, settings: MySqlSettings, selection: Selection, flavor: str) -> None:
+        self._settings, self._selection, self._flavor = settings, selection, flavor
+        package = f"io.debezium.connector.{flavor}"
+        self._source = struct_of(_SOURCE_FIELDS, name=f"{package}.Source")
+        self._ddl_key = struct_of({"databaseName": STRING}, name=f"{package}.SchemaChangeKey", version=1)
+        fields = {"source": self._source, "ts_ms": INT64, **dict.fromkeys(("databaseName", "schemaName", "ddl"), OPTIONAL_STRING)}
+        self._ddl = struct_of({**fields, "tableChanges": _TABLE_CHANGES}, name=f"{package}.SchemaChangeValue", version=1)
+        self._builders: dict[Table, tuple[Definition, ChangeEvents]] = {}
+
+    def of_table(self, table: Table, definition: Definition) -> ChangeEvents:
+        """The builder for this version of a table. Raises ConnectError if a mask cannot be applied."""
+        if table not in self._builders or self._builders[table][0] is not definition:
+            columns = {name: column_of(kind, self._settings) for name, kind in definition.columns.items()}
+            layout = Layout(table, [table], columns, list(columns), definition.primary_key)
+            self._builders[table] = definition, ChangeEvents(self._settings, self._selection, layout, self._source)
+        return self._builders[table][1]
+
+    def source(self, database: str, table: str | None, position: Position, time_ms: int, **fields: Any) -> dict[str, Any]:
+        """The `source` field of an event, with `fields` in place of the defaults."""
+        return {
+            "version": VERSION, "connector": self._flavor, "name": self._settings.topic_prefix, "ts_ms": time_ms, "snapshot": "false",
+            "db": database, "table": table, "server_id": 0, "gtid": None, "file": position.file, "pos": position.pos, "row": 0,
+            "thread": None, "query": None, **fields,
+        }  # fmt: skip
+
+    def schema_change(self, sql: str, source: dict[str, Any], now_ms: int) -> ConnectRecord:
+        """The record of a DDL statement. They all go to partition 0, so that they stay in order."""
+        value = {"source": source, "ts_ms": now_ms, "databaseName": source["db"], "schemaName": None, "ddl": sql, "tableChanges": []}
+        topic, key = topic_name(self._settings.topic_prefix), {"databaseName": source["db"]}
+        return ConnectRecord(topic, value, key, partition=0, key_schema=self._ddl_key, value_schema=self._ddl)
+
+    def heartbeat(self, now_ms: int) -> ConnectRecord:
+        """A record whose only purpose is to carry an offset."""
+        settings = self._settings
+        topic = topic_name(f"{settings.topic_heartbeat_prefix}{settings.topic_delimiter}{settings.topic_prefix}")
+        key = {"serverName": settings.topic_prefix}
+        return ConnectRecord(topic, {"ts_ms": now_ms}, key, key_schema=_HEARTBEAT_KEY, value_schema=_HEARTBEAT)

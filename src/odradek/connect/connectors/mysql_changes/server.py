@@ -1,0 +1,225 @@
+"""Queries a MySQL or MariaDB server: its configuration, its catalog, its binlog position and the rows of a snapshot."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from contextlib import closing
+from decimal import Decimal
+from typing import Any, Final, NamedTuple, final
+
+from odradek.base.errors import Misuse
+from odradek.base.install_hint import install_command
+from odradek.connect.connectors.cdc.selection import Table
+from odradek.connect.connectors.jdbc.address import MYSQL_DRIVER
+from odradek.connect.connectors.jdbc.connecting import tls_attempts, tls_failure
+from odradek.connect.connectors.mysql_changes.columns import FIXED_BINARY_SIZES, INTEGER_BITS, ColumnType, zero_date
+from odradek.connect.connectors.mysql_changes.position import Position
+from odradek.connect.connectors.mysql_changes.settings import MySqlSettings
+from odradek.connect.plugin.errors import ConnectError, RetriableError
+
+try:
+    import pymysql as pymysql  # type: ignore[import-untyped]
+except ImportError:
+    pymysql = None
+
+FIRST_EVENT_POS: Final = 4
+RETRY_S: Final = 1.0
+# A paused task does not read, and the server must not close the connection of a snapshot because of that.
+_WRITE_TIMEOUT_S: Final = 86_400
+_PARSE_ERROR: Final = 1064
+# Too many connections, shutdown, a killed query or connection, a lock timeout, and the client's errors for a lost connection.
+_TRANSIENT_ERRORS: Final = frozenset({0, 1040, 1053, 1152, 1160, 1161, 1205, 1317, 1412, 1927, 2003, 2006, 2013, 2055})
+_REQUIRED: Final = {"log_bin": "ON", "binlog_format": "ROW", "binlog_row_image": "FULL", "binlog_row_metadata": "FULL"}
+_TYPE_NAMES: Final = {
+    **dict.fromkeys(("char", "varchar", "tinytext", "text", "mediumtext", "longtext"), "text"),
+    **dict.fromkeys(("binary", "varbinary", "tinyblob", "blob", "mediumblob", "longblob", "vector"), "bytes"),
+    **dict.fromkeys(
+        ("point", "linestring", "polygon", "multipoint", "multilinestring", "multipolygon", "geometrycollection", "geomcollection"), "geometry"
+    ),
+}
+_NUMBERS: Final = frozenset({*INTEGER_BITS, "decimal", "year"})
+# These types sort as their values compare, so a snapshot can resume after a key.
+_RESUMABLE: Final = _NUMBERS | {"text", "bytes", "date", "datetime", "timestamp"}
+_COLUMNS: Final = """
+    SELECT COLUMN_NAME, DATA_TYPE, COLUMN_TYPE, IS_NULLABLE, NUMERIC_PRECISION, COALESCE(NUMERIC_SCALE, DATETIME_PRECISION),
+        CHARACTER_MAXIMUM_LENGTH, COLUMN_KEY
+    FROM information_schema.COLUMNS WHERE TABLE_SCHEMA = %s AND TABLE_NAME = %s ORDER BY ORDINAL_POSITION"""
+_PRIMARY_KEY: Final = """
+    SELECT COLUMN_NAME FROM information_schema.STATISTICS WHERE TABLE_SCHEMA = %s AND TABLE_NAME = %s AND INDEX_NAME = 'PRIMARY'
+    ORDER BY SEQ_IN_INDEX"""
+_TABLES: Final = "SELECT TABLE_SCHEMA, TABLE_NAME, TABLE_TYPE FROM information_schema.TABLES WHERE TABLE_TYPE IN ('BASE TABLE', 'SYSTEM VERSIONED')"
+
+
+class Definition(NamedTuple):
+    """The columns of a table in row order, and its primary key."""
+
+    columns: dict[str, ColumnType]
+    primary_key: Sequence[str]
+
+    @property
+    def is_resumable(self) -> bool:
+        """Whether an interrupted snapshot can continue after the last key."""
+        return bool(self.primary_key) and all(self.columns[name].name in _RESUMABLE for name in self.primary_key)
+
+
+@final
+class Server:
+    """Its methods block, and raise the driver's errors; `as_connect_error` translates them."""
+
+    def __init__(self, settings: MySqlSettings) -> None:
+        """Raises Misuse if the driver is missing, and SettingError if the TLS files cannot be used."""
+        if pymysql is None:
+            raise Misuse(f"MySQL CDC needs pymysql and mysql-replication: {install_command('connect')}")
+        self._settings = settings
+        self._attempts = tls_attempts(MYSQL_DRIVER, settings.tls)
+        self.is_mariadb = False
+
+    def connect(self, **options: Any) -> Any:
+        """A new connection in UTC."""
+        settings = self._settings
+        arguments = {
+            "host": settings.database_hostname, "port": settings.database_port, "user": settings.database_user,
+            "password": (settings.database_password or "").encode(), "connect_timeout": settings.connect_timeout_ms / 1_000,
+            "charset": "utf8mb4", "autocommit": True, "sql_mode": "",
+            "init_command": f"SET time_zone = '+00:00', net_write_timeout = {_WRITE_TIMEOUT_S}", **options,
+        }  # fmt: skip
+        for attempt in self._attempts[:-1]:
+            try:
+                return pymysql.connect(**arguments, **attempt)
+            except pymysql.OperationalError:
+                continue
+        return pymysql.connect(**arguments, **self._attempts[-1])
+
+    def as_connect_error(self, error: Exception) -> Exception:
+        """A RetriableError if the server is unavailable, otherwise a ConnectError."""
+        server = f"{self._settings.database_hostname}:{self._settings.database_port}"
+        if (reason := tls_failure(error)) is not None:
+            return ConnectError(f"cannot connect to {server} with TLS mode {self._settings.tls.mode}: {reason}")
+        if isinstance(error, OSError) or (error.args and error.args[0] in _TRANSIENT_ERRORS):
+            return RetriableError(f"{server} is unavailable: {error}", retry_s=RETRY_S)
+        return ConnectError(f"{server} returned an error: {error}")
+
+    def check_configuration(self) -> None:
+        """Raises ConnectError unless the binlog has whole rows with their column definitions."""
+        with closing(self.connect()) as connection:
+            self.is_mariadb = "MariaDB" in connection.get_server_info()
+            variables = dict(_query(connection, "SHOW GLOBAL VARIABLES WHERE Variable_name IN %s", (tuple(_REQUIRED),)))
+        if wrong := [f"{name}={value}" for name, value in _REQUIRED.items() if variables.get(name, "").upper() != value]:
+            raise ConnectError(
+                f"CDC needs {', '.join(wrong)} in the configuration of the server, which must be MySQL 8.0.14, MariaDB 10.5 or later"
+            )
+
+    def current_position(self) -> Position:
+        """A position whose preceding transactions are all visible to later queries."""
+        with closing(self.connect()) as connection:
+            if self.is_mariadb:
+                _query(connection, "SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ")
+                _query(connection, "START TRANSACTION WITH CONSISTENT SNAPSHOT")
+                status = {name.lower(): value for name, value in _query(connection, "SHOW STATUS LIKE 'binlog_snapshot_%'")}
+                return self._mariadb_position(connection, status["binlog_snapshot_file"], int(status["binlog_snapshot_position"]))
+            if self._settings.snapshot_locking_mode.lower() != "none":
+                # MySQL writes a transaction to the binlog before it becomes visible. The lock waits for those in between.
+                _query(connection, "SET SESSION lock_wait_timeout = 10")
+                _query(connection, "FLUSH TABLES WITH READ LOCK")
+            try:
+                (status_row,) = _query(connection, "SHOW BINARY LOG STATUS")
+            except pymysql.ProgrammingError as error:
+                if error.args[0] != _PARSE_ERROR:
+                    raise
+                (status_row,) = _query(connection, "SHOW MASTER STATUS")  # before MySQL 8.2
+            return self._mysql_position(connection, status_row[0], status_row[1], "gtid_executed")
+
+    def oldest_position(self) -> Position:
+        """The start of the binlog that the server retains."""
+        with closing(self.connect()) as connection:
+            file = _query(connection, "SHOW BINARY LOGS")[0][0]
+            if self.is_mariadb:
+                return self._mariadb_position(connection, file, FIRST_EVENT_POS)
+            return self._mysql_position(connection, file, FIRST_EVENT_POS, "gtid_purged")
+
+    def _mariadb_position(self, connection: Any, file: str, pos: int) -> Position:
+        return Position(file, pos, _query(connection, "SELECT BINLOG_GTID_POS(%s, %s)", (file, pos))[0][0] or "")
+
+    def _mysql_position(self, connection: Any, file: str, pos: int, variable: str) -> Position:
+        ((mode, gtids),) = _query(connection, f"SELECT @@GLOBAL.gtid_mode, @@GLOBAL.{variable}")
+        return Position(file, pos, gtids.replace("\n", "") if mode == "ON" else "")
+
+    def tables(self) -> dict[Table, bool]:
+        """All tables in name order, and whether each is system-versioned."""
+        with closing(self.connect()) as connection:
+            return {Table(0, schema, name): kind != "BASE TABLE" for schema, name, kind in sorted(_query(connection, _TABLES))}
+
+    def definition(self, table: Table) -> Definition:
+        """The current definition; it has no columns if the table was dropped."""
+        with closing(self.connect()) as connection:
+            return _definition(connection, table)
+
+    def snapshot(self, table: Table, key_columns: Sequence[str], after: Sequence[str]) -> Iterator[tuple[Definition, list[Any], list[str]]]:
+        """The rows in key order, each with its definition and its key as text.
+
+        It starts past the key `after`, unless the primary key is no longer `key_columns`.
+        """
+        with closing(self.connect()) as connection:
+            name = f"{_quoted(table.schema)}.{_quoted(table.name)}"
+            # The transaction's metadata lock keeps the definition valid while the rows are read.
+            _query(connection, "START TRANSACTION READ ONLY")
+            _query(connection, f"SELECT 1 FROM {name} LIMIT 1", ())
+            definition = _definition(connection, table)
+            key = definition.primary_key if definition.is_resumable else ()
+            kinds = list(definition.columns.values())
+            selected = [_expression(*one) for one in definition.columns.items()]
+            selected += [f"HEX({_quoted(one)})" if definition.columns[one].name == "bytes" else f"CAST({_quoted(one)} AS CHAR)" for one in key]
+            condition, parameters = _past(definition, after) if key and list(key) == list(key_columns) else ("TRUE", [])
+            order = f" ORDER BY {', '.join(f't.{_quoted(one)}' for one in key)}" if key else ""
+            cursor = connection.cursor(pymysql.cursors.SSCursor)
+            cursor.execute(f"SELECT {', '.join(selected)} FROM {name} t WHERE {condition}{order}", parameters)
+            for row in cursor:
+                yield definition, [_snapshot_value(*one) for one in zip(row, kinds, strict=False)], list(row[len(kinds) :])
+
+
+def _query(connection: Any, sql: str, parameters: Sequence[Any] | None = None) -> list[Any]:
+    with connection.cursor() as cursor:
+        cursor.execute(sql, parameters)
+        return list(cursor.fetchall())
+
+
+def _definition(connection: Any, table: Table) -> Definition:
+    rows = _query(connection, _COLUMNS, (table.schema, table.name))
+    columns = {}
+    for name, data_type, declared, nullable, precision, scale, length, _ in rows:
+        kind = _TYPE_NAMES.get(data_type, data_type)
+        labels = re.findall(r"'((?:[^']|'')*)'", declared) if kind in ("enum", "set") else ()
+        unescaped = tuple(label.replace("''", "'").replace("\\\\", "\\") for label in labels)
+        columns[name] = ColumnType(kind, nullable == "YES", " unsigned" in declared, int(precision or 0), int(scale or 0), unescaped, length)
+    key = [name for (name,) in _query(connection, _PRIMARY_KEY, (table.schema, table.name))]
+    # Without a primary key, the server promotes a unique index on non-null columns, in the binlog too.
+    return Definition(columns, key or [row[0] for row in rows if row[-1] == "PRI"])
+
+
+def _quoted(name: str) -> str:
+    """An identifier for a statement with parameters."""
+    return "`" + name.replace("`", "``").replace("%", "%%") + "`"
+
+
+def _expression(name: str, kind: ColumnType) -> str:
+    if kind.name in FIXED_BINARY_SIZES:
+        return f"CAST({_quoted(name)} AS BINARY({FIXED_BINARY_SIZES[kind.name]}))"
+    # The server prints a FLOAT with only six digits.
+    return f"{_quoted(name)} + 0e0" if kind.name == "float" else _quoted(name)
+
+
+def _past(definition: Definition, after: Sequence[str]) -> tuple[str, list[Any]]:
+    """The condition for rows past a key. MariaDB would not use the index for a row comparison."""
+    key, values = definition.primary_key, list[Any]()
+    for name, text in zip(key, after, strict=True):
+        kind = definition.columns[name].name
+        values.append(Decimal(text) if kind in _NUMBERS else bytes.fromhex(text) if kind == "bytes" else text)
+    terms = [" AND ".join([*(f"{_quoted(one)} = %s" for one in key[:index]), f"{_quoted(key[index])} > %s"]) for index in range(len(key))]
+    return " OR ".join(f"({term})" for term in terms), [value for index in range(len(key)) for value in values[: index + 1]]
+
+
+def _snapshot_value(value: Any, kind: ColumnType) -> Any:
+    if isinstance(value, str) and kind.name in ("date", "datetime", "timestamp"):
+        return zero_date(kind)  # the driver returns an invalid date as text
+    return int.from_bytes(value) if kind.name == "bit" and value is not None else value

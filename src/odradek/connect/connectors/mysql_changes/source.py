@@ -1,0 +1,297 @@
+"""Captures changes from MySQL and MariaDB (CDC), with the configuration of `io.debezium.connector.mysql.MySqlConnector`.
+
+The task notes the binlog position, takes a snapshot of the existing rows, and then streams from that position. A row that changes during
+the snapshot appears in both, the change last, so the topic ends with the current state. A snapshot offset has the last primary key, and a
+streaming offset has the start of the transaction and the number of its records that were delivered, so neither repeats a record.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import threading
+import time
+from collections.abc import Callable, Generator, Mapping, Sequence
+from itertools import islice
+from typing import TYPE_CHECKING, Any, ClassVar, Final, TypeVar, final
+
+from odradek.base.errors import Misuse, SettingError
+from odradek.base.install_hint import install_command
+from odradek.connect.connectors.cdc.selection import InvalidSelection, Selection, Table
+from odradek.connect.connectors.mysql_changes.position import Position
+from odradek.connect.connectors.mysql_changes.records import Records
+from odradek.connect.connectors.mysql_changes.server import Server, pymysql
+from odradek.connect.connectors.mysql_changes.settings import IGNORED, UNSUPPORTED, MySqlSettings
+from odradek.connect.connectors.mysql_changes.statements import ddl_of, names_in_dml
+from odradek.connect.data.record import ConnectRecord
+from odradek.connect.plugin.compatibility import Unsupported
+from odradek.connect.plugin.connector import SourceConnector
+from odradek.connect.plugin.errors import ConnectError
+
+if TYPE_CHECKING:
+    from odradek.connect.connectors.mysql_changes.binlog import Binlog, Rows, Statement
+
+log = logging.getLogger("odradek.connect")
+
+T = TypeVar("T")
+
+# A poll returns after this time even if the binlog has only events of other tables.
+POLL_S_MAX: Final = 1.0
+# The server cannot send the binlog from the requested position.
+_POSITION_LOST: Final = 1236
+_SNAPSHOT_MODES: Final = ("initial", "initial_only", "always", "when_needed")
+
+
+@final
+class MySqlChanges(SourceConnector[MySqlSettings]):
+    """Runs one task, because the binlog has a single order."""
+
+    aliases = ("io.debezium.connector.mysql.MySqlConnector", "io.debezium.connector.mariadb.MariaDbConnector")
+    ignored_settings: ClassVar[Mapping[str, str]] = IGNORED
+    unsupported_settings: ClassVar[Mapping[str, Unsupported]] = UNSUPPORTED
+    supports_exactly_once = True
+
+    @classmethod
+    async def validate(cls, settings: MySqlSettings) -> Mapping[str, str]:
+        """Check patterns, masks, TLS files, and settings that conflict with exactly-once delivery."""
+        problems = settings.problems()
+        try:
+            Selection(settings)
+            settings.tls.context()
+        except InvalidSelection as error:
+            problems[error.setting] = str(error)
+        except SettingError as error:
+            problems["database.ssl.mode"] = str(error)
+        if settings.has_to_be_exact and settings.snapshot_mode.lower() == "always":
+            problems["snapshot.mode"] = "snapshot.mode=always repeats all rows at each start, which exactly.once.support=required forbids"
+        return problems
+
+    @classmethod
+    def validate_offset(cls, partition: Mapping[str, Any], offset: Mapping[str, Any] | None) -> str | None:
+        """An offset needs a binlog position."""
+        is_valid = offset is None or (isinstance(offset.get("file"), str) and isinstance(offset.get("pos"), int))
+        return None if is_valid else 'the offset needs a binlog position, as in {"file": "binlog.000003", "pos": 4}'
+
+    async def open(self) -> None:
+        """Check the server, and determine where to start."""
+        try:
+            from odradek.connect.connectors.mysql_changes import binlog
+        except ImportError as error:
+            raise Misuse(f"MySQL CDC needs pymysql and mysql-replication: {install_command('connect')}") from error
+        self._events = binlog
+        self._server = Server(self.settings)
+        self._selection = Selection(self.settings)
+        flavor = "mariadb" if "mariadb" in self.context.config.get("connector.class", "").lower() else "mysql"
+        self._records = Records(self.settings, self._selection, flavor)
+        self._mode = self.settings.snapshot_mode.lower()
+        self._partition = {"server": self.settings.topic_prefix}
+        self._binlog: Binlog | None = None
+        self._snapshot: Generator[ConnectRecord, None, None] | None = None
+        self._captured_names: set[str] | None = None
+        self._heartbeat_s = time.monotonic()
+        # A cancelled poll leaves its thread running, and `close` must wait for it.
+        self._lock = threading.Lock()
+        # The offset of the last record that was returned. After an error, reading resumes there.
+        self._offset = {} if self._mode == "always" else dict(await self.context.offset(self._partition) or {})
+        if not self._offset and self._mode.endswith("recovery"):
+            raise ConnectError(f"snapshot.mode={self._mode} resumes at a stored offset, but the connector has none")
+        await self._in_thread(self._prepare)
+
+    def _prepare(self) -> None:
+        self._server.check_configuration()
+        self._captured_tables()
+
+    async def close(self) -> None:
+        """Close the connections."""
+        if hasattr(self, "_lock"):
+            await self._in_thread(self._disconnect)
+
+    def _disconnect(self) -> None:
+        for reader in (self._binlog, self._snapshot):
+            if reader is not None:
+                reader.close()
+        self._binlog = self._snapshot = None
+
+    async def poll(self) -> Sequence[ConnectRecord]:
+        """The snapshot's rows, and then changes."""
+        if not self._offset or self._offset.get("snapshot"):
+            records = await self._in_thread(self._snapshot_batch)
+        elif self._mode == "initial_only":
+            await asyncio.sleep(self.settings.poll_interval_ms / 1_000)
+            return []
+        else:
+            records = await self._in_thread(self._changes)
+        for record in records:
+            record.source_partition = self._partition
+        if records:
+            self._offset = dict(records[-1].source_offset or {})
+        return records
+
+    async def _in_thread(self, call: Callable[[], T]) -> T:
+        def locked() -> T:
+            with self._lock:
+                try:
+                    return call()
+                except (pymysql.MySQLError, OSError) as error:
+                    self._disconnect()
+                    raise self._server.as_connect_error(error) from error
+
+        return await asyncio.to_thread(locked)
+
+    def _is_captured(self, table: Table) -> bool:
+        return self._selection.target([table]) is not None
+
+    def _captured_tables(self) -> list[Table]:
+        tables = {table: is_versioned for table, is_versioned in self._server.tables().items() if self._is_captured(table)}
+        if versioned := [str(table) for table, is_versioned in tables.items() if is_versioned]:
+            raise ConnectError(f"{', '.join(versioned)} is system-versioned, so its deletes look like updates: add it to table.exclude.list")
+        return list(tables)
+
+    def _snapshot_batch(self) -> list[ConnectRecord]:
+        self._snapshot = self._snapshot or self._snapshot_records()
+        return list(islice(self._snapshot, self.settings.max_batch_size))
+
+    def _snapshot_records(self) -> Generator[ConnectRecord, None, None]:
+        """The rows past the offset. Each is held back until it is known whether it is the last."""
+        reached, server = self._offset, self._server
+        # Debezium's offsets name no table; its interrupted snapshot starts again.
+        started = list(reached.get("table", ()))
+        position = Position.of(reached) if started else server.oldest_position() if self._mode == "never" else server.current_position()
+        tables = [one for one in self._captured_tables() if self._selection.is_in_snapshot([one])] if self._mode in _SNAPSHOT_MODES else []
+        if self.settings.has_to_be_exact and (keyless := [str(one) for one in tables if not server.definition(one).is_resumable]):
+            raise ConnectError(
+                f"{', '.join(keyless)} has no primary key of numbers, strings or dates, so an interrupted snapshot would repeat its rows, "
+                "which exactly.once.support=required forbids: add a key, exclude the table, or set snapshot.mode=no_data"
+            )
+        held = None
+        for table in tables:
+            name = [table.schema, table.name]
+            if name < started:
+                continue
+            after = reached.get("after", ()) if name == started else ()
+            for definition, row, key in server.snapshot(table, reached.get("key_columns", ()) if after else (), after):
+                if held is not None:
+                    yield held
+                now_ms = _now_ms()
+                source = self._records.source(table.schema, table.name, position, now_ms, snapshot="true")
+                held = self._records.of_table(table, definition).record("r", None, row, source, now_ms)
+                progress = {"snapshot": True, "table": name, "key_columns": list(definition.primary_key), "after": key}
+                held.source_offset = position.as_offset() | progress
+        if held is None:
+            # Without a stored position, a restart would skip the changes made in between.
+            held = self._records.heartbeat(_now_ms())
+        else:
+            held.value["source"]["snapshot"] = "last"
+        held.source_offset = position.as_offset()
+        yield held
+
+    def _changes(self) -> list[ConnectRecord]:
+        try:
+            return self._read_binlog()
+        except pymysql.MySQLError as error:
+            if error.args[0] != _POSITION_LOST or "same server_" in str(error):
+                raise
+            if self._mode != "when_needed":
+                raise ConnectError(
+                    f"the server no longer has the binlog after the stored offset, so changes are lost: {error.args[1]} "
+                    "Set snapshot.mode=when_needed to take a new snapshot, or reset the connector's offsets."
+                ) from error
+            log.warning("the binlog position was lost; taking a new snapshot", extra={"reason": str(error)})
+            self._disconnect()
+            self._offset = {}
+            return []
+
+    def _read_binlog(self) -> list[ConnectRecord]:
+        if self._binlog is None:
+            self._binlog = self._events.Binlog(self.settings, self._server, Position.of(self._offset), self._is_captured)
+            # The current transaction, and the number of its records so far.
+            self._transaction, self._count = "", 0
+        binlog, records = self._binlog, list[ConnectRecord]()
+        end_s = time.monotonic() + POLL_S_MAX
+        while len(records) < self.settings.max_batch_size and time.monotonic() < end_s:
+            event = binlog.read()
+            if isinstance(event, self._events.Idle):
+                break
+            if event is not None:
+                made = self._row_records(event, binlog) if isinstance(event, self._events.Rows) else self._statement_records(event, binlog)
+                records += self._undelivered(made, binlog)
+        if records and Position.of(records[-1].source_offset or {}) != binlog.position:
+            # The last record's transaction has ended, so a restart does not need that part of the binlog.
+            records[-1].source_offset = binlog.position.as_offset()
+        return records or self._due_heartbeat(binlog)
+
+    def _undelivered(self, records: Sequence[ConnectRecord], binlog: Binlog) -> list[ConnectRecord]:
+        """Set the offsets, and drop the records that were delivered before the connection started."""
+        transaction = _transaction_id(binlog)
+        if transaction != self._transaction:
+            self._transaction, self._count = transaction, 0
+        delivered = self._offset.get("records", 0) if self._offset.get("transaction") == transaction else 0
+        first, self._count = self._count, self._count + len(records)
+        for count, record in enumerate(records, first + 1):
+            record.source_offset = binlog.position.as_offset() | {"transaction": transaction, "records": count}
+        return list(records[max(delivered - first, 0) :])
+
+    def _due_heartbeat(self, binlog: Binlog) -> list[ConnectRecord]:
+        interval_s = self.settings.heartbeat_interval_ms / 1_000
+        if not interval_s or time.monotonic() - self._heartbeat_s < interval_s:
+            return []
+        self._heartbeat_s = time.monotonic()
+        record = self._records.heartbeat(_now_ms())
+        # The count of delivered records must survive until their transaction has ended.
+        is_pending = "transaction" in self._offset and not binlog.has_ended_transactions
+        is_pending = is_pending or self._offset.get("transaction") == _transaction_id(binlog)
+        record.source_offset = self._offset if is_pending else binlog.position.as_offset()
+        return [record]
+
+    def _source(self, database: str, table: str | None, binlog: Binlog, row: int = 0) -> dict[str, Any]:
+        return self._records.source(database, table, binlog.position, binlog.time_ms, server_id=binlog.server_id, gtid=binlog.gtid, row=row)
+
+    def _row_records(self, rows: Rows, binlog: Binlog) -> list[ConnectRecord]:
+        table, now_ms = rows.table, _now_ms()
+        builder = self._records.of_table(table, rows.decoder.definition)
+        return [
+            record
+            for index, (before, after) in enumerate(rows.changes)
+            for record in builder.change(rows.operation, before, after, self._source(table.schema, table.name, binlog, index), now_ms)
+        ]
+
+    def _statement_records(self, statement: Statement, binlog: Binlog) -> list[ConnectRecord]:
+        ddl = ddl_of(statement.sql, statement.database)
+        if ddl is None:
+            self._check_statement(statement, binlog)
+            return []
+        self._captured_names = None
+        table = None if ddl.table is None else Table(0, ddl.database, ddl.table)
+        if not (self._selection.has_schema(ddl.database) if table is None else self._is_captured(table)):
+            return []
+        source, records = self._source(ddl.database, ddl.table, binlog), []
+        if self.settings.include_schema_changes:
+            records.append(self._records.schema_change(statement.sql, source, _now_ms()))
+        if table is not None and ddl.is_truncate and "t" not in self.settings.skipped_operations:
+            records.append(self._records.of_table(table, self._server.definition(table)).record("t", None, None, source, _now_ms()))
+        return records
+
+    def _check_statement(self, statement: Statement, binlog: Binlog) -> None:
+        """A session with binlog_format=STATEMENT logs no rows, so its changes cannot be captured."""
+        if not (names := names_in_dml(statement.sql)):
+            return
+        if self._captured_names is None:
+            self._captured_names = {table.name.lower() for table in self._captured_tables()}
+        if not (tables := ", ".join(sorted(names & self._captured_names))):
+            return
+        mode = self.settings.event_processing_failure_handling_mode.lower()
+        if mode == "fail":
+            raise ConnectError(
+                f"{tables} was changed with binlog_format=STATEMENT after {binlog.position.file}:{binlog.position.pos}, so the rows are "
+                "unknown. Reset the offsets to take a new snapshot, or skip the change with event.processing.failure.handling.mode=warn."
+            )
+        if mode == "warn":
+            log.warning("a change in statement format was skipped", extra={"tables": tables})
+
+
+def _transaction_id(binlog: Binlog) -> str:
+    return binlog.gtid or f"{binlog.position.file}:{binlog.position.pos}"
+
+
+def _now_ms() -> int:
+    return int(time.time() * 1_000)
