@@ -32,7 +32,7 @@ def findings(config):
         ("provide.transaction.metadata", "FALSE", None),
         ("provide.transaction.metadata", "true", "error"),
         ("snapshot.select.statement.overrides.public.t", "SELECT 1", "error"),
-        ("column.blacklist", "public.t.secret", "error"),
+        ("column.propagate.source.type", "public.t.secret", "error"),
         ("column.mask.wiht.4.chars", "public.t.c", "error"),
         ("heartbeat.interval.ms", "1000", "warning"),
         ("topics", "only.sinks.have.it", "warning"),

@@ -66,7 +66,8 @@ def events(records):
 
 def test_snapshot_and_binlog_agree_on_schemas_and_values(shop):
     columns = [
-        ("TIME(1)", "'-00:00:00.1'", -100_000), ("TIME(4)", "'-838:59:58.9999'", -3_020_398_999_900), ("TIME(6)", "'-0:0:1.000001'", -1_000_001),
+        ("TIME(1)", "'-00:00:00.1'", -100_000), ("TIME(4)", "'-838:59:58.9999'", -3_020_398_999_900),
+        ("TIME(6)", "'-0:0:1.000001'", -1_000_001),
         ("TIME", "'100:00:00'", 360_000_000_000), ("DATETIME(6)", "'1970-01-01 00:00:01.999999'", 1_999_999),
         ("DATETIME NOT NULL", "'0000-00-00'", 0), ("DATE", "'2020-00-01'", None), ("TIMESTAMP NULL", "0", None), ("YEAR", "0", 0),
         ("TIMESTAMP(2) NULL", "FROM_UNIXTIME(86400.5)", "1970-01-02T00:00:00.50Z"), ("BINARY(3)", "'a'", b"a\0\0"), ("BIT(1)", "1", True),
@@ -101,7 +102,9 @@ def test_an_interrupted_snapshot_resumes_after_its_key(shop):
 def test_a_crash_after_any_record_repeats_and_loses_nothing(shop, uses_gtids):
     shop.sql("CREATE TABLE t (id INT PRIMARY KEY)")
     assert [one.topic for one in shop.read(1, snapshot_mode="no_data")] == ["__debezium-heartbeat.db"]
-    shop.sql("BEGIN", "INSERT INTO t VALUES (1), (2)", "UPDATE t SET id = 3 WHERE id = 1", "COMMIT", "FLUSH LOGS", "DELETE FROM t WHERE id = 2")
+    shop.sql(
+        "BEGIN", "INSERT INTO t VALUES (1), (2)", "UPDATE t SET id = 3 WHERE id = 1", "COMMIT", "FLUSH LOGS", "DELETE FROM t WHERE id = 2"
+    )
     records = []
     for _ in range(7):
         ((partition, offset),) = shop.offsets
@@ -120,7 +123,7 @@ def test_rows_have_the_columns_of_their_time_and_ddl_is_published(shop):
     alter = "ALTER TABLE t DROP a, ADD b TEXT FIRST"
     shop.sql("INSERT INTO t VALUES (1, 2, 's')", alter, f"CREATE USER {shop.name} IDENTIFIED BY 'p'", "INSERT INTO t VALUES ('x', 2, 's')")
     shop.sql("TRUNCATE t")
-    first, ddl, second, _, truncate = shop.read(5, column_exclude_list=r".*\.secret", skipped_operations="none")
+    first, ddl, second, _, truncate = shop.read(5, column_blacklist=r".*\.secret", skipped_operations="none")
     assert events([first, second, truncate]) == [("c", {"id": 1, "a": 2}), ("c", {"b": "x", "id": 2}), ("t", None)]
     assert (ddl.topic, ddl.key, ddl.value["ddl"]) == ("db", {"databaseName": shop.name}, alter)
 

@@ -31,8 +31,12 @@ def run(options: argparse.Namespace) -> int:
         }
         for one in letters
     ]
-    report = listing(options.output, COLUMNS, letters if options.output == JSON else rows, none=f"{options.connector} has no records in its DLQ")
+    report = listing(
+        options.output, COLUMNS, letters if options.output == JSON else rows, none=f"{options.connector} has no records in its DLQ"
+    )
     unclear = [one["id"] for one in letters if one["being_tried"]]
     if unclear:
-        report.notes.append(f"a worker stopped while retrying {', '.join(unclear)}: check whether they were delivered before you retry them")
+        report.notes.append(
+            f"a worker stopped while retrying {', '.join(unclear)}: check whether they were delivered before you retry them"
+        )
     return report.show()

@@ -1,19 +1,20 @@
 """Writes topics into tables of ClickHouse, with the configuration of `com.clickhouse.kafka.connect.ClickHouseSinkConnector`.
 
-Rows are sent as JSON over HTTP, and the table's column types apply. Delivery is at least once. An insert has a deduplication token made of
-its offsets, so a replicated table drops a retried insert, but batches can have other boundaries after a crash.
+Rows are sent as JSON over HTTP, and the table's column types apply. An insert has a deduplication token made of its offsets, so a
+replicated table drops a retried insert. Batches can have other boundaries after a crash, unless `exactlyOnce` records them.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
-from itertools import groupby
 from typing import ClassVar, final
 from urllib.parse import urlencode
 
 from odradek.base.errors import OdradekError
-from odradek.connect.connectors.http_server import BUSY, HttpServer, Patience, ServerUnreachable, tls_of, tls_problems, tls_stores
+from odradek.base.identifiers import TopicPartition
+from odradek.connect.connectors.clickhouse_state import Insert, InsertStates
+from odradek.connect.connectors.http_server import BUSY, HttpServer, Patience, Response, ServerUnreachable, tls_of, tls_problems, tls_stores
 from odradek.connect.connectors.tls import TlsSettings
 from odradek.connect.converters.json_text import json_bytes
 from odradek.connect.data.errors import DataError
@@ -42,6 +43,17 @@ class ClickHouseSettings(TlsSettings):
     )
     timeoutSeconds: int = setting("How long a response may take.", name="timeoutSeconds", default=30, minimum=1)
     retryCount: int = setting("How often a request is sent again.", name="retryCount", default=3, minimum=0)
+    exactlyOnce: bool = setting(
+        "Record each insert in a state table, so that no row is repeated after a crash. The target tables must deduplicate inserts: "
+        "they are replicated, or set non_replicated_deduplication_window. To replay records, delete their keys from the state table.",
+        name="exactlyOnce", default=False,
+    )  # fmt: skip
+    zkDatabase: str = setting(
+        "The state table. It is a KeeperMap, or a table local to the server if that has no keeper_map_path_prefix.",
+        name="zkDatabase", default="odradek_connect_state",
+    )  # fmt: skip
+    zkPath: str = setting("The path of the state table in Keeper.", name="zkPath", default="/odradek-connect")
+    keeperOnCluster: str = setting("The cluster on which to create the state table.", name="keeperOnCluster", default="")
     stores: Mapping[str, str] = tls_stores("")
 
     @property
@@ -60,7 +72,8 @@ class ClickHouseSink(SinkConnector[ClickHouseSettings]):
 
     aliases = ("com.clickhouse.kafka.connect.ClickHouseSinkConnector",)
     ignored_settings: ClassVar[Mapping[str, str]] = {
-        **each("keeperOnCluster zkPath zkDatabase tolerateStateMismatch clusterName", "the connector keeps no state in ClickHouse"),
+        "tolerateStateMismatch": "records before the stored range are always skipped",
+        "clusterName": "keeperOnCluster names the cluster of the state table",
         **each("tableRefreshInterval bypassSchemaValidation bypassFieldCleanup", "the server checks each row against its table"),
         **each("bypassRowBinary client_version", "rows are always sent as JSON over HTTP"),
         "dateTimeFormats": "the server parses timestamps with date_time_input_format=best_effort",
@@ -70,7 +83,6 @@ class ClickHouseSink(SinkConnector[ClickHouseSettings]):
         **each("dbTopicSplitChar insertFormat auto.evolve.* proxyHost proxyPort", "it configures a feature that is not supported"),
     }
     unsupported_settings: ClassVar[Mapping[str, Unsupported]] = {
-        "exactlyOnce": Unsupported("rows can be repeated after a crash; a ReplacingMergeTree table removes them", ("false",)),
         "suppressTableExistenceException": Unsupported("a missing table always fails the task", ("false",)),
         "customInsertFormat": Unsupported("values must be structs or JSON objects", ("false",)),
         "enableDbTopicSplit": Unsupported("all tables are in one database", ("false",)),
@@ -99,6 +111,14 @@ class ClickHouseSink(SinkConnector[ClickHouseSettings]):
             tls=tls_of(settings, settings.stores, [settings.url]),
             busy=BUSY | {500},
         )
+        self._states: InsertStates | None = None
+        # DLQ records are retried out of order, and were never inserted.
+        if settings.exactlyOnce and not self.context.is_dlq_retry:
+            cluster = settings.keeperOnCluster and _quoted(settings.keeperOnCluster)
+            table = _quoted(settings.database, settings.zkDatabase)
+            self._states = InsertStates(self._execute, table, f"{settings.zkPath}/{settings.database}", cluster)
+        # The rows of unfinished inserts, by table and partition, and then by offset.
+        self._held: dict[tuple[str, TopicPartition], dict[int, ConnectRecord]] = {}
 
     async def close(self) -> None:
         """Close the connections."""
@@ -113,32 +133,86 @@ class ClickHouseSink(SinkConnector[ClickHouseSettings]):
                 rows.append(record)
             else:
                 await self.context.report(record, DataError("a row needs fields, and this value has none"))
-        for _, group in groupby(rows, key=lambda one: (one.topic, one.original_topic, one.original_partition)):
-            await self._insert(list(group))
+        groups: dict[tuple[str, TopicPartition], list[ConnectRecord]] = {}
+        for row in rows:
+            partition = TopicPartition(row.original_topic, row.original_partition or 0)
+            groups.setdefault((self._tables.get(row.topic, row.topic), partition), []).append(row)
+        for (table, partition), group in groups.items():
+            if self._states is None:
+                await self._insert(table, group, None)
+            else:
+                await self._insert_once(self._states, table, partition, group)
 
-    async def _insert(self, rows: Sequence[ConnectRecord]) -> None:
-        first, table = rows[0], self._tables.get(rows[0].topic, rows[0].topic)
-        names = (one.replace("\\", "\\\\").replace("`", "\\`") for one in (self.settings.database, table))
-        query = {
-            "query": f"INSERT INTO {'.'.join(f'`{name}`' for name in names)} FORMAT JSONEachRow",
+    def safe_offsets(self, offsets: Mapping[TopicPartition, int]) -> Mapping[TopicPartition, int]:
+        """Up to the first row that is held back."""
+        safe = dict(offsets)
+        for (_, partition), held in self._held.items():
+            if held and partition in safe:
+                safe[partition] = min(safe[partition], *held)
+        return safe
+
+    async def on_assigned(self, partitions: Collection[TopicPartition]) -> None:
+        """Reread the state, which another task may have changed."""
+        self._held = {key: held for key, held in self._held.items() if key[1] not in partitions}
+        if self._states is not None:
+            self._states.forget()
+
+    async def _insert_once(self, states: InsertStates, table: str, partition: TopicPartition, rows: Sequence[ConnectRecord]) -> None:
+        key = f"{table}/{partition.topic}-{partition.partition}"
+        last = await states.last(key)
+        if any((row.offset or 0) <= last.last and (row.timestamp or -1) > last.newest_ms for row in rows):
+            raise ConnectError(
+                f"{key} was inserted up to offset {last.last}, but has newer records before that offset, so the topic was recreated. "
+                f"Delete that key from the table {self.settings.zkDatabase}."
+            )
+        if not last.is_done:
+            # The unfinished insert must be repeated with exactly its rows, which can arrive in several polls.
+            held = self._held.setdefault((table, partition), {})
+            held |= {row.offset or 0: row for row in rows if last.first <= (row.offset or 0) <= last.last}
+            if (rows[-1].offset or 0) < last.last:
+                return
+            if held:
+                await self._insert(table, list(held.values()), key, span=(last.first, last.last))
+            del self._held[table, partition]
+        if new := [row for row in rows if (row.offset or 0) > last.last]:
+            await self._insert(table, new, key)
+
+    async def _insert(self, table: str, rows: Sequence[ConnectRecord], key: str | None, span: tuple[int, int] | None = None) -> None:
+        """With a `key`, the insert is recorded in the state table. `span` is the offset range of an insert that is repeated."""
+        first, last = span or (rows[0].offset or 0, rows[-1].offset or 0)
+        if self._states is not None and key is not None:
+            newest_ms = max((await self._states.last(key)).newest_ms, *(row.timestamp or -1 for row in rows))
+            await self._states.store(key, Insert(first, last, False, newest_ms))
+        options = {
             "date_time_input_format": "best_effort",
-            "insert_deduplication_token": f"{first.original_topic}-{first.original_partition}-{first.offset}-{rows[-1].offset}",
+            "insert_deduplication_token": f"{rows[0].original_topic}-{rows[0].original_partition}-{first}-{last}",
             **_pairs(self.settings.clickhouseSettings),
+            # An asynchronous insert is not deduplicated, and may be acknowledged before it is written.
+            **({} if key is None else {"async_insert": "0", "insert_deduplicate": "1"}),
         }
         body = b"".join([json_bytes(one.value) + b"\n" for one in rows])
+        response = await self._execute(f"INSERT INTO {_quoted(self.settings.database, table)} FORMAT JSONEachRow", options, body)
+        if response.status in (401, 403, 404):
+            raise ConnectError(f"ClickHouse rejected the request: HTTP status {response.status} {response.shown}")
+        if response.status >= 300 and len(rows) > 1:
+            # Bisect to find the rows that the server rejects.
+            half = len(rows) // 2
+            await self._insert(table, rows[:half], key)
+            await self._insert(table, rows[half:], key)
+        elif response.status >= 300:
+            await self.context.report(rows[0], RefusedRows(f"HTTP status {response.status} {response.shown}"))
+        elif self._states is not None and key is not None:
+            await self._states.store(key, Insert(first, last, True, newest_ms))
+
+    async def _execute(self, statement: str, options: Mapping[str, str], body: bytes) -> Response:
         try:
-            response = await self._server.ask("POST", f"/?{urlencode(query)}", body)
+            return await self._server.ask("POST", f"/?{urlencode({'query': statement, **options})}", body)
         except ServerUnreachable as error:
             raise RetriableError(str(error)) from error
-        if response.status in (401, 403, 404):
-            raise ConnectError(f"ClickHouse refuses: HTTP status {response.status} {response.shown}")
-        if response.status >= 300 and len(rows) > 1:
-            # One of them is at fault: it is found by halves.
-            half = len(rows) // 2
-            await self._insert(rows[:half])
-            await self._insert(rows[half:])
-        elif response.status >= 300:
-            await self.context.report(first, RefusedRows(f"HTTP status {response.status} {response.shown}"))
+
+
+def _quoted(*names: str) -> str:
+    return ".".join("`" + name.replace("\\", "\\\\").replace("`", "\\`") + "`" for name in names)
 
 
 def _pairs(texts: Sequence[str]) -> dict[str, str]:

@@ -1,7 +1,6 @@
-"""What sources have in common that bring each record once with some settings only.
+"""For sources that are exactly-once only with some settings.
 
-Connect asks for that with `exactly.once.support=required`. Such a source says `supports_exactly_once`, looks at this setting in its `validate`,
-and names there what stands in the way.
+Such a source sets `supports_exactly_once`. Its `validate` rejects the conflicting settings if `exactly.once.support=required`.
 """
 
 from __future__ import annotations

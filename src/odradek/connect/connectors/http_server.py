@@ -16,6 +16,7 @@ from typing import Any, Final, final
 from urllib.parse import unquote, urlsplit
 
 from odradek.base.errors import Misuse, OdradekError, SettingError
+from odradek.base.install_hint import install_command
 from odradek.client.connection.secure_connector import tls_context
 from odradek.config.client.load import load_client_settings
 from odradek.config.client.security_settings import SECURITY_SETTINGS
@@ -127,7 +128,7 @@ class HttpServer:
     ) -> None:
         """Raises Misuse when there is no address, or something else in its place, or no library for HTTP."""
         if httpx is None:
-            raise Misuse("connectors that speak HTTP need httpx: install Odradek's `connect` extra")
+            raise Misuse(f"the HTTP connectors need httpx: {install_command('connect')}")
         if not addresses:
             raise Misuse("there is no address")
         for address in addresses:

@@ -186,9 +186,13 @@ def token_of(settings: HttpSinkSettings) -> ClientToken:
         is_in_header=settings.oauth2_client_authorization_mode.upper() == "HEADER",
         token_property=settings.oauth2_response_token_property,
     )
-    # The token endpoint is often another server with a public certificate, so it trusts the system's CAs as well.
-    tls = None
-    if settings.tls_ca_file:
-        tls = ssl.create_default_context()
-        tls.load_verify_locations(settings.tls_ca_file)
-    return ClientToken(request, tls=tls)
+    return ClientToken(request, tls=token_tls(settings.tls_ca_file))
+
+
+def token_tls(ca_file: str | None) -> ssl.SSLContext | None:
+    """The token endpoint is often another server with a public certificate, so it trusts the system's CAs as well as `ca_file`."""
+    if not ca_file:
+        return None
+    tls = ssl.create_default_context()
+    tls.load_verify_locations(ca_file)
+    return tls

@@ -7,14 +7,22 @@ rests, where the original fails on purpose.
 from __future__ import annotations
 
 import asyncio
+import json
 import random
+import re
 import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, ClassVar, Final, final
+from pathlib import Path
+from typing import Any, Final, final
 
+from odradek.base.errors import SettingError
+from odradek.config.value_text import SettingType
+from odradek.connect.connectors.random_avro import Generate, generator_of
+from odradek.connect.converters.avro_schemas import schema_of_avro
+from odradek.connect.data.errors import DataError
 from odradek.connect.data.record import ConnectRecord
-from odradek.connect.plugin.compatibility import Unsupported, each
+from odradek.connect.data.schema import Schema
 from odradek.connect.plugin.connector import SourceConnector
 from odradek.connect.plugin.settings import setting
 
@@ -69,6 +77,11 @@ class SampleSettings:
 
     kafka_topic: str = setting("The topic that gets the records.")
     quickstart: str = setting("What they are about.", default="orders", one_of=tuple(_KINDS))
+    schema_string: str = setting(
+        "An Avro record schema with the `arg.properties` of Avro Random Generator, instead of quickstart.", default=""
+    )
+    schema_filename: str = setting("A file on the worker with such a schema.", default="")
+    random_seed: int = setting("Selects another sequence of records.", default=0, type_=SettingType.LONG)
     schema_keyfield: str | None = setting("The field that is the key.", default=None)
     max_interval: int = setting("The longest pause between two records, in milliseconds; 0 for none.", default=500, minimum=0)
     iterations: int = setting("How many to make; -1 for ever.", default=-1, minimum=-1)
@@ -79,13 +92,16 @@ class SampleSource(SourceConnector[SampleSettings]):
     """One task."""
 
     aliases = ("io.confluent.kafka.connect.datagen.DatagenConnector",)
-    ignored_settings: ClassVar[Mapping[str, str]] = {
-        "random.seed": "a record depends on its number",
-    }
-    unsupported_settings: ClassVar[Mapping[str, Unsupported]] = each(
-        "schema.string schema.filename", Unsupported("only the schemas of quickstart are generated")
-    )
     supports_exactly_once = True
+
+    @classmethod
+    async def validate(cls, settings: SampleSettings) -> Mapping[str, str]:
+        """Check a custom schema."""
+        try:
+            _custom(settings)
+        except SettingError as error:
+            return {"schema.filename" if settings.schema_filename else "schema.string": str(error)}
+        return {}
 
     async def open(self) -> None:
         """Go on where the last run has ended."""
@@ -93,6 +109,7 @@ class SampleSource(SourceConnector[SampleSettings]):
         stored = await self.context.offset(self._partition)
         self._number = int((stored or {}).get("iteration", 0))
         self._due_s = 0.0
+        self._custom = _custom(self.settings)
 
     async def poll(self) -> Sequence[ConnectRecord]:
         """One record at its time, or many where there shall be no pause."""
@@ -108,9 +125,38 @@ class SampleSource(SourceConnector[SampleSettings]):
     def _next(self) -> ConnectRecord:
         make, key_field = _KINDS[self.settings.quickstart.lower()]
         self._number += 1
-        value = make(random.Random(self._number), self._number, int(time.time() * 1_000))
+        rng, schema = random.Random(self._number + (self.settings.random_seed << 64)), None
+        if self._custom is None:
+            value = make(rng, self._number, int(time.time() * 1_000))
+        else:
+            schema, generate = self._custom
+            value, key_field = generate(rng, self._number - 1), ""
         key = value.get(self.settings.schema_keyfield or key_field)
         return ConnectRecord(
             self.settings.kafka_topic, value, None if key is None else str(key), source_partition=self._partition,
-            source_offset={"iteration": self._number},
+            source_offset={"iteration": self._number}, value_schema=schema,
         )  # fmt: skip
+
+
+def _custom(settings: SampleSettings) -> tuple[Schema, Generate] | None:
+    """The custom schema and its generator, if one is configured. Raises SettingError."""
+    if not (settings.schema_string or settings.schema_filename):
+        return None
+    if settings.schema_string and settings.schema_filename:
+        raise SettingError("set only one of schema.string and schema.filename")
+    try:
+        avro = json.loads(settings.schema_string or Path(settings.schema_filename).read_bytes())
+        schema = schema_of_avro(avro)
+        if schema is None or schema.type != "struct":
+            raise SettingError("the schema must be an Avro record, without recursion and without unions of several types")
+        generate = generator_of(avro, schema, {})
+        generate(random.Random(0), 0)  # reports bounds that contradict each other
+    except OSError as error:
+        raise SettingError(f"cannot read {settings.schema_filename}: {error.strerror}") from error
+    except SettingError:
+        raise
+    except (ValueError, LookupError, TypeError, AttributeError, ArithmeticError, re.error, DataError) as error:
+        raise SettingError(f"the schema or its arg.properties are invalid: {type(error).__name__}: {error}") from error
+    if settings.schema_keyfield and settings.schema_keyfield not in schema.by_name:
+        raise SettingError(f"the schema has no field {settings.schema_keyfield} for schema.keyfield")
+    return schema, generate

@@ -18,8 +18,8 @@ from odradek.connect.converters.converter import AsHeaderConverter, Converter, H
 from odradek.connect.converters.header_text import SimpleHeaderConverter
 from odradek.connect.converters.json_converter import LenientKeys, LenientValues
 from odradek.connect.data.errors import DataError
-from odradek.connect.plugin.settings import Definition, NoSettings, definitions_of, settings_from
 from odradek.connect.plugin.compatibility import classify
+from odradek.connect.plugin.settings import Definition, NoSettings, definitions_of, settings_from
 
 Part = Literal["key", "value", "header"]
 

@@ -46,6 +46,8 @@ BUILT_IN: Final[Mapping[str, BuiltIn]] = {
             "opensearch-sink",
         ),
         ("http-sink", "http_sink:HttpSink", "io.aiven.kafka.connect.http.HttpSinkConnector"),
+        ("confluent-http-sink", "confluent_http_sink:ConfluentHttpSink", "io.confluent.connect.http.HttpSinkConnector"),
+        ("debezium-jdbc-sink", "jdbc.debezium_sink:DebeziumJdbcSink", "io.debezium.connector.jdbc.JdbcSinkConnector"),
         ("http-source", "http_source:HttpSource", "com.github.castorm.kafka.connect.http.HttpSourceConnector"),
         ("jdbc-sink", "jdbc.sink:JdbcSink", "io.confluent.connect.jdbc.JdbcSinkConnector", "io.aiven.connect.jdbc.JdbcSinkConnector"),
         (
@@ -72,11 +74,14 @@ BUILT_IN: Final[Mapping[str, BuiltIn]] = {
         ("redis-stream", "redis.stream_source:RedisStreamSource", "com.redis.kafka.connect.RedisStreamSourceConnector"),
         ("sample-source", "sample_data:SampleSource", "io.confluent.kafka.connect.datagen.DatagenConnector"),
         ("s3-sink", "s3.sink:S3Sink", "io.confluent.connect.s3.S3SinkConnector"),
+        ("s3-source", "s3.source:S3Source", "io.confluent.connect.s3.source.S3SourceConnector"),
         ("file-sink", "files:FileSink", "org.apache.kafka.connect.file.FileStreamSinkConnector"),
         ("file-source", "files:FileSource", "org.apache.kafka.connect.file.FileStreamSourceConnector"),
     )
 }
 _SUFFIX: Final = "Connector"
+# Without their packages, these names mean `http-sink` and `jdbc-sink`.
+_NEED_PACKAGE: Final = frozenset({"io.confluent.connect.http.HttpSinkConnector", "io.debezium.connector.jdbc.JdbcSinkConnector"})
 
 ConnectorClass = type[SinkConnector[Any]] | type[SourceConnector[Any]]
 
@@ -94,7 +99,7 @@ def canonical_name(connector: type[Connector[Any]]) -> str:
 def _names(short: str, place: str, aliases: Iterable[str]) -> set[str]:
     """Everything that a connector answers to."""
     whole = {place.replace(":", "."), *aliases}
-    simple = {one.rpartition(".")[2] for one in whole}
+    simple = {one.rpartition(".")[2] for one in whole - _NEED_PACKAGE}
     return whole | simple | {one.removesuffix(_SUFFIX) for one in simple} | {short}
 
 

@@ -16,8 +16,8 @@ from odradek.connect.core.connector_settings import SinkSettings, SourceSettings
 from odradek.connect.plugin.catalog import ConnectorClass, UnknownConnector, canonical_name
 from odradek.connect.plugin.connector import SinkConnector
 from odradek.connect.plugin.settings import definitions_of
-from odradek.connect.routes.route import FORWARD, body_of, forwarded, route, texts_in
 from odradek.connect.routes.plugins import other_definitions, other_plugins
+from odradek.connect.routes.route import FORWARD, body_of, forwarded, route, texts_in
 from odradek.connect.worker import signing
 from odradek.connect.worker.connectors import Connectors
 from odradek.connect.worker.fencing import Fencing

@@ -20,6 +20,7 @@ from odradek.connect.plugin.settings import NoSettings, definitions_of, settings
 from odradek.connect.transforms.casting import Cast
 from odradek.connect.transforms.debezium import ByLogicalTableRouter, ExtractNewRecordState
 from odradek.connect.transforms.field_changes import ExtractField, HoistField, InsertField, MaskField, ReplaceField, SetSchemaMetadata
+from odradek.connect.transforms.outbox import EventRouter
 from odradek.connect.transforms.part import Part, PartChange
 from odradek.connect.transforms.predicates import HasHeaderKey, Predicate, RecordIsTombstone, TopicNameMatches
 from odradek.connect.transforms.restructuring import Flatten, ValueToKey
@@ -38,16 +39,20 @@ OF_PARTS: Final[Mapping[str, type[PartChange]]] = {
 OF_RECORDS: Final[Mapping[str, Callable[[Any], Transformation]]] = {
     "ByLogicalTableRouter": ByLogicalTableRouter,
     "DropHeaders": DropHeaders,
+    "EventRouter": EventRouter,
     "ExtractNewRecordState": ExtractNewRecordState,
     "Filter": Filter,
     "InsertHeader": InsertHeader,
     "RegexRouter": RegexRouter,
     "TimestampRouter": TimestampRouter,
+    "UnwrapFromEnvelope": ExtractNewRecordState,  # its name before Debezium 0.10
     "ValueToKey": ValueToKey,
 }
 _DEBEZIUM_PACKAGES: Final = {
     "ByLogicalTableRouter": "io.debezium.transforms.",
+    "EventRouter": "io.debezium.transforms.outbox.",
     "ExtractNewRecordState": "io.debezium.transforms.",
+    "UnwrapFromEnvelope": "io.debezium.transforms.",
 }
 PREDICATES: Final[Mapping[str, Callable[[Any], Predicate]]] = {
     "HasHeaderKey": HasHeaderKey,

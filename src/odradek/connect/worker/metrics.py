@@ -14,7 +14,10 @@ IS_LEADER: Final = Metric(f"{PREFIX}_leader", (), "1 if this worker is the leade
 CONNECTOR_STATE: Final = Metric(f"{PREFIX}_connector_state", ("connector", "state"), "1 for the connector's state, 0 for the others.")
 TASK_STATE: Final = Metric(f"{PREFIX}_task_state", ("connector", "task", "state"), "1 for the task's state, 0 for the others.")
 RECORDS: Final = Metric(
-    f"{PREFIX}_task_records_total", ("connector", "task"), "Records polled from a source or passed to a sink since the task started.", COUNTER
+    f"{PREFIX}_task_records_total",
+    ("connector", "task"),
+    "Records polled from a source or passed to a sink since the task started.",
+    COUNTER,
 )
 
 

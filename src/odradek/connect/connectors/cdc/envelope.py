@@ -5,12 +5,12 @@ from __future__ import annotations
 import logging
 import re
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, Final, NamedTuple, final
+from typing import Any, Final, NamedTuple
 
 from odradek.connect.connectors.cdc.selection import Mask, Selection, Table
 from odradek.connect.connectors.cdc.settings import CdcSettings
 from odradek.connect.data.record import ConnectRecord
-from odradek.connect.data.schema import BYTES, INT64, OPTIONAL_STRING, STRING, Schema, struct_of
+from odradek.connect.data.schema import BYTES, INT64, STRING, Schema, struct_of
 from odradek.connect.plugin.errors import ConnectError
 
 log = logging.getLogger("odradek.connect")
@@ -92,7 +92,9 @@ class ChangeEvents:
         key = self._struct(self._keys, after or before) if self._keys else None
         return ConnectRecord(self.topic, value, key, key_schema=self._key_schema if key else None, value_schema=self._schema)
 
-    def change(self, operation: str, before: Values | None, after: Values | None, source: Mapping[str, Any], now_ms: int) -> list[ConnectRecord]:
+    def change(
+        self, operation: str, before: Values | None, after: Values | None, source: Mapping[str, Any], now_ms: int
+    ) -> list[ConnectRecord]:
         """The records of one changed row, with the tombstone of a delete. Raises ConnectError if a value cannot be converted."""
         if operation in self._settings.skipped_operations:
             return []

@@ -42,7 +42,8 @@ class CdcSettings(ExactSourceSettings, TlsSettings):
         "`column.truncate.to.N.chars` lists string and binary columns to truncate.", name="column.truncate.to.*"
     )
     message_key_columns: str = setting(
-        "Record keys other than the primary key: `schema.table:column,column;...`. In PostgreSQL, deletes need REPLICA IDENTITY FULL.", default=""
+        "Record keys other than the primary key: `schema.table:column,column;...`. In PostgreSQL, deletes need REPLICA IDENTITY FULL.",
+        default="",
     )
     skipped_operations: tuple[str, ...] = setting(
         "Operations to skip: c (insert), u (update), d (delete), t (truncate), or none.", default=("t",)
@@ -51,7 +52,9 @@ class CdcSettings(ExactSourceSettings, TlsSettings):
         "Regular expressions for the captured tables that a snapshot reads; all if empty.", default=()
     )
     decimal_handling_mode: str = setting("How to represent decimals.", default="precise", one_of=("precise", "string", "double"))
-    binary_handling_mode: str = setting("How to represent binary columns.", default="bytes", one_of=("bytes", "base64", "base64-url-safe", "hex"))
+    binary_handling_mode: str = setting(
+        "How to represent binary columns.", default="bytes", one_of=("bytes", "base64", "base64-url-safe", "hex")
+    )
     event_converting_failure_handling_mode: str = setting(
         "What to do with a value that its schema cannot hold: fail the task, or publish null with or without a warning. "
         "Debezium defaults to warn.",

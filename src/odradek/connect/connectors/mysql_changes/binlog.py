@@ -6,7 +6,8 @@ import logging
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple, final
 
-from pymysqlreplication import BinLogStreamReader, event as events, row_event  # type: ignore[import-untyped]
+from pymysqlreplication import BinLogStreamReader, row_event
+from pymysqlreplication import event as events
 
 from odradek.connect.connectors.cdc.selection import Table
 from odradek.connect.connectors.mysql_changes.binlog_table import BinlogTable, redeclare_columns

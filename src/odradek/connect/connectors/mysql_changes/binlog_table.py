@@ -13,8 +13,8 @@ from datetime import timedelta
 from decimal import Decimal
 from typing import Any, Final, final
 
-from pymysqlreplication.constants import FIELD_TYPE  # type: ignore[import-untyped]
-from pymysqlreplication.json_binary import parse_json  # type: ignore[import-untyped]
+from pymysqlreplication.constants import FIELD_TYPE
+from pymysqlreplication.json_binary import parse_json
 
 from odradek.connect.connectors.mysql_changes.columns import EPOCH, FIXED_BINARY_SIZES, ColumnType, zero_date
 from odradek.connect.connectors.mysql_changes.server import Definition
@@ -92,7 +92,9 @@ class BinlogTable:
             case "enum" | "set":
                 return self._labelled(kind, column, current)
             case "text":
-                return self._string(kind, column, current)
+                kind, decode = self._string(kind, column, current)
+                # The library returns an empty value as a str, whatever its character set.
+                return kind, lambda data: decode(data or b"")
         return kind, lambda value: value
 
     def _labelled(self, kind: ColumnType, column: Any, current: ColumnType | None) -> tuple[ColumnType, Decode]:
@@ -121,7 +123,7 @@ class BinlogTable:
             return kind._replace(name=name), lambda data: data.ljust(size, b"\0")
         kind = kind._replace(length_max=None if current is None else current.length_max)
         if charset in ("latin1", "cp1252"):
-            return kind, lambda data: codecs.charmap_decode(data, "strict", _LATIN1)[0]  # type: ignore[arg-type]
+            return kind, lambda data: codecs.charmap_decode(data, "strict", _LATIN1)[0]
         try:
             codec = codecs.lookup(_CODECS.get(charset, charset))
         except LookupError:
@@ -144,7 +146,9 @@ def _time(bits: str) -> timedelta:
     """TIME is a biased integer: 24 bits for hours, minutes and seconds, and two decimal digits in each further byte."""
     number, fraction_bits = int(bits, 2) - (1 << len(bits) - 1), len(bits) - 24
     whole, fraction = divmod(abs(number), 1 << fraction_bits)
-    span = timedelta(hours=whole >> 12, minutes=whole >> 6 & 63, seconds=whole & 63, microseconds=fraction * 100 ** (3 - fraction_bits // 8))
+    span = timedelta(
+        hours=whole >> 12, minutes=whole >> 6 & 63, seconds=whole & 63, microseconds=fraction * 100 ** (3 - fraction_bits // 8)
+    )
     return -span if number < 0 else span
 
 

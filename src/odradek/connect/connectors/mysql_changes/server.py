@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
-from contextlib import closing
+from contextlib import closing, suppress
 from decimal import Decimal
 from typing import Any, Final, NamedTuple, final
 
@@ -35,7 +35,8 @@ _TYPE_NAMES: Final = {
     **dict.fromkeys(("char", "varchar", "tinytext", "text", "mediumtext", "longtext"), "text"),
     **dict.fromkeys(("binary", "varbinary", "tinyblob", "blob", "mediumblob", "longblob", "vector"), "bytes"),
     **dict.fromkeys(
-        ("point", "linestring", "polygon", "multipoint", "multilinestring", "multipolygon", "geometrycollection", "geomcollection"), "geometry"
+        ("point", "linestring", "polygon", "multipoint", "multilinestring", "multipolygon", "geometrycollection", "geomcollection"),
+        "geometry",
     ),
 }
 _NUMBERS: Final = frozenset({*INTEGER_BITS, "decimal", "year"})
@@ -48,7 +49,9 @@ _COLUMNS: Final = """
 _PRIMARY_KEY: Final = """
     SELECT COLUMN_NAME FROM information_schema.STATISTICS WHERE TABLE_SCHEMA = %s AND TABLE_NAME = %s AND INDEX_NAME = 'PRIMARY'
     ORDER BY SEQ_IN_INDEX"""
-_TABLES: Final = "SELECT TABLE_SCHEMA, TABLE_NAME, TABLE_TYPE FROM information_schema.TABLES WHERE TABLE_TYPE IN ('BASE TABLE', 'SYSTEM VERSIONED')"
+_TABLES: Final = (
+    "SELECT TABLE_SCHEMA, TABLE_NAME, TABLE_TYPE FROM information_schema.TABLES WHERE TABLE_TYPE IN ('BASE TABLE', 'SYSTEM VERSIONED')"
+)
 
 
 class Definition(NamedTuple):
@@ -169,13 +172,23 @@ class Server:
             key = definition.primary_key if definition.is_resumable else ()
             kinds = list(definition.columns.values())
             selected = [_expression(*one) for one in definition.columns.items()]
-            selected += [f"HEX({_quoted(one)})" if definition.columns[one].name == "bytes" else f"CAST({_quoted(one)} AS CHAR)" for one in key]
+            selected += [
+                f"HEX({_quoted(one)})" if definition.columns[one].name == "bytes" else f"CAST({_quoted(one)} AS CHAR)" for one in key
+            ]
             condition, parameters = _past(definition, after) if key and list(key) == list(key_columns) else ("TRUE", [])
             order = f" ORDER BY {', '.join(f't.{_quoted(one)}' for one in key)}" if key else ""
             cursor = connection.cursor(pymysql.cursors.SSCursor)
             cursor.execute(f"SELECT {', '.join(selected)} FROM {name} t WHERE {condition}{order}", parameters)
-            for row in cursor:
-                yield definition, [_snapshot_value(*one) for one in zip(row, kinds, strict=False)], list(row[len(kinds) :])
+            try:
+                for row in cursor:
+                    yield definition, [_snapshot_value(*one) for one in zip(row, kinds, strict=False)], list(row[len(kinds) :])
+            except GeneratorExit:
+                # Closing the cursor reads the remaining rows, so the query is cancelled first.
+                with suppress(pymysql.MySQLError, OSError), closing(self.connect()) as other:
+                    _query(other, f"KILL QUERY {connection.thread_id()}")
+                with suppress(pymysql.MySQLError, OSError):
+                    cursor.close()
+                raise
 
 
 def _query(connection: Any, sql: str, parameters: Sequence[Any] | None = None) -> list[Any]:
@@ -191,7 +204,9 @@ def _definition(connection: Any, table: Table) -> Definition:
         kind = _TYPE_NAMES.get(data_type, data_type)
         labels = re.findall(r"'((?:[^']|'')*)'", declared) if kind in ("enum", "set") else ()
         unescaped = tuple(label.replace("''", "'").replace("\\\\", "\\") for label in labels)
-        columns[name] = ColumnType(kind, nullable == "YES", " unsigned" in declared, int(precision or 0), int(scale or 0), unescaped, length)
+        columns[name] = ColumnType(
+            kind, nullable == "YES", " unsigned" in declared, int(precision or 0), int(scale or 0), unescaped, length
+        )
     key = [name for (name,) in _query(connection, _PRIMARY_KEY, (table.schema, table.name))]
     # Without a primary key, the server promotes a unique index on non-null columns, in the binlog too.
     return Definition(columns, key or [row[0] for row in rows if row[-1] == "PRI"])

@@ -36,7 +36,7 @@ class MySqlSettings(CdcSettings):
     database_blacklist: tuple[str, ...] = setting("Debezium 1's name for database.exclude.list.", default=())
     connect_timeout_ms: int = setting("How long to wait for a connection or a binlog heartbeat.", default=30_000, minimum=2_000)
     snapshot_mode: str = setting(
-        "When to read the existing rows: at the first start, at every start, also after the binlog was purged (when_needed), or not at all. "
+        "When to read the existing rows: at the first start, at every start, also after a binlog purge (when_needed), or not at all. "
         "initial_only does not stream afterwards. Without a snapshot, streaming starts at the end of the binlog; with never, at its start.",
         default="initial",
         one_of=("initial", "initial_only", "always", "when_needed", "no_data", "schema_only", "never", "recovery", "schema_only_recovery"),
@@ -61,14 +61,19 @@ class MySqlSettings(CdcSettings):
         default="fail", one_of=("fail", "warn", "skip", "ignore"),
     )  # fmt: skip
     heartbeat_interval_ms: int = setting(
-        "How often to store the binlog position with a heartbeat record while only other tables change; 0 disables it.", default=0, minimum=0
+        "How often to store the binlog position with a heartbeat record while only other tables change; 0 disables it.",
+        default=0,
+        minimum=0,
     )
     topic_heartbeat_prefix: str = setting("The heartbeat topic is this prefix, followed by topic.prefix.", default="__debezium-heartbeat")
 
     @property
     def schema_filter(self) -> tuple[tuple[str, ...], tuple[str, ...]]:
         """The patterns of the databases to capture, and of those to skip."""
-        return self.database_include_list or self.database_whitelist, self.database_exclude_list + self.database_blacklist + _SYSTEM_DATABASES
+        return (
+            self.database_include_list or self.database_whitelist,
+            self.database_exclude_list + self.database_blacklist + _SYSTEM_DATABASES,
+        )
 
     @property
     def tls(self) -> Tls:
@@ -99,11 +104,11 @@ IGNORED: Final[Mapping[str, str]] = {
         "notification.sink.topic.name gtid.source.filter.dml.events",
         "it configures a feature that is not supported",
     ),
-    **each(
-        "database.allowPublicKeyRetrieval database.protocol database.jdbc.driver connector.adapter", "it configures the Java driver"
-    ),
+    **each("database.allowPublicKeyRetrieval database.protocol database.jdbc.driver connector.adapter", "it configures the Java driver"),
     **each("database.connectionTimeZone database.serverTimezone", "timestamps are always read in UTC"),
-    **each("custom.metric.tags openlineage.integration.* extended.headers.enabled", "Debezium's metrics and context headers are not reported"),
+    **each(
+        "custom.metric.tags openlineage.integration.* extended.headers.enabled", "Debezium's metrics and context headers are not reported"
+    ),
     "event.deserialization.failure.handling.mode": "a binlog event that cannot be decoded always fails the task",
     "enable.time.adjuster": "years are published as they are stored",
     "include.schema.comments": "schemas carry no comments",

@@ -144,7 +144,9 @@ class MySqlChanges(SourceConnector[MySqlSettings]):
     def _captured_tables(self) -> list[Table]:
         tables = {table: is_versioned for table, is_versioned in self._server.tables().items() if self._is_captured(table)}
         if versioned := [str(table) for table, is_versioned in tables.items() if is_versioned]:
-            raise ConnectError(f"{', '.join(versioned)} is system-versioned, so its deletes look like updates: add it to table.exclude.list")
+            raise ConnectError(
+                f"{', '.join(versioned)} is system-versioned, so its deletes look like updates: add it to table.exclude.list"
+            )
         return list(tables)
 
     def _snapshot_batch(self) -> list[ConnectRecord]:

@@ -6,12 +6,11 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 
-from odradek.connect.connectors.debezium_types import UNAVAILABLE_VALUE
 from odradek.connect.connectors.cdc.settings import CdcSettings
-from odradek.connect.connectors.tls import MODES, Tls, TlsSettings
+from odradek.connect.connectors.debezium_types import UNAVAILABLE_VALUE
+from odradek.connect.connectors.tls import MODES, Tls
 from odradek.connect.plugin.compatibility import Unsupported, each
-from odradek.connect.plugin.settings import Password, setting, setting_family
-
+from odradek.connect.plugin.settings import Password, setting
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -16,11 +16,11 @@ from collections.abc import Callable, Generator, Mapping, Sequence
 from typing import Any, ClassVar, Final, NamedTuple, TypeVar, final
 
 from odradek.base.errors import SettingError
+from odradek.connect.connectors.cdc.selection import InvalidSelection, Selection
 from odradek.connect.connectors.jdbc.library import sqlalchemy
 from odradek.connect.connectors.postgres_changes.envelope import Origin, TableLayout, TableRecords
 from odradek.connect.connectors.postgres_changes.pgoutput import Begin, Change, Commit, Relation, Truncate
 from odradek.connect.connectors.postgres_changes.replication import Replication
-from odradek.connect.connectors.cdc.selection import InvalidSelection, Selection
 from odradek.connect.connectors.postgres_changes.settings import IGNORED, UNSUPPORTED, ChangesSettings
 from odradek.connect.connectors.postgres_changes.tables import Tables
 from odradek.connect.data.record import ConnectRecord

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Generator, Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple, final
 
+from odradek.connect.connectors.cdc.selection import Selection, Table
 from odradek.connect.connectors.postgres.column_types import TypeCatalog, table_columns
 from odradek.connect.connectors.postgres.text_format import quoted
 from odradek.connect.connectors.postgres_changes.column_values import ColumnReaders
 from odradek.connect.connectors.postgres_changes.envelope import TableLayout, TableRecords
 from odradek.connect.connectors.postgres_changes.pgoutput import Relation
-from odradek.connect.connectors.cdc.selection import Selection, Table
 from odradek.connect.connectors.postgres_changes.settings import ChangesSettings
 
 if TYPE_CHECKING:

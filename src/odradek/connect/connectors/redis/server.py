@@ -9,8 +9,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
-from odradek.base.install_hint import install_command
 from odradek.base.errors import Misuse, OdradekError, SettingError
+from odradek.base.install_hint import install_command
 from odradek.connect.connectors.tls import Tls, TlsSettings
 from odradek.connect.plugin.errors import ConnectError, RetriableError
 from odradek.connect.plugin.settings import Password, setting

@@ -7,9 +7,8 @@ import io
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final, NamedTuple
 
-from odradek.base.install_hint import install_command
-from odradek.base.install_hint import install_command
 from odradek.base.errors import SettingError
+from odradek.base.install_hint import install_command
 from odradek.connect.converters.avro_schemas import avro_of, value_changes
 from odradek.connect.converters.json_text import json_bytes
 from odradek.connect.data.errors import DataError

@@ -16,11 +16,10 @@ HIGH: Final = Importance.HIGH
 
 
 @dataclass(frozen=True, kw_only=True)
-class S3Settings(TlsSettings):
-    """Classes may be given with their packages, as in Java."""
+class BucketSettings(TlsSettings):
+    """How the sink and the source reach the bucket."""
 
     s3_bucket_name: str = setting("The bucket.")
-    flush_size: int = setting("Records of a partition after which its objects are written.", minimum=1)
     s3_region: str = setting("The region of the bucket.", default="us-west-2")
     store_url: str | None = setting(
         "The address of another store than Amazon's. gs:// is Google Cloud Storage, az:// Azure Blob Storage, file:///DIRECTORY a disk.",
@@ -31,6 +30,20 @@ class S3Settings(TlsSettings):
     s3_path_style_access_enabled: bool = setting(
         "Whether the bucket stands in the path, and not in the host.", default=True, importance=LOW
     )
+    s3_part_retries: int = setting("How often a request is sent again.", default=3, minimum=0)
+    s3_ssea_name: str = setting("The server-side encryption algorithm: AES256, aws:kms or aws:kms:dsse.", default="")
+    s3_sse_kms_key_id: str = setting("The KMS key for server-side encryption. It implies s3.ssea.name=aws:kms.", default="")
+    s3_sse_customer_key: Password | None = setting("The base64 key for server-side encryption with a customer key (SSE-C).", default=None)
+    s3_proxy_url: str = setting("The URL of an HTTP proxy for S3.", default="")
+    s3_proxy_user: str = setting("The user for the proxy.", default="")
+    s3_proxy_password: Password | None = setting("The password for the proxy.", default=None)
+
+
+@dataclass(frozen=True, kw_only=True)
+class S3Settings(BucketSettings):
+    """Classes may be given with their packages, as in Java."""
+
+    flush_size: int = setting("Records of a partition after which its objects are written.", minimum=1)
     format_class: str = setting(
         "What an object holds: JsonFormat, ByteArrayFormat, AvroFormat or ParquetFormat.", default="JsonFormat", importance=HIGH
     )
@@ -50,11 +63,7 @@ class S3Settings(TlsSettings):
     file_delim: str = setting("What stands between the parts of an object's name.", default="+", importance=LOW)
     s3_compression_type: str = setting("Whether JSON and bytes are compressed.", default="none", one_of=("none", "gzip"))
     s3_part_size: int = setting("Bytes of one part of a large object.", default=26_214_400, minimum=5 << 20, importance=LOW)
-    s3_part_retries: int = setting("How often a request is sent again.", default=3, minimum=0)
     behavior_on_null_values: str = setting("What becomes of tombstones.", default="fail", one_of=("fail", "ignore"), importance=LOW)
-    s3_ssea_name: str = setting("The server-side encryption algorithm: AES256, aws:kms or aws:kms:dsse.", default="")
-    s3_sse_kms_key_id: str = setting("The KMS key for server-side encryption. It implies s3.ssea.name=aws:kms.", default="")
-    s3_sse_customer_key: Password | None = setting("The base64 key for server-side encryption with a customer key (SSE-C).", default=None)
     store_kafka_keys: bool = setting(
         "Also write the record keys, to NAME.keys.EXTENSION. A record without a key is an error.", default=False
     )
@@ -88,7 +97,6 @@ UNSUPPORTED: Final[Mapping[str, Unsupported]] = {
         "credentials come from aws.access.key.id or from the worker's environment",
         ("com.amazonaws.auth.DefaultAWSCredentialsProviderChain", "software.amazon.awssdk.auth.credentials.DefaultCredentialsProvider"),
     ),
-    "s3.proxy.*": Unsupported("set HTTPS_PROXY in the worker's environment"),
     "s3.object.tagging": Unsupported("objects are not tagged", ("false",)),
     "enable.conditional.writes": Unsupported("an object that is written again is overwritten", ("false",)),
     "s3.schema.partition.affix.type": Unsupported("paths do not contain the schema name", ("NONE",)),

@@ -1,4 +1,4 @@
-"""Creates the object store of the S3 sink, with its encryption and TLS options."""
+"""Creates the object store of the S3 sink and source, with its encryption and TLS options."""
 
 from __future__ import annotations
 
@@ -6,10 +6,11 @@ from datetime import timedelta
 from os import environ
 from pathlib import Path
 from typing import Any, Final
+from urllib.parse import quote
 
-from odradek.base.install_hint import install_command
 from odradek.base.errors import Misuse, OdradekError, SettingError
-from odradek.connect.connectors.s3.settings import S3Settings
+from odradek.base.install_hint import install_command
+from odradek.connect.connectors.s3.settings import BucketSettings
 from odradek.connect.connectors.tls import Tls
 from odradek.tables.object_stores import OBJECT_SCHEMES, object_store
 
@@ -17,7 +18,7 @@ RETRY_TIMEOUT: Final = timedelta(minutes=1)
 _KMS_ALGORITHMS: Final = ("aws:kms", "aws:kms:dsse")
 
 
-def encryption_options(settings: S3Settings) -> dict[str, str]:
+def encryption_options(settings: BucketSettings) -> dict[str, str]:
     """The store's options for server-side encryption. Raises SettingError if the objects would not be encrypted as requested."""
     algorithm, kms_key, customer_key = settings.s3_ssea_name.strip(), settings.s3_sse_kms_key_id, settings.s3_sse_customer_key
     if not (algorithm or kms_key or customer_key):
@@ -34,10 +35,12 @@ def encryption_options(settings: S3Settings) -> dict[str, str]:
     return {"aws_server_side_encryption": algorithm, **({"aws_sse_kms_key_id": kms_key} if kms_key else {})}
 
 
-def client_options(settings: S3Settings) -> dict[str, Any]:
+def client_options(settings: BucketSettings) -> dict[str, Any]:
     """The store's HTTP options. Raises SettingError for TLS settings that the library cannot apply."""
     is_plaintext = (settings.store_url or "").startswith("http://")
     options: dict[str, Any] = {"allow_http": is_plaintext}
+    if settings.s3_proxy_url:
+        options["proxy_url"] = _proxy_url(settings)
     if not settings.has_tls_settings:
         return options
     tls = settings.tls_over(Tls(mode="disable" if is_plaintext else "verify-full"))
@@ -50,7 +53,7 @@ def client_options(settings: S3Settings) -> dict[str, Any]:
     return options | ({} if tls.ca_file is None else {"root_certificate": Path(tls.ca_file).read_text()})
 
 
-def store_of(settings: S3Settings) -> Any:
+def store_of(settings: BucketSettings) -> Any:
     """The store; it connects with the first request. Raises SettingError or OdradekError."""
     try:
         from obstore.store import LocalStore, S3Store
@@ -83,5 +86,13 @@ def store_of(settings: S3Settings) -> Any:
         raise OdradekError(f"the bucket {settings.s3_bucket_name} cannot be used: {str(error).splitlines()[0]}") from error
 
 
-def _is_s3(settings: S3Settings) -> bool:
+def _proxy_url(settings: BucketSettings) -> str:
+    scheme, _, address = settings.s3_proxy_url.partition("://")
+    if scheme not in ("http", "https") or not _is_s3(settings):
+        raise SettingError("s3.proxy.url must be an HTTP URL, and applies only to S3 and compatible stores")
+    credentials = f"{quote(settings.s3_proxy_user, safe='')}:{quote(settings.s3_proxy_password or '', safe='')}@"
+    return f"{scheme}://{credentials if settings.s3_proxy_user else ''}{address}"
+
+
+def _is_s3(settings: BucketSettings) -> bool:
     return not settings.store_url or settings.store_url.startswith(("http://", "https://"))

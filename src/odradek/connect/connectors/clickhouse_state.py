@@ -1,0 +1,89 @@
+"""The state that makes the ClickHouse sink exactly-once: for each table and partition, the offsets of the last insert.
+
+The range is stored before the insert, and marked as done after it. After a crash, records up to a finished range are skipped. An
+unfinished range is inserted again with the same rows and deduplication token, which ClickHouse drops if the first insert succeeded.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Awaitable, Callable, Mapping
+from typing import Final, NamedTuple, final
+
+from odradek.connect.connectors.http_server import Response
+from odradek.connect.converters.json_text import json_bytes
+from odradek.connect.plugin.errors import ConnectError, RetriableError
+
+# Sends a statement with its query parameters and its body.
+Execute = Callable[[str, Mapping[str, str], bytes], Awaitable[Response]]
+
+_COLUMNS: Final = "(key String, minOffset Int64, maxOffset Int64, state String, maxTimestamp Int64)"
+_WITHOUT_KEEPER: Final = ("KeeperMap is disabled", "Unknown table engine")
+_STARTED: Final = "BEFORE_PROCESSING"
+_DONE: Final = "AFTER_PROCESSING"
+
+
+class Insert(NamedTuple):
+    """`newest_ms` is the highest record timestamp so far, which tells a replayed record from one of a recreated topic."""
+
+    first: int = -1
+    last: int = -1
+    is_done: bool = True
+    newest_ms: int = -1
+
+
+@final
+class InsertStates:
+    """The state table. Its methods raise ConnectError, or RetriableError while the server is unavailable."""
+
+    def __init__(self, execute: Execute, table: str, keeper_path: str, cluster: str) -> None:
+        """`table` and `cluster` are quoted identifiers; `cluster` may be empty."""
+        self._execute, self._table, self._keeper_path, self._cluster = execute, table, keeper_path, cluster
+        self._known: dict[str, Insert] = {}
+        self._has_table = False
+
+    def forget(self) -> None:
+        """Another task may have written the partitions in the meantime."""
+        self._known.clear()
+
+    async def last(self, key: str) -> Insert:
+        """The last insert that was started."""
+        if key not in self._known:
+            await self._create_table()
+            query = f"SELECT * FROM {self._table} WHERE key = unhex('{key.encode().hex()}') FORMAT JSONEachRow"
+            content = self._checked(await self._execute(query, {"final": "1"}, b"")).content
+            row = json.loads(content) if content.strip() else None
+            self._known[key] = (
+                Insert()
+                if row is None
+                else Insert(int(row["minOffset"]), int(row["maxOffset"]), row["state"] == _DONE, int(row["maxTimestamp"]))
+            )
+        return self._known[key]
+
+    async def store(self, key: str, insert: Insert) -> None:
+        """Replace the last insert."""
+        # If the request fails, the stored state is unknown.
+        self._known.pop(key, None)
+        state = _DONE if insert.is_done else _STARTED
+        row = {"key": key, "minOffset": insert.first, "maxOffset": insert.last, "state": state, "maxTimestamp": insert.newest_ms}
+        options = {"insert_deduplicate": "0", "async_insert": "0"}
+        self._checked(await self._execute(f"INSERT INTO {self._table} FORMAT JSONEachRow", options, json_bytes(row)))
+        self._known[key] = insert
+
+    async def _create_table(self) -> None:
+        if self._has_table:
+            return
+        create = f"CREATE TABLE IF NOT EXISTS {self._table}{f' ON CLUSTER {self._cluster}' if self._cluster else ''} {_COLUMNS} ENGINE = "
+        path = self._keeper_path.replace("\\", "\\\\").replace("'", "\\'")
+        try:
+            self._checked(await self._execute(f"{create}KeeperMap('{path}') PRIMARY KEY key", {}, b""))
+        except (ConnectError, RetriableError) as error:
+            if self._cluster or not any(text in str(error) for text in _WITHOUT_KEEPER):
+                raise
+            self._checked(await self._execute(f"{create}ReplacingMergeTree ORDER BY key", {}, b""))
+        self._has_table = True
+
+    def _checked(self, response: Response) -> Response:
+        if response.status >= 300:
+            raise ConnectError(f"exactlyOnce=true cannot use its state table {self._table}: HTTP status {response.status} {response.shown}")
+        return response

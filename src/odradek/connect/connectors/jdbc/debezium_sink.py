@@ -1,0 +1,138 @@
+"""Applies Debezium's change events to tables, with the configuration of `io.debezium.connector.jdbc.JdbcSinkConnector`.
+
+It unwraps each event and passes the row to the JDBC sink. Records that are already unwrapped are written as they are.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, fields
+from typing import ClassVar, Final, final
+
+from odradek.connect.connectors.jdbc.settings import JdbcSinkSettings
+from odradek.connect.connectors.jdbc.sink import JdbcSink
+from odradek.connect.connectors.tls import TlsSettings
+from odradek.connect.data.errors import DataError
+from odradek.connect.data.record import ConnectRecord
+from odradek.connect.data.schema import replace_schema
+from odradek.connect.plugin.compatibility import Unsupported, each
+from odradek.connect.plugin.connector import SinkConnector
+from odradek.connect.plugin.settings import Password, setting
+
+_PLACEHOLDER: Final = re.compile(r"\$\{(topic|source\.\w+)\}")
+_SCHEMA_AND_TABLE: Final = re.compile(r"(?:([^.$]+)\.)?((?:[^.$]|\$\{(?:topic|source\.\w+)\})+)")
+_JDBC_NAMES: Final = {"pk.mode": "primary.key.mode", "db.timezone": "use.time.zone"}
+
+
+@dataclass(frozen=True, kw_only=True)
+class DebeziumSinkSettings(TlsSettings):
+    """The implemented settings."""
+
+    connection_url: str = setting("The database, as in jdbc-sink.")
+    connection_username: str | None = setting("The user.", default=None)
+    connection_password: Password | None = setting("The user's password.", default=None)
+    insert_mode: str = setting("How a row is written.", default="insert", one_of=("insert", "upsert", "update"))
+    delete_enabled: bool = setting("Whether delete events and tombstones delete rows. Otherwise they are skipped.", default=False)
+    primary_key_mode: str = setting(
+        "The source of the primary key.", default="none", one_of=("none", "kafka", "record_key", "record_value")
+    )
+    primary_key_fields: tuple[str, ...] = setting("The primary key columns; all fields if empty.", default=())
+    schema_evolution: str = setting("basic creates missing tables and columns.", default="none", one_of=("none", "basic"))
+    collection_name_format: str = setting(
+        "[SCHEMA.]TABLE. In the table, ${topic} and ${source.FIELD} are replaced, with `_` for dots.", default="${topic}"
+    )
+    table_name_format: str = setting("The former name of collection.name.format.", default="")
+    quote_identifiers: bool = setting("Keep the case of table names in PostgreSQL. New columns always keep their case.", default=False)
+    use_time_zone: str = setting("The time zone of timestamp columns that have none.", default="UTC")
+    batch_size: int = setting("The maximum number of rows per statement.", default=500, minimum=1)
+    flush_max_retries: int = setting("How often to retry a batch while the database is unavailable.", default=5, minimum=0)
+    flush_retry_delay_ms: int = setting("The delay before each retry.", default=1_000, minimum=0)
+
+    @property
+    def schema_and_table(self) -> re.Match[str] | None:
+        """The two parts of the name format; None if it is invalid."""
+        return _SCHEMA_AND_TABLE.fullmatch(self.table_name_format or self.collection_name_format)
+
+    def for_jdbc_sink(self) -> JdbcSinkSettings:
+        """The equivalent settings, for records whose topic is their table."""
+        schema, evolves = self.schema_and_table and self.schema_and_table[1], self.schema_evolution.lower() == "basic"
+        return JdbcSinkSettings(
+            connection_url=self.connection_url, connection_user=self.connection_username, connection_password=self.connection_password,
+            db_timezone=self.use_time_zone, insert_mode=self.insert_mode, batch_size=self.batch_size, delete_enabled=self.delete_enabled,
+            table_name_format=f"{schema}.${{topic}}" if schema else "${topic}", pk_mode=self.primary_key_mode,
+            pk_fields=self.primary_key_fields, auto_create=evolves, auto_evolve=evolves, max_retries=self.flush_max_retries,
+            retry_backoff_ms=self.flush_retry_delay_ms, **{one.name: getattr(self, one.name) for one in fields(TlsSettings)},
+        )  # fmt: skip
+
+
+@final
+class DebeziumJdbcSink(SinkConnector[DebeziumSinkSettings]):
+    """Schema change events and truncations are skipped."""
+
+    aliases = ("io.debezium.connector.jdbc.JdbcSinkConnector",)
+    ignored_settings: ClassVar[Mapping[str, str]] = {
+        **each("connection.pool.* connection.provider hibernate.* connection.restart.on.errors", "it configures Hibernate"),
+        **each("dialect.postgres.postgis.schema dialect.sqlserver.identity.insert", "it configures a feature that is not supported"),
+        "use.reduction.buffer": "every event is applied, in order",
+    }
+    unsupported_settings: ClassVar[Mapping[str, Unsupported]] = {
+        "truncate.enabled": Unsupported("truncations are skipped", ("false",)),
+        **each("field.include.list field.exclude.list", Unsupported("use ExtractNewRecordState and ReplaceField")),
+        **each("collection.naming.* table.naming.* column.naming.*", Unsupported("it names a Java class or configures one")),
+        "database.time_zone": Unsupported("it was renamed to use.time.zone", ("UTC",)),
+    }
+
+    @classmethod
+    async def validate(cls, settings: DebeziumSinkSettings) -> Mapping[str, str]:
+        """Check the name format, and whatever the JDBC sink checks."""
+        if settings.schema_and_table is None:
+            return {"collection.name.format": "the format is [SCHEMA.]TABLE, with ${topic} or ${source.FIELD} only in the table"}
+        problems = await JdbcSink.validate(settings.for_jdbc_sink())
+        return {_JDBC_NAMES.get(name, name): text.replace("pk.mode", "primary.key.mode") for name, text in problems.items()}
+
+    async def open(self) -> None:
+        """Prepare; the first rows connect."""
+        name = self.settings.schema_and_table
+        assert name is not None, "validation has checked it"
+        self._table_format = name[2]
+        self._folds_case = "postgresql" in self.settings.connection_url.partition("//")[0] and not self.settings.quote_identifiers
+        self._sink = JdbcSink(self.settings.for_jdbc_sink(), self.context)
+        await self._sink.open()
+
+    async def close(self) -> None:
+        """Close the connections."""
+        if hasattr(self, "_sink"):
+            await self._sink.close()
+
+    async def write(self, records: Sequence[ConnectRecord]) -> None:
+        """Write the rows; raises RetriableError while the database is unavailable."""
+        rows = []
+        for record in records:
+            try:
+                if (row := self._row(record)) is not None:
+                    rows.append(row)
+            except DataError as error:
+                await self.context.report(record, error)
+        await self._sink.write(rows)
+
+    def _row(self, record: ConnectRecord) -> ConnectRecord | None:
+        value, schema = record.value, record.value_schema
+        names = {"topic": record.topic}
+        if isinstance(value, dict) and value.keys() >= {"source", "ddl"}:
+            return None
+        if isinstance(value, dict) and value.keys() >= {"before", "after", "op"}:
+            if value["op"] in ("t", "m"):
+                return None
+            names |= {f"source.{name}": str(one) for name, one in (value.get("source") or {}).items()}
+            row_schema = schema and replace_schema(schema.by_name["after"], is_optional=False)
+            record = record.with_value(None) if value["op"] == "d" else record.with_value(value["after"], row_schema)
+        elif value is None and "${source." in self._table_format:
+            return None  # a tombstone names no source, and the delete event before it has removed the row
+        if record.value is None and not self.settings.delete_enabled:
+            return None
+        try:
+            table = _PLACEHOLDER.sub(lambda found: names[found[1]].replace(".", "_"), self._table_format)
+        except KeyError as error:
+            raise DataError(f"collection.name.format refers to {error.args[0]}, which the record does not have") from None
+        return record.with_topic(table.lower() if self._folds_case else table)
