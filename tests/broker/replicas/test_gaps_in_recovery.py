@@ -5,7 +5,8 @@ import asyncio
 from odradek.base.identifiers import DEBUGGING_REPLICA_ID, LATEST_TIMESTAMP
 from odradek.protocol.messages.list_offsets import ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic
 from tests.broker.replicas.placed_topic import create_on, move
-from tests.broker.replicas.test_lost_replicas import crash, run, start
+from tests.broker.replicas.test_deleted_records import delete_below
+from tests.broker.replicas.test_lost_replicas import crash, leader, produce, run, start, until_isr, wipe
 from tests.broker.replicas.test_returning_replicas import write
 from tests.simulator.machine.disk import CrashKind
 
@@ -25,6 +26,25 @@ async def add_broker_2_and_kill_both(cluster):
     cluster.node(2).slow_down_disk(0)
     await asyncio.sleep(1)
     await crash(cluster, 1)
+
+
+def test_new_replica_that_starts_past_offset_zero_beats_a_wiped_leader():
+    async def scenario(cluster):
+        await create_on(cluster, 1)
+        await produce(cluster, b"deleted", b"kept")
+        await delete_below(cluster, 1)
+        await add_broker_2_and_kill_both(cluster)
+        wipe(cluster, 1)
+
+        await start(cluster, 1)
+        await asyncio.sleep(1)
+        await start(cluster, 2)
+
+        await until_isr(cluster, 1, 2)
+        assert await leader(cluster) == 2
+        assert await reported_log_end(cluster, 2) == 2
+
+    run(scenario)
 
 
 def test_new_replica_of_a_compacted_log_reports_the_records_after_a_gap():

@@ -17,13 +17,14 @@ from odradek.storage.files.names import (
     LEADER_EPOCH_CHECKPOINT,
     PARTIAL_EPOCHS_MARKER,
     PARTITION_METADATA,
+    RESTART_OFFSET,
     offset_of,
     parse_log_directory_name,
 )
 
 # As `leaving_directory_name` makes them, and Kafka: what is left of the topic's name, the partition, 32 hexadecimal digits.
 _DELETED_NAME = re.compile(rf"(.+)\.[0-9a-f]{{32}}{DELETE_DIRECTORY_SUFFIX}", re.ASCII | re.DOTALL)
-_NAMED_FILES = frozenset({LEADER_EPOCH_CHECKPOINT, PARTIAL_EPOCHS_MARKER, PARTITION_METADATA})
+_NAMED_FILES = frozenset({LEADER_EPOCH_CHECKPOINT, PARTIAL_EPOCHS_MARKER, PARTITION_METADATA, RESTART_OFFSET})
 
 
 def deleted_topic_in(name: str) -> str | None:
@@ -34,7 +35,7 @@ def deleted_topic_in(name: str) -> str | None:
 
 
 def is_file_of_log(name: str) -> bool:
-    """Whether a log gives such names to its files: an offset of twenty digits comes first in all but three."""
+    """Whether a log gives such names to its files: an offset of twenty digits comes first in all but four."""
     return offset_of(name) is not None or name.removesuffix(TEMPORARY_SUFFIX) in _NAMED_FILES
 
 

@@ -22,6 +22,8 @@ LEADER_EPOCH_CHECKPOINT = "leader-epoch-checkpoint"
 # An empty file that Apache Kafka does not have, and ignores (`log.leader_epochs`).
 PARTIAL_EPOCHS_MARKER = LEADER_EPOCH_CHECKPOINT + ".partial"
 PARTITION_METADATA = "partition.metadata"
+# Apache Kafka does not have this file either (`recovery.restart_offset`).
+RESTART_OFFSET = "odradek-restart-offset"
 
 DELETE_DIRECTORY_SUFFIX = "-delete"
 FUTURE_DIRECTORY_SUFFIX = "-future"

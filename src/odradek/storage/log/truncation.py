@@ -16,6 +16,7 @@ from odradek.storage.log.writer import LogWriter
 from odradek.storage.producers.entry import ProducerEntry
 from odradek.storage.producers.states import ProducerStates
 from odradek.storage.recovery.rebuild import rebuild_producers
+from odradek.storage.recovery.restart_offset import write_restart_offset
 from odradek.storage.segment.segment import Segment
 from odradek.storage.segment.segments import Segments
 
@@ -88,6 +89,7 @@ class LogTruncation:
         tail = self._tail
         self._flusher.truncations_count += 1
         self._take_recovery_point_back(offset)
+        write_restart_offset(self._location, offset)
         self._remove_for_good(list(self._segments))
         self._segments.add(self._location.new_segment(offset, self._writer.configuration))
         self._writer.names_version += 1

@@ -35,6 +35,7 @@ from odradek.storage.producers.states import ProducerStates
 from odradek.storage.recovery.leftovers import INDEX_SUFFIXES, settle_leftovers
 from odradek.storage.recovery.rebuild import ScanListener, bring_producers, nobody_listens, rebuild_producers, recover_segment
 from odradek.storage.recovery.repairs import Repairs
+from odradek.storage.recovery.restart_offset import read_restart_offset
 from odradek.storage.recovery.topic_identity import agreed_topic_id
 from odradek.storage.segment.segment import Segment
 from odradek.storage.segment.segments import Segments
@@ -225,7 +226,8 @@ class _Loading:
         # Not at the first local segment: a tiered log needs the epochs of its remote segments.
         self._epochs.truncate_from_start(log_start_offset)
         hole_offset = None if self._hole_offset is None else max(self._hole_offset, log_start_offset)
-        if not was_clean and segments.first.base_offset > max(log_start_offset, recovery_point):
+        starts_late = not was_clean and segments.first.base_offset > max(log_start_offset, recovery_point)
+        if starts_late and segments.first.base_offset > read_restart_offset(self._location):
             # Retention takes what was flushed long ago: a beginning that never was on the disk for certain has been lost.
             hole_offset = log_start_offset
         if not self._configuration.remote_storage_enable:
