@@ -7,6 +7,7 @@ record. What entries mean is in `security`.
 from __future__ import annotations
 
 import random
+from collections import defaultdict
 from typing import Final
 
 from odradek.base.decision import Decision
@@ -26,13 +27,15 @@ from odradek.protocol.messages.delete_acls import (
     DeleteAclsResponse,
 )
 from odradek.protocol.messages.describe_acls import DescribeAclsRequest
-from odradek.security.acl import CLUSTER_NAME, AclFilter, AclOperation, PatternType, Permission, ResourceKind
+from odradek.security.acl import CLUSTER_NAME, Acl, AclFilter, AclOperation, PatternType, Permission, ResourceKind
 
 _KINDS: Final = frozenset(ResourceKind) - {ResourceKind.ANY}
 _PATTERNS: Final = frozenset({PatternType.LITERAL, PatternType.PREFIXED})
 _OPERATIONS: Final = frozenset(AclOperation) - {AclOperation.ANY}
 _PERMISSIONS: Final = frozenset({Permission.ALLOW, Permission.DENY})
 _UNKNOWN: Final = "UNKNOWN"
+# The most ACLs that one DeleteAcls response lists. An ACL is listed once for each filter that matches it.
+MATCHES_MAX: Final = 10 * RECORDS_PER_REQUEST_MAX
 
 # All that makes an entry what it is; two with the same are one.
 _Content = tuple[int, str, int, str, str, int, int]
@@ -77,8 +80,10 @@ def decide_delete_acls(image: MetadataImage, request: DeleteAclsRequest) -> Deci
     """Every entry that one of the filters means is gone; each filter has all that it means in its result.
 
     Raises:
-        RequestRefused: POLICY_VIOLATION, the request would write too many records.
+        RequestRefused: POLICY_VIOLATION, the request would write too many records or list too many matches.
     """
+    index = _AclIndex(image)
+    matches_count = 0
     deleted: dict[Uuid, MetadataRecord] = {}
     results = []
     for asked in request.filters:
@@ -86,12 +91,35 @@ def decide_delete_acls(image: MetadataImage, request: DeleteAclsRequest) -> Deci
         if wanted is None:
             results.append(DeleteAclsFilterResult(error_code=ErrorCode.INVALID_REQUEST, error_message="Unknown patternFilter."))
             continue
-        found = [entry for entry in image.acls.entries.values() if (acl := entry.as_acl()) is not None and wanted.matches(acl)]
+        found = index.matching(wanted)
+        matches_count += len(found)
+        if matches_count > MATCHES_MAX:
+            raise too_many_records()
         deleted.update({entry.id: RemoveAccessControlEntryRecord(id=entry.id) for entry in found})
         results.append(DeleteAclsFilterResult(error_message=None, matching_acls=[_described(entry) for entry in found]))
     if len(deleted) > RECORDS_PER_REQUEST_MAX:
         raise too_many_records()
     return Decision(records=list(deleted.values()), response=DeleteAclsResponse(filter_results=results))
+
+
+class _AclIndex:
+    """The ACLs by resource name and by principal, so that a filter with one of these does not scan all ACLs."""
+
+    def __init__(self, image: MetadataImage) -> None:
+        self._all = [(entry, acl) for entry in image.acls.entries.values() if (acl := entry.as_acl()) is not None]
+        self._by_name: dict[str, list[tuple[AccessControlEntry, Acl]]] = defaultdict(list)
+        self._by_principal: dict[str, list[tuple[AccessControlEntry, Acl]]] = defaultdict(list)
+        for entry, acl in self._all:
+            self._by_name[acl.name].append((entry, acl))
+            self._by_principal[acl.principal].append((entry, acl))
+
+    def matching(self, wanted: AclFilter) -> list[AccessControlEntry]:
+        candidates = [self._all]
+        if wanted.name is not None and wanted.pattern is not PatternType.MATCH:
+            candidates.append(self._by_name.get(wanted.name, []))
+        if wanted.principal is not None:
+            candidates.append(self._by_principal.get(wanted.principal, []))
+        return [entry for entry, acl in min(candidates, key=len) if wanted.matches(acl)]
 
 
 def filter_of(asked: DeleteAclsFilter | DescribeAclsRequest) -> AclFilter | None:

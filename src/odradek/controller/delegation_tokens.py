@@ -77,9 +77,9 @@ class TokenDecisions:
         return Decision(records=_records(token), response=response)
 
     def renew(self, request: RenewDelegationTokenRequest) -> Decision[MetadataRecord, RenewDelegationTokenResponse]:
-        """A later end, as far as the token's lifetime goes; a negative period is the usual one."""
+        """Extend a token by the requested period, at most by `delegation.token.expiry.time.ms`, which is also the default."""
         token = self._living(self._of(request.hmac))
-        period_ms = self._rules.expiry_ms if request.renew_period_ms < 0 else request.renew_period_ms
+        period_ms = self._rules.expiry_ms if request.renew_period_ms <= 0 else min(request.renew_period_ms, self._rules.expiry_ms)
         renewed = self._ending_in(token, period_ms)
         return Decision(_records(renewed), RenewDelegationTokenResponse(expiry_timestamp_ms=renewed.expiration_timestamp_ms))
 

@@ -10,6 +10,7 @@ from odradek.base.errors import RequestRefused
 from odradek.controller.leadership import Leadership, PlacedPartition
 from odradek.controller.partition_change import Election
 from odradek.controller.refusal import Refusal
+from odradek.controller.topic_names import abbreviated
 from odradek.controller.unclean_recovery import UncleanRecovery
 from odradek.metadata.image import MetadataImage
 from odradek.metadata.record_codec import MetadataRecord
@@ -59,7 +60,7 @@ def _elect(
 ) -> PartitionChangeRecord | Refusal:
     topic = image.topics.by_name.get(name)
     if topic is None:
-        return Refusal(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"No such topic as {name}")
+        return Refusal(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"No such topic as {abbreviated(name)}")
     registration = topic.partitions.get(index)
     if registration is None:
         return Refusal(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"No such partition as {name}-{index}")

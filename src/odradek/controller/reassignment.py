@@ -13,6 +13,7 @@ from odradek.controller.leadership import Leadership
 from odradek.controller.partition_change import Election
 from odradek.controller.refusal import RECORDS_PER_REQUEST_MAX, Refusal, too_many_records
 from odradek.controller.topic_creation import assignment_complaint
+from odradek.controller.topic_names import abbreviated
 from odradek.metadata.image import MetadataImage
 from odradek.metadata.partition_registration import PartitionRegistration
 from odradek.metadata.record_codec import MetadataRecord
@@ -61,7 +62,7 @@ def _decide(
     """None when the partition is already as asked."""
     topic = image.topics.by_name.get(name)
     if topic is None:
-        return Refusal(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"Unable to find a topic named {name}.")
+        return Refusal(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"Unable to find a topic named {abbreviated(name)}.")
     index = asked.partition_index
     registration = topic.partitions.get(index)
     if registration is None:

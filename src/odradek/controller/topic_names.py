@@ -12,6 +12,7 @@ from collections.abc import Iterable
 from odradek.metadata.topics import TopicsDelta
 
 NAME_LENGTH_MAX = 249
+QUOTED_LENGTH_MAX = 300
 GROUP_METADATA_TOPIC = "__consumer_offsets"
 TRANSACTION_STATE_TOPIC = "__transaction_state"
 INTERNAL_TOPICS = frozenset({GROUP_METADATA_TOPIC, TRANSACTION_STATE_TOPIC, "__share_group_state"})
@@ -25,10 +26,15 @@ def topic_name_complaint(name: str) -> str | None:
     if name in (".", ".."):
         return f"Topic name is invalid: '{name}' is not allowed"
     if len(name) > NAME_LENGTH_MAX:
-        return f"Topic name is invalid: the length of '{name}' is longer than the max allowed length {NAME_LENGTH_MAX}"
+        return f"Topic name is invalid: the length of '{abbreviated(name)}' is longer than the max allowed length {NAME_LENGTH_MAX}"
     if _LEGAL_NAME.fullmatch(name) is None:
         return f"Topic name is invalid: '{name}' contains one or more characters other than ASCII alphanumerics, '.', '_' and '-'"
     return None
+
+
+def abbreviated(name: str) -> str:
+    """Shorten a name from a request for an error message, which a response may repeat for every partition."""
+    return name if len(name) <= QUOTED_LENGTH_MAX else f"{name[:QUOTED_LENGTH_MAX]}..."
 
 
 def is_internal_topic(name: str) -> bool:

@@ -64,8 +64,13 @@ class FrameCursor:
         return length
 
     def string_size(self, is_flexible: bool) -> i64:
-        """The size of a string in bytes, -1 for null."""
-        return self.unsigned_varint() - 1 if is_flexible else self.i16()
+        """The size of a string in bytes, -1 for null. As in Kafka, the compact encoding has the same limit as the classic one."""
+        if not is_flexible:
+            return self.i16()
+        size = self.unsigned_varint() - 1
+        if size > NAME_SIZE_MAX:
+            raise ProtocolViolation(f"a string of {size} bytes at {self.position}, at most {NAME_SIZE_MAX} are allowed")
+        return size
 
     def skip_tagged_fields(self) -> None:
         count = self.unsigned_varint()

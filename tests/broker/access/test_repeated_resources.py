@@ -3,7 +3,8 @@
 import pytest
 
 from odradek.base.error_codes import ErrorCode
-from odradek.broker.requests.repeats import REPEATS_MAX
+from odradek.base.errors import RequestRefused
+from odradek.broker.requests.repeats import FULL_DESCRIPTIONS_MAX, REPEATS_MAX, check_repeats
 from odradek.config.broker.security_settings import STANDARD_AUTHORIZER
 from odradek.config.resource_type import ResourceType
 from odradek.protocol import apis
@@ -47,3 +48,16 @@ def test_request_is_rejected_only_above_the_limit(settings):
                 code = result_in(client.request(request, apis.response_type(request.API_KEY), version)).error_code
                 assert (code == ErrorCode.INVALID_REQUEST) == (count > REPEATS_MAX), (request.NAME, version, count)
         client.close()
+
+
+@pytest.mark.parametrize("kind", [ResourceType.GROUP, ResourceType.CLIENT_METRICS])
+def test_number_of_fully_described_names_is_limited(kind):
+    def check(count, keys):
+        request = DescribeConfigsRequest(resources=[DescribeConfigsResource(kind, f"name-{number}", keys) for number in range(count)])
+        check_repeats(request.API_KEY, request)
+
+    check(FULL_DESCRIPTIONS_MAX, None)
+    check(FULL_DESCRIPTIONS_MAX + 1, ["consumer.session.timeout.ms"])
+    for all_keys in (None, []):
+        with pytest.raises(RequestRefused, match="at most"):
+            check(FULL_DESCRIPTIONS_MAX + 1, all_keys)

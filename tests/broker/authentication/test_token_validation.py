@@ -92,3 +92,17 @@ def test_unsigned_tokens_need_a_jaas_entry():
 def test_configuration_that_would_not_verify_signatures_stops_the_start(given, message):
     with pytest.raises(SettingError, match=message):
         listener(JAAS | given)
+
+
+@pytest.mark.parametrize(
+    "given",
+    [
+        {"sasl.jaas.config": 'PlainLoginModule required user_anna="secret";'},
+        {"listener.name.clients.sasl.jaas.config": "ScramLoginModule required;"},
+        {f"{OWN}sasl.jaas.config": 'PlainLoginModule required user_anna="secret";'},
+        {"sasl.jaas.config": "OAuthBearerLoginModule required;"},
+    ],
+)
+def test_jaas_entry_of_another_mechanism_or_for_all_listeners_does_not_enable_unsigned_tokens(given):
+    with pytest.raises(SettingError, match="cannot verify"):
+        listener(given)

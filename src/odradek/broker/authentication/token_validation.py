@@ -1,7 +1,8 @@
 """Decides how a listener validates OAUTHBEARER tokens.
 
 Each setting is read with the mechanism prefix first, then with the listener prefix, then for the whole node. A listener accepts unsigned
-tokens only if it has a JAAS entry, as Apache Kafka requires, and none of its settings suggests that signatures were meant to be checked.
+tokens only if it has an `OAuthBearerLoginModule` entry under its mechanism prefix, as Apache Kafka requires, and none of its settings
+suggests that signatures were meant to be checked.
 """
 
 from __future__ import annotations
@@ -26,12 +27,14 @@ from odradek.config.broker.table import (
     SASL_SERVER_CALLBACK_HANDLER_CLASS,
 )
 from odradek.config.settings import LISTENER_PREFIX, Settings
+from odradek.security.jaas import parse_login_module
 from odradek.security.sasl.bearer import BearerExchange, Claims, TokenRules, unsigned_claims
 from odradek.security.sasl.exchange import Mechanism
 
 log = logging.getLogger("odradek.broker.authentication")
 
 OAUTHBEARER: Final = "OAUTHBEARER"
+LOGIN_MODULE: Final = "OAuthBearerLoginModule"
 
 
 @final
@@ -90,9 +93,12 @@ def _check_unsigned_is_intended(settings: Settings, listener_name: str, handler:
     expects_signatures = (
         handler in SIGNED_TOKEN_HANDLERS or validator == BROKER_JWT_VALIDATOR or rules.issuer is not None or rules.audiences
     )
-    if expects_signatures or settings.of_listener(listener_name, SASL_JAAS_CONFIG, OAUTHBEARER) is None:
-        prefix = f"{LISTENER_PREFIX}{listener_name.lower()}.oauthbearer."
+    prefix = f"{LISTENER_PREFIX}{listener_name.lower()}.oauthbearer."
+    # An entry without this prefix was written for another mechanism or another listener. `login_options` has checked the syntax.
+    entry = settings.given.get(f"{prefix}{SASL_JAAS_CONFIG.name}")
+    if expects_signatures or not entry or parse_login_module(entry).name != LOGIN_MODULE:
         raise SettingError(
             f"Listener {listener_name} cannot verify OAUTHBEARER tokens: set {prefix}{SASL_OAUTHBEARER_JWKS_ENDPOINT_URL.name}. "
-            f"To accept unsigned tokens in development, set {prefix}{SASL_JAAS_CONFIG.name} and no issuer, audience or validator"
+            f"To accept unsigned tokens in development, set {prefix}{SASL_JAAS_CONFIG.name}={LOGIN_MODULE} required; "
+            "and no issuer, audience or validator"
         )

@@ -43,17 +43,21 @@ class GuardedReads(FetchGate):
         reading: list[PartitionFetch] = []
         others: list[PartitionResult] = []
         for fetch in known:
-            if rights.may_read(fetch.topic or fetch.name_seen, client_id):
+            if rights.may_read(self._name_of(fetch), client_id):
                 reading.append(fetch)
             else:
                 others.append(_refused(fetch))
         for result in unknown:
-            name = result.fetch.topic or result.fetch.name_seen
+            name = self._name_of(result.fetch)
             # An id says nothing about names, so nobody learns anything from its error.
             others.append(result if not name or rights.may_read(name, client_id) else _refused(result.fetch))
         if self._next is None:
             return reading, others, False
         return self._next.sort_out(reading, others, request, context)
+
+    def _name_of(self, fetch: PartitionFetch) -> str:
+        """The topic's name, or "" for an unknown id. `name_seen` is set only for partitions that this broker has hosted."""
+        return fetch.topic or fetch.name_seen or self._access.topic_name(fetch.topic_id) or ""
 
 
 def _refused(fetch: PartitionFetch) -> PartitionResult:

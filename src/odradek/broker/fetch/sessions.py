@@ -12,6 +12,9 @@ The cache is bounded. A new session evicts one that was unused for two minutes, 
 follower's, and a smaller one before a larger one. Only a follower can evict a session that is younger than two minutes
 (`FetchSessionCacheShard.java`; one event loop needs no shards).
 
+A session is not opened, or is closed, if it names too many partitions that are denied or unknown. Otherwise a client without any
+permission could add names with every request, and each later request would have to answer all of them.
+
 Invariants: a partition that returned data is read last in the next request, and each epoch is used once.
 """
 
@@ -27,11 +30,14 @@ from odradek.base.error_codes import NO_ERROR, ErrorCode
 from odradek.broker.fetch.plan import UNKNOWN_OFFSET, FetchParameters, PartitionFetch, PartitionKey, PartitionResult
 from odradek.broker.fetch.session_partitions import SessionPartitions
 from odradek.broker.requests.purgatory import Purgatory
+from odradek.controller.topic_names import NAME_LENGTH_MAX
 from odradek.replication.session_epochs import EPOCH_MAX, FINAL_EPOCH, INITIAL_EPOCH, NO_SESSION, next_epoch
 
 SESSIONS_MAX_DEFAULT: Final = 1000
 # A session that nobody used for this long may be evicted by anybody; a younger one is safe from its equals.
 EVICTION_MS: Final = 120_000
+# The most denied or unknown partitions that a session keeps.
+UNREADABLE_MAX: Final = 200
 
 
 @final
@@ -106,6 +112,8 @@ class Full:
 
     def select(self, results: list[PartitionResult]) -> tuple[ErrorCode, int, list[PartitionResult]]:
         """The session begins with its first response, so that a client that went away while it waited leaves none."""
+        if _has_too_many_unreadable(results, self._is_privileged):
+            return NO_ERROR, NO_SESSION, results
         session = self._cache.create(len(results), is_privileged=self._is_privileged, uses_topic_ids=self._uses_topic_ids)
         if session is None:
             return NO_ERROR, NO_SESSION, results
@@ -120,9 +128,10 @@ class Full:
 class Incremental:
     """A later request of a session."""
 
-    __slots__ = ("_expected_epoch", "_session", "_unchanged")
+    __slots__ = ("_cache", "_expected_epoch", "_session", "_unchanged")
 
-    def __init__(self, session: FetchSession) -> None:
+    def __init__(self, cache: FetchSessionCache, session: FetchSession) -> None:
+        self._cache = cache
         self._session = session
         self._expected_epoch = session.epoch
         self._unchanged: list[PartitionResult] = []
@@ -153,6 +162,9 @@ class Incremental:
             if result.size > 0:
                 # When responses are small, this gives every partition a turn at the front.
                 partitions.move_to_end(fetch)
+        if session.is_open and _has_too_many_unreadable(results, session.is_privileged):
+            # To the client this is an eviction: its next request fails, and it sends a full one.
+            self._cache.remove(session.session_id)
         return NO_ERROR, session.session_id, selected
 
     def deactivate_unchanged(self, parameters: FetchParameters, purgatory: Purgatory) -> None:
@@ -198,7 +210,7 @@ class FetchSessionCache:
         the idle partitions are read again.
         """
         if session_epoch in (INITIAL_EPOCH, FINAL_EPOCH):
-            self._remove(session_id)
+            self.remove(session_id)
             if session_epoch == FINAL_EPOCH:
                 return Sessionless(fetches)
             by_key = {fetch.key: fetch for fetch in fetches}
@@ -218,13 +230,13 @@ class FetchSessionCache:
         partitions.update(fetches, forgotten)
         if len(partitions) == 0:
             # Nothing is left to follow: the session ends with this response.
-            self._remove(session_id)
+            self.remove(session_id)
             return Sessionless(fetches)
         session.epoch = next_epoch(session.epoch)
         # Set last: this request does not confirm the offsets that it has replaced or forgotten.
         partitions.last_fetch_ms = self._clock.monotonic_ms()
         self._sessions.move_to_end(session_id)
-        return Incremental(session)
+        return Incremental(self, session)
 
     def create(self, partitions_count: int, *, is_privileged: bool, uses_topic_ids: bool) -> FetchSession | None:
         """A new session for `partitions_count` partitions; None when the cache is full of sessions that are worth more."""
@@ -244,7 +256,7 @@ class FetchSessionCache:
         if session is None:
             return
         if is_new:
-            self._remove(session_id)
+            self.remove(session_id)
         # The partitions of the last response are all still active.
         for fetch in session.partitions.active():
             fetch.sent_high_watermark = UNKNOWN_OFFSET
@@ -257,7 +269,8 @@ class FetchSessionCache:
             "evicted": self._evicted_count,
         }
 
-    def _remove(self, session_id: int) -> None:
+    def remove(self, session_id: int) -> None:
+        """Close a session, if it exists."""
         session = self._sessions.pop(session_id, None)
         if session is not None:
             session.close()
@@ -276,9 +289,24 @@ class FetchSessionCache:
             victim = min(evictable, key=_worth)
             if (is_privileged, partitions_count, 0) < _worth(victim):
                 return False
-        self._remove(victim.session_id)
+        self.remove(victim.session_id)
         self._evicted_count += 1
         return True
+
+
+def _has_too_many_unreadable(results: list[PartitionResult], is_follower: bool) -> bool:
+    """Unknown partitions of a follower do not count: it can learn of a new topic before its leader does."""
+    count = 0
+    for result in results:
+        error = result.error
+        if error == NO_ERROR:
+            continue
+        if len(result.fetch.topic) > NAME_LENGTH_MAX:
+            return True
+        is_unknown = error in (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.UNKNOWN_TOPIC_ID)
+        if error == ErrorCode.TOPIC_AUTHORIZATION_FAILED or (is_unknown and not is_follower):
+            count += 1
+    return count > UNREADABLE_MAX
 
 
 def _may_be_evicted(session: FetchSession, for_privileged: bool, now_ms: int) -> bool:

@@ -1,6 +1,6 @@
 """Produce on a node with an authorizer: what a client may not write is refused, and the rest goes the usual way (`path`).
 
-The rights to topics are kept by client and topic, so that a request costs a look for each of its partitions.
+The rights to topics are kept by client and topic, so a request costs one lookup for each of its topics.
 
 mypyc compiles this module; it also runs as it stands.
 """
@@ -41,8 +41,13 @@ class GuardedProducePath(FramePath):
         rights = self._access.of_topics(connection.identity)
         client_id = frame.client_id(data)
         is_by_id = frame.version >= PRODUCE_TOPIC_ID_SINCE
+        topic_number: i64 = -1
+        is_allowed = False
         for part in frame.parts:
-            if not rights.may_write(part.topic, client_id, is_by_id):
+            if part.topic_number != topic_number:
+                topic_number = part.topic_number
+                is_allowed = rights.may_write(part.topic, client_id, is_by_id)
+            if not is_allowed:
                 part.error_code = TOPIC_AUTHORIZATION_FAILED
                 frame.refusal_code = SOME_PARTS
         if frame.transactional_id is not None and not self._may_write_transaction(connection, frame, data):

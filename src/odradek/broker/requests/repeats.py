@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
@@ -21,6 +21,9 @@ if TYPE_CHECKING:
     from odradek.protocol.messages.offset_fetch import OffsetFetchRequest
 
 REPEATS_MAX: Final = 10
+# Any name of these types has a full list of settings, whether the resource exists or not.
+_ALWAYS_DESCRIBED: Final = (ResourceType.GROUP, ResourceType.CLIENT_METRICS)
+FULL_DESCRIPTIONS_MAX: Final = 5_000
 
 
 def _config_resources(request: DescribeConfigsRequest) -> Iterator[Hashable]:
@@ -55,7 +58,14 @@ RESOURCES_BY_API: Final[Mapping[int, Callable[[Any], Iterable[Hashable]]]] = {
 }
 
 
+def _check_full_descriptions(request: DescribeConfigsRequest) -> None:
+    if sum(one.resource_type in _ALWAYS_DESCRIBED and not one.configuration_keys for one in request.resources) > FULL_DESCRIPTIONS_MAX:
+        raise RequestRefused(ErrorCode.INVALID_REQUEST, f"Describe at most {FULL_DESCRIPTIONS_MAX} groups or subscriptions per request.")
+
+
 def check_repeats(api_key: int, request: Message) -> None:
-    """Raises RequestRefused with INVALID_REQUEST if `request` names a resource more than `REPEATS_MAX` times."""
+    """Raises RequestRefused with INVALID_REQUEST if `request` names a resource more than `REPEATS_MAX` times, or too many groups."""
+    if api_key == api_keys.DESCRIBE_CONFIGS:
+        _check_full_descriptions(cast("DescribeConfigsRequest", request))
     if max(Counter(RESOURCES_BY_API[api_key](request)).values(), default=0) > REPEATS_MAX:
         raise RequestRefused(ErrorCode.INVALID_REQUEST, f"The request names a resource more than {REPEATS_MAX} times.")
