@@ -1,11 +1,10 @@
-"""Builds the hot modules with mypyc where that is possible, and never fails an install because it is not.
+"""Compiles the modules in `src/odradek/compiled_modules.txt` with mypyc where possible. An install never fails because it cannot compile.
 
-Everything else about the distribution is in pyproject.toml. The modules are the ones that `src/odradek/compiled_modules.txt`
-names. What happened is printed, and written into `odradek/compilation.txt` beside the code, because pip hides what a build
-prints: `odradek version` shows it.
+The rest of the distribution is declared in pyproject.toml. pip hides build output, so the outcome is also written to
+`odradek/compilation.txt`, which `odradek version` shows.
 
-`ODRADEK_PURE=1` skips compiling. `ODRADEK_REQUIRE_COMPILED=1` turns every reason not to compile into a failed build, for CI.
-`ODRADEK_COMPILE=later` leaves compiled modules as they are: the Makefile installs like that, and compiles in a step of its own.
+`ODRADEK_PURE=1` skips compiling. `ODRADEK_REQUIRE_COMPILED=1` fails the build if it cannot compile, for CI. `ODRADEK_COMPILE=later` leaves
+compiled modules untouched; the Makefile uses it and compiles in a separate step.
 """
 
 from __future__ import annotations
@@ -27,31 +26,31 @@ from setuptools.command.build_ext import build_ext
 
 ROOT: Final = Path(__file__).resolve().parent
 SOURCE: Final = Path("src")
-# One name for the library that all compiled modules share, whatever the list holds, so that a rebuild replaces it.
+# The library that all compiled modules share has a fixed name, so that a rebuild replaces it.
 GROUP_NAME: Final = "odradek"
 SHARED_LIBRARY: Final = f"{GROUP_NAME}__mypyc"
 # Where mypyc writes its C.
 C_FILES: Final = ROOT / "build" / "mypyc"
-# The C compiler is given so many files: enough to keep every core busy to the end, few enough that the headers they share cost little.
+# Enough compilation units to keep every core busy, and few enough that their shared headers cost little.
 C_UNITS_COUNT: Final = 8
 OPTIMIZATION_LEVEL: Final = "2"
-# What translating needs. pip brings it into the environment of a build that compiles, and saves the time where compiling comes later.
+# pip installs these only for a build that compiles.
 COMPILING_REQUIRES: Final = ["mypy>=2.4", "librt>=0.17", "crc32c>=2.7", "mypy_extensions>=1.1"]
 
 
 class NotCompiled(Exception):
-    """Why the modules stay interpreted."""
+    """The modules stay interpreted; the message gives the reason."""
 
 
 class WithExtensions(Distribution):
-    """Says that there will be extensions before they are known: to know them, mypy has to read the sources."""
+    """Declares that there are extensions. The actual list is known only after mypy has read the sources."""
 
     def has_ext_modules(self) -> bool:
         return True
 
 
 class BuildCompiled(build_ext):
-    """Compiles all of the modules or none: they share one library, so half of them could not be loaded."""
+    """Compiles all modules or none, because they share one library."""
 
     def run(self) -> None:
         if os.environ.get("ODRADEK_COMPILE") == "later":
@@ -65,10 +64,10 @@ class BuildCompiled(build_ext):
         target = ROOT / SOURCE if self.is_for_checkout else Path(self.build_lib)
         remove_compiled(target)
         for name in sorted(set(listed_modules()) - set(hot_modules())):
-            print(f"odradek: {name} is to be compiled but has no source file; it is left out")
+            print(f"odradek: {name} is listed for compilation but has no source file; skipping it")
         try:
             self.compile()
-            # A source that was saved without a change makes the same C, which is not compiled again: the library is of now all the same.
+            # An unchanged source is not compiled again, but its library must still look newer than the source.
             for library in libraries_in(target):
                 os.utime(library)
             outcome = f"compiled: {', '.join(hot_modules())}"
@@ -89,7 +88,7 @@ class BuildCompiled(build_ext):
             raise NotCompiled("ODRADEK_PURE=1 was set")
         check_compiler()
         self.distribution.ext_modules = translated_to_c(hot_modules())
-        # The second time, now that there are extensions to finalize; what the first time made of this option is no input.
+        # Finalize again now that the extensions exist. The first pass turned this option into a value that is not valid input.
         self.swig_opts = None
         self.parallel = True
         self.finalize_options()
@@ -99,7 +98,7 @@ class BuildCompiled(build_ext):
             raise NotCompiled(f"the C compiler failed ({error})") from error
 
     def build_extensions(self) -> None:
-        """Build the library that has everything with all cores, and for a checkout a few of the modules that only point to it."""
+        """Build the shared library on all cores. In a checkout, build only a few of the small modules that load it."""
         self.compiler.compile = file_by_file(self.compiler.compile, self.compiler.object_filenames)
         if self.is_for_checkout:
             self.links = gather_entry_points([extension for extension in self.extensions if extension.name != SHARED_LIBRARY])
@@ -107,17 +106,14 @@ class BuildCompiled(build_ext):
         super().build_extensions()
 
     def copy_extensions_to_source(self) -> None:
-        """Bring what was built into the checkout; the other modules are links, which the system loads once for all of them."""
+        """Copy the build into the checkout. The remaining small modules become hard links, which the system loads only once."""
         super().copy_extensions_to_source()
         for name, target in self.links.items():
             self.copy_file(self.get_ext_fullpath(target), self.get_ext_fullpath(name), link="hard")
 
 
 def file_by_file(compile_in_a_row: Callable[..., list[str]], objects_of: Callable[..., list[str]]) -> Callable[..., list[str]]:
-    """`compile_in_a_row`, which makes objects of C files, for as many files at once as there are cores; says how far it has come.
-
-    An object that is newer than all it was made of stays.
-    """
+    """Wrap `compile_in_a_row` to compile one file per core and print progress. Objects that are up to date are kept."""
 
     def compile_at_once(sources: Sequence[str], *, output_dir: str, **options: Any) -> list[str]:
         began_s = time.monotonic()
@@ -134,7 +130,7 @@ def file_by_file(compile_in_a_row: Callable[..., list[str]], objects_of: Callabl
 
 
 def is_fresh(made: str, source: str) -> bool:
-    """Whether the object `made` is newer than its source, the files that this gathers, every header of ours, and how they are compiled."""
+    """Whether the object `made` is newer than its source, the files that it includes, our headers and this script."""
     if not os.path.exists(made):
         return False
     included = re.findall(r'^#include "(.+)"', Path(source).read_text(encoding="utf-8"), re.MULTILINE)
@@ -144,23 +140,22 @@ def is_fresh(made: str, source: str) -> bool:
 
 
 def listed_modules() -> list[str]:
-    """The names in the list."""
     lines = (ROOT / SOURCE / "odradek" / "compiled_modules.txt").read_text(encoding="utf-8").splitlines()
     return [line.strip() for line in lines if line.strip() and not line.startswith("#")]
 
 
 def hot_modules() -> list[str]:
-    """The names in the list that have a source file."""
+    """The listed modules that have a source file."""
     return [name for name in listed_modules() if source_of(name).is_file()]
 
 
 def source_of(module_name: str) -> Path:
-    """The source file of a module, from the root of the project, where every build runs."""
+    """The path is relative to the project root, where every build runs."""
     return SOURCE / Path(*module_name.split(".")).with_suffix(".py")
 
 
 def check_compiler() -> None:
-    """Try the C compiler on two lines, before mypy reads for ten seconds what could then not be compiled.
+    """Try the C compiler first, so that mypy does not run for nothing.
 
     Raises:
         NotCompiled: there is no compiler, or it does not find Python's headers.
@@ -180,17 +175,17 @@ def check_compiler() -> None:
 
 
 def translated_to_c(names: list[str]) -> list[Extension]:
-    """The extensions that mypyc makes of the modules; checks their types on the way.
+    """Type-check the modules and translate them to C extensions.
 
     Raises:
-        NotCompiled: mypyc is missing, or refuses the sources.
+        NotCompiled: mypyc is missing, or rejects the sources.
     """
     try:
         from mypyc.build import mypycify
     except ImportError as error:
-        raise NotCompiled(f"mypyc is not there ({error})") from error
+        raise NotCompiled(f"mypyc is not installed ({error})") from error
     os.environ["MYPYPATH"] = str(SOURCE)
-    # No configuration file: a newer mypy that is stricter about style must not make an install slower to run.
+    # Ignore our mypy configuration: a stricter mypy release must not leave an install interpreted.
     options = ["--config-file=", "--explicit-package-bases", "--follow-imports=silent", "--ignore-missing-imports"]
     print(f"odradek: translating {len(names)} modules to C; ODRADEK_PURE=1 installs without that", flush=True)
     try:
@@ -203,10 +198,10 @@ def translated_to_c(names: list[str]) -> list[Extension]:
             debug_level="0",
         )
     except (Exception, SystemExit) as error:
-        # mypyc ends the process on a type error; what it found is already printed.
-        raise NotCompiled(f"mypyc refuses the sources ({type(error).__name__}: {error})") from error
+        # mypyc exits on a type error, after printing it.
+        raise NotCompiled(f"mypyc rejected the sources ({type(error).__name__}: {error})") from error
     for extension in extensions:
-        # How it is compiled is said here.
+        # This script holds the compiler options.
         extension.depends = [*extension.depends, __file__]
         if len(extension.sources) > C_UNITS_COUNT:
             gather_sources(extension)
@@ -214,7 +209,7 @@ def translated_to_c(names: list[str]) -> list[Extension]:
 
 
 def gather_sources(extension: Extension) -> None:
-    """Have the C files of `extension` compiled as a few units of about the same size: each file reads half a megabyte of headers."""
+    """Combine the C files of `extension` into a few units of similar size, because each unit parses half a megabyte of headers."""
     units: list[list[str]] = [[] for _ in range(C_UNITS_COUNT)]
     sizes = [0] * C_UNITS_COUNT
     for source in sorted(extension.sources, key=lambda source: (-os.path.getsize(source), source)):
@@ -229,11 +224,10 @@ def gather_sources(extension: Extension) -> None:
 
 
 def gather_entry_points(extensions: Sequence[Extension]) -> dict[str, str]:
-    """Have the modules that only point to the library built as a few files; returns for the others the module whose file is theirs too.
+    """Combine the small modules that load the library into a few files. Returns, for each other module, the module whose file it shares.
 
-    Compiling and linking each would take a tenth of a second. An entry point is named after the last part of a module's name, so modules
-    that share it (`fetch.path`, `produce.path`) cannot share a file. A wheel has no links, so there each module gets a small file of its
-    own.
+    Building each would take a tenth of a second. An entry point is named after the last part of the module name, so `fetch.path` and
+    `produce.path` cannot share a file. A wheel cannot hold links, so there each module gets its own file.
     """
     sets: list[dict[str, Extension]] = []
     for extension in extensions:
@@ -247,7 +241,7 @@ def gather_entry_points(extensions: Sequence[Extension]) -> dict[str, str]:
         built, *others = chosen.values()
         links.update({extension.name: built.name for extension in others})
         sources = [(last_name, source) for last_name, extension in chosen.items() for source in extension.sources]
-        # mypyc gives each of them a second entry point, always of the same name.
+        # mypyc gives each module a second entry point, always with the same name.
         text = "".join(
             f'#define PyInit___init__ PyInit___init___{last_name}\n#include "{os.path.relpath(source, C_FILES)}"\n#undef PyInit___init__\n'
             for last_name, source in sources
@@ -258,7 +252,7 @@ def gather_entry_points(extensions: Sequence[Extension]) -> dict[str, str]:
 
 
 def write_unit(name: str, text: str) -> str:
-    """The path of a C file with this text; one that has it already keeps its time, so that it is not compiled again."""
+    """Write a C file and return its path. An unchanged file keeps its timestamp, so it is not compiled again."""
     unit = C_FILES / name
     if not unit.is_file() or unit.read_text(encoding="utf-8") != text:
         unit.write_text(text, encoding="utf-8")
@@ -266,7 +260,7 @@ def write_unit(name: str, text: str) -> str:
 
 
 def libraries_in(target: Path) -> Iterator[Path]:
-    """Every file that compiling makes in `target`, whichever version of Python it is for."""
+    """Every compiled file in `target`, for any Python version."""
     for name in [*hot_modules(), SHARED_LIBRARY]:
         path = target / Path(*name.split("."))
         for suffix in ("so", "pyd"):
@@ -274,16 +268,16 @@ def libraries_in(target: Path) -> Iterator[Path]:
 
 
 def remove_compiled(target: Path) -> None:
-    """Remove what an earlier build left: an old library would run instead of a newer source."""
+    """Remove the output of an earlier build, which would run instead of a newer source."""
     for library in list(libraries_in(target)):
         library.unlink()
 
 
 def write_note(target: Path, outcome: str) -> None:
-    """Say what happened, now and in `odradek version`.
+    """Print the outcome and store it for `odradek version`.
 
     Raises:
-        SystemExit: nothing was compiled although it was required.
+        SystemExit: compiling was required, but nothing was compiled.
     """
     is_compiled = outcome.startswith("compiled")
     if is_compiled:
@@ -298,7 +292,7 @@ def write_note(target: Path, outcome: str) -> None:
 
 
 def build_requires() -> list[str]:
-    """What pip has to bring before it builds; nothing for a command that is given to this file, whose environment is there already."""
+    """The build requirements for pip. When this script is run directly, its environment already has them."""
     is_asked_by_installer = "setuptools.build_meta" in sys.modules
     is_compiled_now = os.environ.get("ODRADEK_COMPILE") != "later" and os.environ.get("ODRADEK_PURE") != "1"
     return COMPILING_REQUIRES if is_asked_by_installer and is_compiled_now else []
