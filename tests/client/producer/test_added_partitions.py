@@ -9,6 +9,7 @@ from itertools import pairwise
 import pytest
 
 from odradek.base.identifiers import TopicPartition
+from odradek.client import NewTopic
 from odradek.client.admin.admin import Admin
 from odradek.client.connection.core.backoff import RETRY_BACKOFF_MS
 from odradek.client.connection.core.cluster import Cluster, PartitionDescription, TopicDescription
@@ -85,3 +86,20 @@ def test_only_partitions_of_known_topics_are_absent() -> None:
     topics = {"orders": orders, "unknown": None}
     found = {one: is_any_absent([one], topics) for one in (TopicPartition(*of) for of in (("orders", 0), ("orders", 1), ("unknown", 0)))}
     assert found == {("orders", 0): False, ("orders", 1): True, ("unknown", 0): False}
+
+
+def test_records_wait_for_a_partition_and_for_their_topic_at_the_same_time() -> None:
+    async def scenario(kafka: Kafka) -> None:
+        async with Admin(kafka.bootstrap) as admin, Producer(kafka.bootstrap) as producer:
+            (await admin.create_topics({"orders": NewTopic(partition_count=1)})).all()
+            await producer.partitions("orders")
+            first = producer.send("orders", "first", partition=1)
+            (await admin.delete_topics(["orders"])).all()
+            while producer._leaders.error_of("orders") == 0:
+                await asyncio.sleep(0.01)
+            second = producer.send("orders", "second", partition=1)
+            (await admin.create_topics({"orders": NewTopic(partition_count=2)})).all()
+            assert [(await one).offset for one in (first, second)] == [0, 1]
+
+    with Kafka({"auto.create.topics.enable": False}) as kafka:
+        asyncio.run(asyncio.wait_for(scenario(kafka), 15))

@@ -3,8 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+from io import BytesIO
 from typing import Any
 
+import pytest
+
+from odradek.client import Misuse, blocking
 from odradek.client.errors import ClientError
 from odradek.client.producer.delivery import RecordMetadata
 from odradek.client.producer.producer import Producer
@@ -41,3 +45,33 @@ def test_interceptor_changes_a_record_and_hears_where_it_went() -> None:
         topic = kafka.create_topic()
         assert asyncio.run(asyncio.wait_for(scenario(kafka.bootstrap, topic), 60)) == [(0, None)]
         assert [record.value for record in topic.records()] == [b"TEA", b"MILK"]
+
+
+class Counting:
+    def __init__(self):
+        self.sent, self.errors = [], []
+
+    def on_send(self, topic, key, value):
+        self.sent.append(value)
+        return key, value
+
+    def on_acknowledgement(self, metadata, error):
+        self.errors.append(error)
+
+
+@pytest.mark.parametrize("is_bulk", [False, True])
+def test_hooks_run_once_for_a_record_that_waits_for_buffer_space_or_is_rejected(is_bulk):
+    hook, values = Counting(), [b"%d" % number * 300 for number in range(8)]
+    options = {"interceptors": [hook], "value_serializer": lambda topic, file: file.read()}
+    with Kafka() as kafka:
+        topic = kafka.create_topic()
+        with blocking.Producer(kafka.bootstrap, {"buffer.memory": 1_000, "linger.ms": 60_000}, **options) as producer:
+            if is_bulk:
+                producer.send_many(topic.name, map(BytesIO, values))
+            else:
+                for value in values:
+                    producer.send(topic.name, BytesIO(value))
+            with pytest.raises(Misuse):
+                producer.send(topic.name, BytesIO(bytes(2_000)))
+        assert [record.value for record in topic.records()] == values
+    assert (len(hook.sent), len(hook.errors), hook.errors.count(None)) == (9, 9, 8)

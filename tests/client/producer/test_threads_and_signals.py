@@ -187,3 +187,29 @@ if os.fork() == 0:
 os.wait()
 """
     assert run(program) == ["child"]
+
+
+def test_signal_handler_can_send_anywhere_in_another_send(run):
+    """The handler runs in the first, second, ... Python call of a `send`, while the topic is unknown and while a batch is open."""
+    program = """
+gc.disable()
+def handler(frame, event, argument):
+    if next(calls) == target:
+        futures.append(producer.send(topic, "handler"))
+for is_known in (True, False):
+    for target in itertools.count():
+        with Producer(address, {"enable.metrics.push": False, "linger.ms": 60_000}) as producer:
+            calls, futures = itertools.count(), []
+            if is_known:
+                producer.partitions(topic)
+                producer.send(topic, "before")
+            sys.settrace(handler)
+            futures.append(producer.send(topic, "interrupted"))
+            sys.settrace(None)
+        assert len({future.result(0).offset for future in futures}) == len(futures)
+        if len(futures) == 1:
+            break
+"""
+    values = run(program)
+    assert set(values) == {"before", "interrupted", "handler"}
+    assert values.count("interrupted") == values.count("handler") + 2

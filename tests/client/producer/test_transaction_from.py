@@ -16,6 +16,7 @@ TROUBLE = {
     "abortable": (("EndTxn", "TRANSACTION_ABORTABLE"), None),
     "rejected record": (("Produce", "INVALID_RECORD"), BrokerError),
     "exception": (None, KeyError),
+    "break": (None, Misuse),
     "interrupt": (None, KeyboardInterrupt),
 }
 
@@ -46,6 +47,8 @@ class Copy:
             self.broker.faults.fail(*self.fault, times=1)
         for record in records:
             producer.send(self.target.name, record.value)
+            if is_troubled and self.raised is Misuse:
+                return
         if is_troubled and not self.fault:
             raise self.raised
 

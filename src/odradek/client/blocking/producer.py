@@ -9,9 +9,10 @@ from contextlib import contextmanager
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Final, Self, final
 
+from odradek.base.errors import Misuse
 from odradek.base.identifiers import TopicPartition
 from odradek.client.blocking.delivery_future import DeliveryFuture
-from odradek.client.blocking.direct_send import DirectSend
+from odradek.client.blocking.direct_send import CLOSED_INSIDE, DirectSend
 from odradek.client.blocking.loop_thread import LoopThread
 from odradek.client.consumer.core.group_membership import GroupMembership
 from odradek.client.consumer.core.offsets import OffsetAndMetadata
@@ -21,6 +22,7 @@ from odradek.client.producer import producer as asynchronous_producer
 from odradek.client.producer.consumed_batch import ConsumedBatch, check_source
 from odradek.client.producer.core.record_parts import Headers
 from odradek.client.producer.delivery import RecordMetadata
+from odradek.client.producer.placement import WaitingRecord, as_client_error
 
 if TYPE_CHECKING:
     from odradek.client.blocking.consumer import Consumer
@@ -42,7 +44,7 @@ class Producer:
         self._thread = LoopThread()
         self._thread.log_unlocked()
         self._producer._call_program = self._thread.unlocked
-        self._direct = DirectSend(self._producer, self._thread, DeliveryFuture)
+        self._direct = DirectSend(self._producer, self._thread, DeliveryFuture, self._send_when_it_fits)
         self._send = self._direct.send
 
     def start(self) -> Self:
@@ -99,11 +101,26 @@ class Producer:
         >>> producer.send("drinks", "tea", key="anna").result().partition
         0
         """
-        future: Future[RecordMetadata] | None = self._send(topic, key, value, partition, headers, timestamp_ms)
-        while future is None:
-            self._wait_for_buffer_space()
-            future = self._send(topic, key, value, partition, headers, timestamp_ms)
+        future: Future[RecordMetadata] = self._send(topic, key, value, partition, headers, timestamp_ms)
         return future
+
+    def _send_when_it_fits(self, topic: str, record: WaitingRecord) -> None:
+        try:
+            is_accepted = False
+            while not is_accepted:
+                self._wait_for_buffer_space()
+                with self._thread.lock:
+                    is_accepted = self._producer._send_serialized(topic, record)
+        except Exception as error:
+            with self._thread.lock:
+                record.delivery.fail(as_client_error(error))
+            raise
+        except BaseException:
+            # The record may be in a new batch of which the sender has not been notified.
+            self._thread.post(self._producer._wake)
+            raise
+        if self._direct.is_closed_inside:
+            raise Misuse(CLOSED_INSIDE)
 
     def _wait_for_buffer_space(self) -> None:
         try:
@@ -200,6 +217,7 @@ class Producer:
             with self.transaction():
                 has_begun = True
                 yield batch
+                batch.check_processed()
                 self.send_offsets_to_transaction(offsets, batch.committer(membership, consumer.membership))
             batch.is_committed = True
         except BaseException as error:

@@ -10,11 +10,12 @@ from itertools import repeat
 from operator import add, itemgetter
 from typing import Any
 
-from odradek.client.errors import BufferFull, ClientError
+from odradek.client.errors import ClientError
 from odradek.client.producer.block_delivery import BlockDelivery
 from odradek.client.producer.core.pending_batch import PendingBatch
 from odradek.client.producer.core.record_parts import Headers
 from odradek.client.producer.delivery import Delivery
+from odradek.client.producer.placement import WaitingRecord, as_client_error
 from odradek.client.producer.record_sending import RecordSending
 
 
@@ -165,16 +166,26 @@ class BulkSending(RecordSending):
     async def _send_each(self, topic: str, rows: Iterable[tuple[Any, ...]], *, flush: bool) -> int:
         deliveries: list[Delivery] = []
         for key, value, partition, timestamp_ms, headers in rows:
-            while True:
-                try:
-                    deliveries.append(self.send(topic, value, key=key, partition=partition, headers=headers, timestamp_ms=timestamp_ms))
-                    break
-                except BufferFull:
-                    await self.wait_for_buffer_space()
+            sent = self._send_watched(topic, key, value, partition, headers, timestamp_ms)
+            deliveries.append(sent if isinstance(sent, Delivery) else await self._send_when_it_fits(topic, sent))
         if flush:
             await self.flush()
         _raise_first([delivery.error for delivery in deliveries])
         return len(deliveries)
+
+    async def _send_when_it_fits(self, topic: str, record: WaitingRecord) -> Delivery:
+        try:
+            while not self._send_serialized(topic, record):
+                await self.wait_for_buffer_space()
+        except BaseException as error:
+            record.delivery.fail(as_client_error(error))
+            raise
+        return record.delivery
+
+    def _send_serialized(self, topic: str, record: WaitingRecord) -> bool:
+        """Retry a record that did not fit into the buffer, without running its interceptors and serializers again."""
+        self._check_may_send()
+        return self._placement.send_serialized(topic, record)
 
 
 def _rows(values: Iterable[Any], keys: Iterable[Any] | None, *others: Iterable[Any] | None) -> Iterator[tuple[Any, ...]]:

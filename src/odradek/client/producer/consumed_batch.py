@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import logging
+from collections.abc import Iterable, Iterator
+from operator import length_hint
 from typing import Final, final
 
 from odradek.base.error_codes import ErrorCode
@@ -30,7 +32,23 @@ _NEEDS_NEW_TRANSACTION: Final = frozenset(
 class ConsumedBatch(list[ConsumerRecord]):
     """The input records of one transaction. After the block, `is_committed` is true if the commit was acknowledged."""
 
-    is_committed = False
+    def __init__(self, records: Iterable[ConsumerRecord]) -> None:
+        super().__init__(records)
+        self.is_committed = False
+        self._loops: list[Iterator[ConsumerRecord]] = []
+
+    def __iter__(self) -> Iterator[ConsumerRecord]:
+        loop = super().__iter__()
+        self._loops.append(loop)
+        return loop
+
+    def check_processed(self) -> None:
+        """Raise Misuse if the block started to iterate over the records but never reached the last one."""
+        if self._loops and all(map(length_hint, self._loops)):
+            raise Misuse(
+                "the block of transaction_from left its loop before the last record, so the transaction is aborted: "
+                "process all records, and use count_max to read fewer"
+            )
 
     def committer(self, when_read: GroupMembership, now: GroupMembership) -> GroupMembership:
         """Return the membership to commit with: the one that read the records, so that the broker rejects it after a rebalance."""

@@ -42,6 +42,15 @@ PLACED_AT_ONCE: Final = 5_000
 ANY_PARTITION: Final = -1
 
 
+def as_client_error(error: BaseException) -> ClientError:
+    """Return `error` in the form in which a delivery reports it."""
+    if isinstance(error, ClientError):
+        return error
+    failure = ClientError(str(error) if isinstance(error, Misuse) else repr(error))
+    failure.__cause__ = error
+    return failure
+
+
 def _check_timestamp(timestamp_ms: int) -> None:
     if not -_TIMESTAMP_MAX <= timestamp_ms <= _TIMESTAMP_MAX:
         raise Misuse(f"{timestamp_ms} is not a valid timestamp: give milliseconds since 1970")
@@ -51,7 +60,7 @@ def _check_timestamp(timestamp_ms: int) -> None:
 @final
 @mypyc_attr(acyclic=True)
 class WaitingRecord:
-    """A record whose topic or partition is not known yet."""
+    """A serialized record that is not in a batch yet."""
 
     __slots__ = ("delivery", "headers", "key", "partition", "size", "timestamp_ms", "until_s", "value")
 
@@ -109,9 +118,11 @@ class RecordPlacement:
         "_are_keys_ignored",
         "_buffer_size",
         "_choosers",
+        "_deferred",
         "_hurry",
         "_intake",
         "_is_adaptive",
+        "_is_appending",
         "_is_in_turn",
         "_key_serializer",
         "_leaders",
@@ -186,6 +197,10 @@ class RecordPlacement:
         self._choosers: dict[str, StickyPartition | RoundRobin] = {}
         # In the order in which somebody began to wait, so that records of one partition are placed as they came.
         self._waiting: dict[TopicPartition, deque[WaitingRecord]] = {}
+        # A signal handler or a finalizer can call `send` while another `send` has written half a record. The loop appends such records,
+        # and all later ones until then, so that they stay in order.
+        self._is_appending = False
+        self._deferred: deque[tuple[str, WaitingRecord]] = deque()
 
     @property
     def is_waiting(self) -> bool:
@@ -194,12 +209,13 @@ class RecordPlacement:
 
     def waiting_deliveries(self) -> list[Delivery]:
         """The deliveries of the records that wait for their topic or partition."""
-        return [record.delivery for records in self._waiting.values() for record in records]
+        deferred = [record.delivery for _, record in self._deferred]
+        return [record.delivery for records in self._waiting.values() for record in records] + deferred
 
     def send(
         self, topic: str, key: Any, value: Any, partition: int | None, headers: Headers | None, timestamp_ms: int | None
-    ) -> Delivery | None:
-        """Place a record, or keep it until its topic and partition are known; None where there is no room for it.
+    ) -> Delivery | WaitingRecord:
+        """Serialize and accept a record. If the buffer is full, return the record instead, for `send_serialized` or to be dropped.
 
         Raises:
             Misuse: it is too large, or cannot be written.
@@ -213,24 +229,69 @@ class RecordPlacement:
             key_bytes, value_bytes = self._pair_serializer(topic, key, value, changeable)
             named = changeable
         size = self._size_of(key_bytes, value_bytes, headers_size_max(named) if named is not NO_HEADERS else 0)
-        if self._intake.bytes_held + self.bytes_waiting + size > self._buffer_size:
-            if size > self._buffer_size:
-                raise self._too_large(size, BUFFER_MEMORY.name, self._buffer_size)
-            self.size_rejected = size
-            return None
         if timestamp_ms is None:
             timestamp_ms = self._time_ns() // 1_000_000
         else:
             _check_timestamp(timestamp_ms)
         delivery = Delivery(timestamp_ms, self._hurry)
+        if self._is_appending or self._deferred or self._intake.bytes_held + self.bytes_waiting + size > self._buffer_size:
+            record = WaitingRecord(key_bytes, value_bytes, partition, named, timestamp_ms, size, delivery, 0.0)
+            return delivery if self.send_serialized(topic, record) else record
+        try:
+            self._is_appending = True
+            places = self._places_of(topic)
+            if places is None:
+                until_s: float = self._loop.time() + self._wait_s
+                record = WaitingRecord(key_bytes, value_bytes, partition, named, timestamp_ms, size, delivery, until_s)
+                self._keep(TopicPartition(topic, ANY_PARTITION), record)
+            else:
+                self._place(topic, places, key_bytes, value_bytes, partition, named, timestamp_ms, size, delivery, None)
+        finally:
+            self._is_appending = False
+        return delivery
+
+    def send_serialized(self, topic: str, record: WaitingRecord) -> bool:
+        """Accept `record` if it fits into the buffer, and return whether it did. Raises Misuse if it can never fit."""
+        if record.size > self._buffer_size:
+            raise self._too_large(record.size, BUFFER_MEMORY.name, self._buffer_size)
+        if self._intake.bytes_held + self.bytes_waiting + record.size > self._buffer_size:
+            self.size_rejected = record.size
+            return False
+        record.until_s = self._loop.time() + self._wait_s
+        if self._is_appending or self._deferred:
+            # First, so that Ctrl-C cannot leave a record that nothing appends.
+            self._loop.call_soon(self._place_deferred)
+            self.bytes_waiting += record.size
+            self._deferred.append((topic, record))
+            return True
+        try:
+            self._is_appending = True
+            self._place_or_keep(topic, record)
+        finally:
+            self._is_appending = False
+        return True
+
+    def _place_deferred(self) -> None:
+        while self._deferred:
+            topic, record = self._deferred.popleft()
+            self.bytes_waiting -= record.size
+            self._place_accepted(topic, record)
+
+    def _place_accepted(self, topic: str, record: WaitingRecord) -> None:
+        """Place a record whose `send` has returned, so that only its delivery can report an error."""
+        try:
+            self._place_or_keep(topic, record)
+        except Exception as error:  # also what the user's partitioner raises
+            self._fail(topic, record.delivery, as_client_error(error))
+
+    def _place_or_keep(self, topic: str, one: WaitingRecord) -> None:
         places = self._places_of(topic)
         if places is None:
-            until_s: float = self._loop.time() + self._wait_s
-            record = WaitingRecord(key_bytes, value_bytes, partition, named, timestamp_ms, size, delivery, until_s)
-            self._keep(TopicPartition(topic, ANY_PARTITION), record)
+            self._keep(TopicPartition(topic, ANY_PARTITION), one)
         else:
-            self._place(topic, places, key_bytes, value_bytes, partition, named, timestamp_ms, size, delivery, None)
-        return delivery
+            self._place(
+                topic, places, one.key, one.value, one.partition, one.headers, one.timestamp_ms, one.size, one.delivery, one.until_s
+            )
 
     def send_all(
         self,
@@ -254,16 +315,17 @@ class RecordPlacement:
             Misuse: a record is too large, or cannot be encoded.
             ClientError: a partition is negative.
         """
+        self._place_deferred()
         places = self._places_of(topic)
         if places is None or not self.has_room:
             return 0
+        # First, because an item may raise after others were appended. The sender runs only after this call.
+        self._wake()
         timestamp_ms = self._time_ns() // 1_000_000
         if isinstance(items, LineBlock) and not (are_pairs or are_rows or self._has_rules_for_records):
             chooser = places.chooser
             if isinstance(chooser, StickyPartition):
-                count = self._send_lines(places, chooser, items, timestamp_ms, into)
-                self._wake()
-                return count
+                return self._send_lines(places, chooser, items, timestamp_ms, into)
         named: Sequence[Header] = NO_HEADERS
         headers_size = 0
         partition: int | None = None
@@ -303,7 +365,6 @@ class RecordPlacement:
             count += 1
             if count == PLACED_AT_ONCE or not self.has_room:
                 break
-        self._wake()
         return count
 
     @property
@@ -353,29 +414,21 @@ class RecordPlacement:
             described = self._leaders.topic(topic)
             if described is not None:
                 if wanted.partition == ANY_PARTITION or wanted.partition in described.partitions:
-                    self._place_waiting(wanted)
+                    # Set here, because `_places_of` hides a topic while later records still wait for its metadata.
+                    if topic not in self._places:
+                        self._places[topic] = self._new_places(topic, described)
+                    for record in self._take_waiting(wanted):
+                        self._place_accepted(topic, record)
             elif (refusal := self.refusal(topic)) is not None:
                 for record in self._take_waiting(wanted):
                     self._fail(topic, record.delivery, refusal)
 
-    def _place_waiting(self, wanted: TopicPartition) -> None:
-        """What these records have waited for is there; some of those that waited for their topic now wait for their partition."""
-        topic = wanted.topic
-        records = self._take_waiting(wanted)
-        places = self._places_of(topic)
-        assert places is not None, "the topic is known, and nothing waits for it any more"
-        for one in records:
-            try:
-                self._place(
-                    topic, places, one.key, one.value, one.partition, one.headers, one.timestamp_ms, one.size, one.delivery, one.until_s
-                )
-            except Exception as error:  # also what a partitioner of the user raises
-                failure = ClientError(str(error) if isinstance(error, Misuse) else repr(error))
-                failure.__cause__ = error
-                self._fail(topic, one.delivery, failure)
-
     def give_up_all(self, error: ClientError) -> None:
-        """Nothing more will be sent."""
+        """Fail all records that are not in a batch yet."""
+        while self._deferred:
+            topic, record = self._deferred.popleft()
+            self.bytes_waiting -= record.size
+            self._fail(topic, record.delivery, error)
         for wanted in list(self._waiting):
             for record in self._take_waiting(wanted):
                 self._fail(wanted.topic, record.delivery, error)

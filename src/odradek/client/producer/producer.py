@@ -42,7 +42,7 @@ from odradek.client.producer.delivery import Delivery
 from odradek.client.producer.failure_log import FailureLog
 from odradek.client.producer.interceptors import Interceptor, notify_interceptors
 from odradek.client.producer.limits import limits_of
-from odradek.client.producer.placement import Partitioner, RecordPlacement
+from odradek.client.producer.placement import Partitioner, RecordPlacement, WaitingRecord, as_client_error
 from odradek.client.producer.sender import Sender
 from odradek.client.producer.transactional_sending import CLEANUP_S, TransactionalSending
 from odradek.client.producer.transactions import ProducerIdentity
@@ -303,22 +303,38 @@ class Producer(BulkSending, TransactionalSending):
 
     def _send_watched(
         self, topic: str, key: Any, value: Any, partition: int | None, headers: Headers | None, timestamp_ms: int | None
-    ) -> Delivery | None:
+    ) -> Delivery | WaitingRecord:
         self._check_may_send()
+        if not self._interceptors and self._tracing is None:
+            return self._placement.send(topic, key, value, partition, headers, timestamp_ms)
         for interceptor in self._interceptors:
             key, value = interceptor.on_send(topic, key, value)
         span = None
         if self._tracing is not None:
             span, headers = self._tracing.sending(topic, headers)
-        delivery = self._placement.send(topic, key, value, partition, headers, timestamp_ms)
-        if delivery is None:
-            return None
+        try:
+            sent = self._placement.send(topic, key, value, partition, headers, timestamp_ms)
+        except Exception as error:
+            rejected = Delivery(0, self._hurry)
+            rejected.fail(as_client_error(error))
+            self._report_to_hooks(rejected, span)
+            raise
+        self._report_to_hooks(sent if isinstance(sent, Delivery) else sent.delivery, span)
+        return sent
+
+    def _report_to_hooks(self, delivery: Delivery, span: Any) -> None:
+        """End the span and notify the interceptors when `delivery` is done."""
         if self._tracing is not None and span is not None:
             self._tracing.end_with(span, delivery)
         if self._interceptors:
             notify = partial(notify_interceptors, self._interceptors, delivery)
-            delivery.when_done(partial(self._loop.call_soon, self._call_program, notify))
-        return delivery
+            delivery.when_done(partial(self._schedule_callback, notify))
+
+    def _schedule_callback(self, callback: Callable[[], object]) -> None:
+        if self._loop.is_closed():
+            callback()
+        else:
+            self._loop.call_soon(self._call_program, callback)
 
     def _check_open(self) -> None:
         if self._is_forked:

@@ -11,7 +11,7 @@ from typing import Any
 from odradek.client.errors import BufferFull as BufferFull
 from odradek.client.producer.core.record_parts import Headers
 from odradek.client.producer.delivery import Delivery
-from odradek.client.producer.placement import RecordPlacement
+from odradek.client.producer.placement import RecordPlacement, WaitingRecord
 from odradek.config.client.producer_settings import BUFFER_MEMORY
 
 
@@ -49,12 +49,14 @@ class RecordSending(ABC):
             delivery = self._placement.send(topic, key, value, partition, headers, timestamp_ms)
         else:
             delivery = self._send_watched(topic, key, value, partition, headers, timestamp_ms)
-        if delivery is None:
-            raise BufferFull(f"{self._buffer_size} bytes wait to be sent ({BUFFER_MEMORY.name}): await wait_for_buffer_space()")
-        return delivery
+        if isinstance(delivery, Delivery):
+            return delivery
+        error = BufferFull(f"{self._buffer_size} bytes wait to be sent ({BUFFER_MEMORY.name}): await wait_for_buffer_space()")
+        delivery.delivery.fail(error)
+        raise error
 
     @abstractmethod
     def _send_watched(
         self, topic: str, key: Any, value: Any, partition: int | None, headers: Headers | None, timestamp_ms: int | None
-    ) -> Delivery | None:
-        """The slow path, with all checks and hooks. Returns None if the buffer is full."""
+    ) -> Delivery | WaitingRecord:
+        """The slow path, with all checks and hooks. Returns the serialized record if the buffer is full."""

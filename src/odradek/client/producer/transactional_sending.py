@@ -87,6 +87,7 @@ class TransactionalSending(ABC):
             async with self.transaction():
                 has_begun = True
                 yield batch
+                batch.check_processed()
                 await self.send_offsets_to_transaction(offsets, batch.committer(membership, consumer.membership))
             batch.is_committed = True
         except BaseException as error:

@@ -184,7 +184,7 @@ class ProducerIdentity:
                 self._has_written = True
                 await self._ask(call, member.group_id)
         except ClientError as error:
-            raise self._noted(error) from error
+            raise self._request_failed(error) from error
         except BaseException:
             # The request may still arrive. A new epoch keeps it out of the next transaction.
             self._accumulator.needs_new_epoch = True
@@ -290,10 +290,18 @@ class ProducerIdentity:
             await self._ask(AnnouncePartitions(self._accumulator.identity, partitions), self._transactional_id)
             self._announced |= partitions
         except ClientError as error:
-            self._accumulator.drop_waiting(self._noted(error))
+            self._accumulator.drop_waiting(self._request_failed(error))
         finally:
             self._announcing = None
             self._sender.wake()
+
+    def _request_failed(self, error: ClientError) -> ClientError:
+        """Fail the transaction. A request that timed out may still take effect, so a new epoch keeps it out of the next transaction."""
+        if error.retriable:
+            self._accumulator.needs_new_epoch = True
+        error = self._noted(error)
+        self.fail(error)
+        return error
 
     def _noted(self, error: ClientError) -> ClientError:
         """Translate `error` for the user, and remember it for the rest of the transaction."""

@@ -162,6 +162,9 @@ class Accumulator:
             queue.waiting.remove(batch)
             queue.in_flight.append(batch)
             self._number(queue, batch)
+            if not batch.attempts:
+                batch.position = queue.records_sent
+                queue.records_sent += batch.record_count
             batch.attempts += 1
             self.has_sent = True
         # Whoever comes now has to hurry them again.
@@ -211,29 +214,33 @@ class Accumulator:
         if code == ErrorCode.DUPLICATE_SEQUENCE_NUMBER:
             self.written(batch, UNKNOWN_OFFSET, -1)
             return
-        if code in _LOST_TRACK and self._limits.is_idempotent and not batch.is_transactional:
-            queue = self._queues[batch.partition]
-            # Where one before it failed, the gap is no more than that. Otherwise leader and producer disagree for good.
-            is_first = batch.base_sequence == queue.first_sequence()
-            self.needs_new_epoch = self.needs_new_epoch or is_first
-            self.again(batch, now_ms, backoff_ms, BrokerError(code, message))
-            if is_first:
-                # The leader does not have it, so it can be numbered anew.
-                batch.base_sequence = NO_SEQUENCE
+        error = BrokerError(code, message)
+        is_out_of_sequence = code in _LOST_TRACK and self._limits.is_idempotent
+        if is_out_of_sequence and batch.base_sequence != self._queues[batch.partition].first_sequence():
+            # An earlier batch is being retried, which closes the gap.
+            self.again(batch, now_ms, backoff_ms, error)
+        elif is_out_of_sequence and not batch.is_transactional:
+            self.needs_new_epoch = True
+            self.again(batch, now_ms, backoff_ms, error)
+            # The leader does not have the batch, so it can get a new sequence number.
+            batch.base_sequence = NO_SEQUENCE
         elif code in _TOO_LARGE and batch.record_count > 1:
             self._split(batch)
         elif error_entry(code).retriable:
-            self.again(batch, now_ms, backoff_ms, BrokerError(code, message))
+            self.again(batch, now_ms, backoff_ms, error)
         else:
-            self.give_up(batch, self.explained(BrokerError(code, message)), is_settled=True)
+            self.needs_new_epoch = self.needs_new_epoch or is_out_of_sequence
+            # An earlier attempt may have been written, and so may one that ended with an unexpected error.
+            is_unwritten = batch.attempts == 1 and code != ErrorCode.UNKNOWN_SERVER_ERROR
+            self.give_up(batch, self.explained(error), is_unwritten=is_unwritten)
 
     def again(self, batch: PendingBatch, now_ms: int, backoff_ms: int, error: ClientError) -> None:
         """It may not have arrived: back to its place in the queue, unless it has been tried for long enough."""
         if batch.attempts > self._limits.attempts:
-            self.give_up(batch, error, is_settled=isinstance(error, BrokerError))
+            self.give_up(batch, error)
             return
         if now_ms - batch.created_ms >= self._limits.delivery_timeout_ms:
-            self.give_up(batch, self._too_late(error), is_settled=isinstance(error, BrokerError))
+            self.give_up(batch, self._too_late(error))
             return
         self._leave_flight(batch)
         self.counters.retries += 1
@@ -255,16 +262,10 @@ class Accumulator:
 
     def _put_back(self, queue: PartitionQueue, batch: PendingBatch) -> None:
         """Those that were sent before it are before it again, in whichever order they come back."""
-        position = 0
-        while position < len(queue.waiting) and self._is_before(queue, queue.waiting[position], batch):
-            position += 1
-        queue.waiting.insert(position, batch)
-
-    def _is_before(self, queue: PartitionQueue, one: PendingBatch, other: PendingBatch) -> bool:
-        if not one.attempts or other.base_sequence == NO_SEQUENCE:
-            return False
-        greatest = queue.next_sequence
-        return (greatest - one.base_sequence) % SEQUENCES > (greatest - other.base_sequence) % SEQUENCES
+        index = 0
+        while index < len(queue.waiting) and queue.waiting[index].attempts and queue.waiting[index].position < batch.position:
+            index += 1
+        queue.waiting.insert(index, batch)
 
     def expire(self, now_ms: int) -> None:
         """Give up what has waited for `delivery.timeout.ms`."""
@@ -311,13 +312,16 @@ class Accumulator:
             f"not delivered within {seconds:g} s (delivery.timeout.ms)" + (f"; the last error was {error}" if error else "")
         )
 
-    def give_up(self, batch: PendingBatch, error: ClientError, *, is_settled: bool = True) -> None:
-        """Nothing will be tried any more. `is_settled`: the leader has said that it does not have it, so its number is free again."""
+    def give_up(self, batch: PendingBatch, error: ClientError, *, is_unwritten: bool = False) -> None:
+        """Fail a batch. Its sequence numbers are reused only if it `is_unwritten` for certain.
+
+        Otherwise the leader could take the next batch for a duplicate of this one, and acknowledge it without writing it.
+        """
         queue = self._queues[batch.partition]
         self._leave_flight(batch)
         if batch.base_sequence != NO_SEQUENCE:
             is_last = (batch.base_sequence + batch.record_count) % SEQUENCES == queue.next_sequence
-            if is_settled and is_last:
+            if is_unwritten and is_last:
                 queue.next_sequence = batch.base_sequence
             else:
                 self.needs_new_epoch = True

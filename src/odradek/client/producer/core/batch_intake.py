@@ -22,7 +22,7 @@ SEQUENCES: Final = 1 << 31
 class PartitionQueue:
     """The batches of one partition that are not done: those that wait, in order, and those that are on their way."""
 
-    __slots__ = ("batch_size", "in_flight", "known_producer_id", "next_sequence", "partition", "waiting")
+    __slots__ = ("batch_size", "in_flight", "known_producer_id", "next_sequence", "partition", "records_sent", "waiting")
 
     def __init__(self, partition: TopicPartition, batch_size: int) -> None:
         self.partition: Final = partition
@@ -31,6 +31,7 @@ class PartitionQueue:
         self.waiting: deque[PendingBatch] = deque()
         self.in_flight: list[PendingBatch] = []
         self.next_sequence = 0
+        self.records_sent = 0
         # As whom the producer has written to the partition.
         self.known_producer_id: int = NO_PRODUCER_ID
 

@@ -54,6 +54,7 @@ class PendingBatch:
         "max_timestamp",
         "partition",
         "parts",
+        "position",
         "producer_epoch",
         "producer_id",
         "record_count",
@@ -73,6 +74,8 @@ class PendingBatch:
         # Of the records as they came: what counts for `buffer.memory`.
         self.size = HEADER_SIZE
         self.attempts = 0
+        # How many records of the partition were sent before this batch. Unlike its sequence number, this survives a new epoch.
+        self.position = 0
         self.retry_at_ms = 0
         self.producer_id = NO_PRODUCER_ID
         self.producer_epoch = NO_PRODUCER_EPOCH

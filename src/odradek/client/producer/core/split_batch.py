@@ -20,6 +20,7 @@ def halves(batch: PendingBatch) -> tuple[PendingBatch, PendingBatch]:
             part.append(record.key, record.value, record.timestamp, record.headers)
         # A batch that was tried takes no more records.
         part.attempts = batch.attempts
+        part.position = batch.position + own[0].offset
         part.is_transactional = batch.is_transactional
         part.producer_id, part.producer_epoch = batch.producer_id, batch.producer_epoch
         if batch.base_sequence != NO_SEQUENCE:
