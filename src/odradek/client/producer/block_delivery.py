@@ -1,4 +1,4 @@
-"""Many records on their way as one thing: what `Producer.place` fills, where nobody asks for the place of each."""
+"""The combined result of many records, which `Producer.place` fills when the caller does not need each record's offset."""
 
 from __future__ import annotations
 
@@ -11,22 +11,22 @@ from odradek.client.producer.delivery import Delivery
 
 @final
 class BlockDelivery:
-    """Done when all of its records are written or given up. Batches that others have records in too count as a whole."""
+    """Done when all of its records are delivered or have failed. A batch that also holds other records counts as a whole."""
 
     __slots__ = ("batches", "late")
 
     def __init__(self) -> None:
         self.batches: set[PendingBatch] = set()
-        # Of a record that waits for its partition.
+        # The deliveries of records that wait for their partition.
         self.late: list[Delivery] = []
 
     @property
     def is_done(self) -> bool:
-        """Whether nothing of it is on its way any more."""
+        """Whether no record is pending any more."""
         return all(batch.is_done for batch in self.batches) and all(one.is_done for one in self.late)
 
     @property
     def error(self) -> ClientError | None:
-        """Why a record could not be written, as far as that is known."""
+        """The error of a record that has failed so far, or None."""
         errors = [batch.retrieve_error() for batch in self.batches] + [one.error for one in self.late]
         return next((error for error in errors if error is not None), None)

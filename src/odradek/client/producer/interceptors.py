@@ -13,10 +13,10 @@ log = logging.getLogger("odradek.client")
 
 
 class Interceptor(Protocol):
-    """Sees every record on its way (KIP-42)."""
+    """Sees every record before it is serialized, and its outcome afterwards (KIP-42)."""
 
     def on_send(self, topic: str, key: Any, value: Any) -> tuple[Any, Any]:
-        """The key and value to send instead."""
+        """Return the key and value to send."""
         ...
 
     def on_acknowledgement(self, metadata: RecordMetadata | None, error: ClientError | None) -> None: ...

@@ -1,4 +1,4 @@
-"""What the settings of a producer mean for its batches, and which of them exclude each other."""
+"""Derives the limits for batches from the producer settings, and rejects settings that conflict."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ from odradek.config.settings import Settings
 
 
 def limits_of(settings: Settings) -> Limits:
-    """What the settings mean for batches.
+    """Return the limits for batches.
 
     Raises:
-        Misuse: idempotence was asked for together with what excludes it.
+        Misuse: idempotence is required, and another setting prevents it.
     """
     is_idempotent = settings[setting.ENABLE_IDEMPOTENCE]
     excluding = [

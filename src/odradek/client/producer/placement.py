@@ -31,14 +31,14 @@ from odradek.client.serialization import PairSerializer
 from odradek.config.client.producer_settings import BUFFER_MEMORY, MAX_REQUEST_SIZE
 from odradek.records.record import Header
 
-# The partition of a record: topic, bytes of the key, how many partitions there are. None leaves it to the producer.
+# Maps a topic, a serialized key and the partition count to a partition. None lets the producer choose.
 Partitioner = Callable[[str, bytes | None, int], int | None]
 # Its result is checked by `as_bytes`. Compiled code would reject text and buffers before that.
 AnySerializer = Callable[[str, Any], Any]
 _TIMESTAMP_MAX: Final = (1 << 63) - 1
-# Then others of the loop have their turn, and what is there leaves.
+# A bulk send yields to the event loop after this many records, so that the sender and other tasks can run.
 PLACED_AT_ONCE: Final = 5_000
-# What a record waits for whose topic is not known at all.
+# The partition in the key of records that wait for their topic's metadata.
 ANY_PARTITION: Final = -1
 
 
@@ -56,7 +56,7 @@ def _check_timestamp(timestamp_ms: int) -> None:
         raise Misuse(f"{timestamp_ms} is not a valid timestamp: give milliseconds since 1970")
 
 
-# Thousands may wait, and the garbage collector need not look at each: a producer that ends lets go of them.
+# Thousands may wait, and the garbage collector need not track them: a closing producer releases them.
 @final
 @mypyc_attr(acyclic=True)
 class WaitingRecord:
@@ -87,7 +87,7 @@ class WaitingRecord:
 
 @final
 class TopicPlaces:
-    """The queues of one topic, as long as nothing new is known of it."""
+    """The partition queues of one topic, valid until the next metadata update."""
 
     __slots__ = ("available", "chooser", "count", "queue_sizes", "queues")
 
@@ -105,13 +105,13 @@ class TopicPlaces:
         self.queue_sizes = queue_sizes
 
     def no_partition(self, topic: str, index: int) -> ClientError:
-        """A record cannot go where somebody wants it, and never will."""
+        """Return the error for a partition number that can never exist."""
         return ClientError(f"topic {topic} has the partitions 0 to {self.count - 1}, and not {index}")
 
 
 @final
 class RecordPlacement:
-    """Puts records into the accumulator. `bytes_waiting` are those of records whose topic or partition is not known yet."""
+    """Appends records to the accumulator. `bytes_waiting` is the size of the accepted records that are not in a batch yet."""
 
     __slots__ = (
         "_accumulator",
@@ -175,7 +175,7 @@ class RecordPlacement:
         self._accumulator = accumulator
         self._intake = accumulator.intake
         self._leaders = leaders
-        # Looking for the running one costs a system call.
+        # Looking up the running loop costs a system call.
         self._loop = asyncio.get_running_loop()
         self._sticky_bytes = sticky_bytes
         self._record_size_max = record_size_max
@@ -195,7 +195,7 @@ class RecordPlacement:
         self._wake = wake
         self._places: dict[str, TopicPlaces] = {}
         self._choosers: dict[str, StickyPartition | RoundRobin] = {}
-        # In the order in which somebody began to wait, so that records of one partition are placed as they came.
+        # Oldest queue first, so that the records of a partition are appended in the order in which they were sent.
         self._waiting: dict[TopicPartition, deque[WaitingRecord]] = {}
         # A signal handler or a finalizer can call `send` while another `send` has written half a record. The loop appends such records,
         # and all later ones until then, so that they stay in order.
@@ -333,7 +333,7 @@ class RecordPlacement:
         last: PendingBatch | None = None
         count = 0
         for item in items:
-            # A pair is only made where there is one.
+            # Avoid building a pair for plain values.
             key, value = None, item
             if are_pairs:
                 key, value = item
@@ -369,16 +369,16 @@ class RecordPlacement:
 
     @property
     def _has_rules_for_records(self) -> bool:
-        """Whether somebody wants to see each record."""
+        """Whether a serializer or a partitioner must see each record."""
         return self._key_serializer is not None or self._value_serializer is not None or self._partitioner is not None
 
     def _send_lines(
         self, places: TopicPlaces, chooser: StickyPartition, lines: LineBlock, timestamp_ms: int, into: set[PendingBatch]
     ) -> int:
-        """Place the lines of a block, each the value of a record, a batch at a time; how many.
+        """Append the lines of a block as record values, one batch at a time, and return their number.
 
         Raises:
-            Misuse: one is too large. It stays in `lines`.
+            Misuse: a line is too large. It stays in `lines`.
         """
         intake = self._intake
         count = 0
@@ -397,7 +397,7 @@ class RecordPlacement:
             before = batch.size
             room = self._buffer_size - intake.bytes_held - self.bytes_waiting
             count += 1 + intake.append_lines(queue, batch, lines, timestamp_ms, before + room, self._record_size_max)
-            # What is left over of a full batch's bytes is not worth a batch of its own.
+            # After a full batch, switch partitions: the remaining sticky bytes are too few for another batch.
             chooser.spend(self._sticky_bytes if lines.is_ahead else batch.size - before)
         return count
 
@@ -407,7 +407,7 @@ class RecordPlacement:
         return self._intake.bytes_held + self.bytes_waiting < self._buffer_size
 
     def on_topics(self) -> None:
-        """Something new is known of the topics."""
+        """Place or fail the waiting records after a metadata update."""
         self._places.clear()
         for wanted in list(self._waiting):
             topic = wanted.topic
@@ -434,12 +434,12 @@ class RecordPlacement:
                 self._fail(wanted.topic, record.delivery, error)
 
     def refusal(self, topic: str) -> BrokerError | None:
-        """Why a topic will never be there, if the cluster has said so."""
+        """Return the topic's metadata error if it is not retriable."""
         code = self._leaders.error_of(topic)
         return None if code == ErrorCode.NONE or error_entry(code).retriable else BrokerError(code)
 
     def unknown(self, topic: str, wait_s: float | None = None) -> ClientError:
-        """Why a topic cannot be written to; its cause is what the cluster has said of the topic."""
+        """Return the timeout error for a topic without metadata. Its cause is the topic's metadata error, if any."""
         code, error = self._leaders.error_of(topic), self._leaders.last_error
         refusal = None if code == ErrorCode.NONE else BrokerError(code)
         within = f"{self._wait_s if wait_s is None else wait_s:g} s"
@@ -505,7 +505,7 @@ class RecordPlacement:
         delivery: Delivery,
         until_s: float | None,
     ) -> None:
-        """`until_s` is when a record is given up that has waited already."""
+        """`until_s` is the deadline of a record that has already waited."""
         index = self._partition_of(topic, places, key, partition, size)
         queue = places.queues.get(index)
         if queue is None:
@@ -553,7 +553,7 @@ class RecordPlacement:
         waiting = self._waiting.get(wanted)
         if waiting is None:
             return
-        # A timer may come a little early.
+        # A timer may fire slightly early.
         now_s = self._loop.time() + 0.001
         while waiting and waiting[0].until_s <= now_s:
             record = waiting.popleft()

@@ -1,4 +1,4 @@
-"""Sends what a producer has gathered: one request after the other to each leader, several under way, each with one batch a partition."""
+"""Sends the accumulated batches. Each leader can have several requests in flight, each with at most one batch per partition."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from odradek.protocol.field_versions import PRODUCE_NAME_UNTIL
 from odradek.protocol.messages.produce import PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData
 from odradek.records.compression import Codec
 
-# The first version whose transactions need no announced partitions (KIP-890).
+# The first Produce version that adds partitions to a transaction implicitly (KIP-890).
 IMPLICIT_PARTITIONS_SINCE: Final = 12
 IDLE_S_MAX: Final = 60.0
 
@@ -54,16 +54,16 @@ class Sender:
         self._now_ms = now_ms
         self._in_flight: dict[int, int] = {}
         self._work = asyncio.Event()
-        # Set in every turn in which the accumulator wants another identity.
+        # Set in every iteration in which the accumulator needs a new producer id.
         self.identity_wanted = asyncio.Event()
         self._requests: dict[asyncio.Task[None], None] = {}
         self._failure: BaseException | None = None
-        # Batches may go to partitions that `allow` has let pass; a transaction announces them first.
+        # Batches are sent only to the partitions that `allow` returns. In transaction version 1, those must be added first.
         self.is_newer_transaction = True
         self.allow: Callable[[Collection[TopicPartition]], Collection[TopicPartition]] = lambda partitions: partitions
 
     def wake(self) -> None:
-        """There is something to do."""
+        """Make the sender check for ready batches."""
         self._work.set()
 
     async def run(self) -> None:
@@ -88,7 +88,7 @@ class Sender:
                 request.cancel()
 
     def _send_ready(self, now_ms: int) -> bool:
-        """Send what may leave; whether all that waits has to wait for a response or for knowledge of leaders, which wake the sender."""
+        """Send the ready batches. Return whether all others wait for a response or for metadata, either of which wakes the sender."""
         waiting = self.allow(list(self._accumulator.partitions_waiting()))
         is_blocked = True
         for leader, partitions in self._leaders.by_leader(waiting).items():
@@ -158,7 +158,7 @@ class Sender:
     def _request(self, batches: Sequence[PendingBatch]) -> ProduceRequest:
         by_topic: dict[str, list[PartitionProduceData]] = {}
         for batch in batches:
-            # Another copy of it, as bytes, would be made for the type alone.
+            # Converting to bytes would copy the batch only to satisfy the type.
             records = cast("bytes", batch.encode(self._codec, self._level))
             data = PartitionProduceData(index=batch.partition.partition, records=records)
             by_topic.setdefault(batch.partition.topic, []).append(data)

@@ -1,6 +1,6 @@
-"""The tasks of a producer or consumer.
+"""The background tasks of a producer or consumer.
 
-One that fails of something that nobody foresaw would leave users waiting for ever: they get its error instead.
+If a task fails unexpectedly, callers get its error instead of waiting forever.
 """
 
 from __future__ import annotations
@@ -16,23 +16,23 @@ log = logging.getLogger("odradek.client")
 
 
 class ClientBroken(ClientError):
-    """The client has a mistake, and cannot go on. The cause is the error behind this one."""
+    """A bug in the client has stopped it. `__cause__` is the original error."""
 
 
 @final
 class ClientTasks:
-    """`on_failure` gets the error for whoever waits; `check` raises it, the `failure`, for whoever comes later."""
+    """`on_failure` passes the error to waiting callers. `check` raises it for later ones."""
 
     __slots__ = ("_on_failure", "_tasks", "failure")
 
     def __init__(self, on_failure: Callable[[ClientError], None]) -> None:
         self._on_failure = on_failure
-        # In the order in which they have begun, and are ended.
+        # Tasks are cancelled in the order in which they were started.
         self._tasks: dict[asyncio.Task[None], None] = {}
         self.failure: ClientError | None = None
 
     def begin(self, work: Coroutine[Any, Any, None], name: str) -> asyncio.Task[None]:
-        """Run `work` beside the user's."""
+        """Run `work` as a background task."""
         task = asyncio.create_task(work, name=name)
         self._tasks[task] = None
         task.add_done_callback(self._on_done)

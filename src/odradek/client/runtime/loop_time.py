@@ -1,11 +1,11 @@
-"""The time that deadlines and pauses of a client are counted in."""
+"""The clock for a client's deadlines and backoffs."""
 
 from __future__ import annotations
 
 import asyncio
 from typing import Final
 
-# A timer may come a little early, and what is left then is no time to wait for.
+# A timer may fire this much too early. The remainder is too short to wait for.
 TIMER_S: Final = 0.001
 
 

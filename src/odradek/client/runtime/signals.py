@@ -1,4 +1,4 @@
-"""Flags that a task waits for, any of several at once. Of `asyncio.Event` each would need a task of its own, for every wait."""
+"""Flags of which a task can wait for several. With `asyncio.Event`, every such wait would need one task per flag."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import final
 
 @final
 class Signal:
-    """Set by whoever has news, cleared by whoever looks. It belongs to one event loop."""
+    """The notifying side sets it, and the waiting side clears it. It belongs to one event loop."""
 
     __slots__ = ("_waiting", "is_set")
 
@@ -26,7 +26,7 @@ class Signal:
         self.is_set = False
 
     def add(self, waiting: asyncio.Future[None]) -> None:
-        """End `waiting` when this is set."""
+        """Complete `waiting` when this signal is set."""
         self._waiting.add(waiting)
 
     def discard(self, waiting: asyncio.Future[None]) -> None:
@@ -34,7 +34,7 @@ class Signal:
 
 
 async def first_of(signals: Sequence[Signal], timeout_s: float) -> None:
-    """Wait until one of them is set, or the time is over. Others have a turn in any case."""
+    """Wait until one of the signals is set or the timeout expires. This always yields to the event loop."""
     if timeout_s <= 0 or any(signal.is_set for signal in signals):
         await asyncio.sleep(0)
         return

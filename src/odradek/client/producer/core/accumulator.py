@@ -1,12 +1,12 @@
-"""Which batches a producer sends next, and what becomes of them (`RecordAccumulator.java`, `Sender.java`, `TransactionManager.java`).
+"""Decides which batches to send next, and handles their outcomes (`RecordAccumulator.java`, `Sender.java`, `TransactionManager.java`).
 
-A batch leaves when it is full, when `linger.ms` have passed, when somebody hurries it, or when one behind it is there. Batches of a
-partition leave in their order. With an identity (idempotence) each has a sequence number by which its leader knows a repetition and a
-gap; while one is being repeated, none behind it that was sent before overtakes it. Once a gap cannot be closed any more, because a batch
-that may have arrived was given up, nothing new is sent until the producer has a new epoch, in which all sequences begin anew. What may have
-arrived as well is settled first: in the new epoch its leader would not know it again.
+A batch is ready when it is full, `linger.ms` has passed, a caller waits for it, or another batch follows it. A partition's batches are sent
+in order. With idempotence, each batch has a sequence number by which the leader detects duplicates and gaps, and retries are sent one at a
+time in sequence order. If a batch that may have been written fails, no new batch is sent until the producer has a new epoch, in which all
+sequences restart at 0. Other batches that may have been written are resolved first, because the leader could not recognize them as
+duplicates in the new epoch.
 
-Nothing here sends or waits: `client.producer.sender` does.
+This module does no I/O; `client.producer.sender` does.
 """
 
 from __future__ import annotations
@@ -24,20 +24,20 @@ from odradek.client.producer.core.pending_batch import UNKNOWN_OFFSET, PendingBa
 from odradek.client.producer.core.split_batch import halves
 from odradek.records.builder import NO_PRODUCER_EPOCH, NO_SEQUENCE
 
-# Leaders remember the last five batches of a producer, and no more can be told from new ones.
+# Leaders remember the last five batches of each producer, and cannot detect duplicates of older ones.
 IN_FLIGHT_MAX: Final = 5
-# How often batches that something else holds back are looked after: they may have to be given up.
+# How often blocked batches are checked for expiry.
 HELD_BACK_MS: Final = 100
-# What says that a batch is more than the leader takes at once.
+# These errors mean that a batch exceeds the leader's size limit.
 _TOO_LARGE: Final = frozenset({ErrorCode.MESSAGE_TOO_LARGE, ErrorCode.RECORD_LIST_TOO_LARGE})
-# What says that the sequence numbers of a producer and of a leader have gone apart.
+# These errors mean that the producer and the leader disagree about the next sequence number.
 _LOST_TRACK: Final = frozenset({ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, ErrorCode.UNKNOWN_PRODUCER_ID})
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """What the settings of a producer say of its batches."""
+    """The producer settings that affect batches."""
 
     batch_size: int
     linger_ms: int
@@ -51,7 +51,7 @@ class Limits:
 @final
 @dataclass(frozen=True, slots=True)
 class Identity:
-    """What leaders know an idempotent producer by."""
+    """The producer id and epoch of an idempotent producer."""
 
     producer_id: int = NO_PRODUCER_ID
     epoch: int = NO_PRODUCER_EPOCH
@@ -59,32 +59,32 @@ class Identity:
 
 @final
 class Accumulator:
-    """Gives out the batches that `intake` fills."""
+    """Drains the batches that `intake` fills."""
 
     def __init__(self, limits: Limits) -> None:
         self._limits = limits
         self.intake = BatchIntake(limits.batch_size)
         self._queues = self.intake.queues
         self.counters = Counters()
-        # Called whenever a batch is done, in whichever way.
+        # Called whenever a batch is delivered or fails.
         self.on_end: Callable[[], object] = lambda: None
         # Called for every batch that fails.
         self.on_failure: Callable[[PendingBatch], object] = lambda batch: None
         self.identity = Identity()
-        # A gap in the sequence numbers that only a new epoch closes.
+        # Whether the sequence numbers may have a gap, which only a new epoch closes.
         self.needs_new_epoch = False
         self.is_hurried = False
         # How many callers wait for a flush or for buffer space. Batches do not linger meanwhile.
         self.flushes = 0
-        # Of transactions: whether the open one has sent any, and why it cannot be committed any more.
+        # Whether the open transaction has sent a batch, and the error that prevents its commit.
         self.has_sent = False
         self.transaction_error: ClientError | None = None
-        # What the refusal of a batch means for the user, which depends on the transaction.
+        # Translates a leader's error for the user, depending on the state of the transaction.
         self.explained: Callable[[BrokerError], ClientError] = lambda refusal: refusal
 
     @property
     def bytes_held(self) -> int:
-        """What counts for `buffer.memory`."""
+        """The bytes that count against `buffer.memory`."""
         return self.intake.bytes_held
 
     @property
@@ -102,7 +102,7 @@ class Accumulator:
 
     @property
     def is_anything_unsettled(self) -> bool:
-        """Whether a batch has a number and may have arrived with it: a new identity would have it written twice."""
+        """Whether a batch may have been written with its current sequence number, so that a new epoch could duplicate it."""
         return any(queue.in_flight or queue.first_sequence() != NO_SEQUENCE for queue in self._queues.values())
 
     def unfinished_batches(self) -> list[PendingBatch]:
@@ -116,24 +116,24 @@ class Accumulator:
                 queue.waiting[-1].discard_partial_record()
 
     def queue_size(self, partition: TopicPartition) -> int:
-        """How many batches of a partition are not done."""
+        """Return the number of unfinished batches of a partition."""
         queue = self._queues.get(partition)
         return 0 if queue is None else len(queue.waiting) + len(queue.in_flight)
 
     def partitions_waiting(self) -> Iterator[TopicPartition]:
-        """The partitions for which something waits."""
+        """The partitions that have batches to send."""
         return (partition for partition, queue in self._queues.items() if queue.waiting)
 
-    # What leaves
+    # Sending
 
     def next_wake_ms(self, now_ms: int) -> int | None:
-        """When a batch that may not leave yet may, or has to be given up; None where nothing waits."""
+        """Return when the next batch becomes ready or must be checked for expiry, or None if no batch waits."""
         times = [self._ready_at_ms(queue) for queue in self._queues.values() if queue.waiting]
-        # What could have left by its time, and has not, waits for a response or an identity, and whoever brings that wakes the sender.
+        # An overdue batch waits for a response or a producer id, and the arrival of either wakes the sender.
         return min(time if time > now_ms else now_ms + HELD_BACK_MS for time in times) if times else None
 
     def next_expiry_ms(self) -> int | None:
-        """When the next batch that waits has waited for too long; None where nothing waits."""
+        """Return when the next waiting batch expires, or None if no batch waits."""
         created_ms = [queue.waiting[0].created_ms for queue in self._queues.values() if queue.waiting]
         return min(created_ms) + self._limits.delivery_timeout_ms if created_ms else None
 
@@ -145,7 +145,7 @@ class Accumulator:
         return 0 if is_due else first.created_ms + self._limits.linger_ms
 
     def drain(self, partitions: Iterable[TopicPartition], now_ms: int) -> list[PendingBatch]:
-        """What goes into the next request to the leader of `partitions`: at most one batch for each. They are on their way now."""
+        """Return the batches for the next request to the leader of `partitions`, at most one each, and mark them as in flight."""
         if self._limits.is_idempotent and self.identity.producer_id == NO_PRODUCER_ID:
             return []
         taken: list[PendingBatch] = []
@@ -167,12 +167,12 @@ class Accumulator:
                 queue.records_sent += batch.record_count
             batch.attempts += 1
             self.has_sent = True
-        # Whoever comes now has to hurry them again.
+        # Later batches linger again, unless a caller waits for them too.
         self.is_hurried = self.is_hurried and any(queue.waiting for queue in self._queues.values())
         return taken
 
     def _next_of(self, queue: PartitionQueue) -> PendingBatch | None:
-        """The batch that leaves next. Until there is a new epoch only those do that have a number, and may have arrived with it."""
+        """Return the next batch to send. While a new epoch is needed, only batches that already have a sequence number are sent."""
         if not self.needs_new_epoch:
             return queue.waiting[0] if queue.waiting else None
         return next((batch for batch in queue.waiting if batch.base_sequence != NO_SEQUENCE), None)
@@ -185,8 +185,8 @@ class Accumulator:
         if first.base_sequence != NO_SEQUENCE:
             return first.base_sequence == queue.first_sequence()
         if queue.in_flight and queue.known_producer_id != self.identity.producer_id:
-            # A leader takes any number from a producer that it does not know. So the second batch could overtake the first, where that one
-            # went to another broker, or to the same before it knew that it leads.
+            # A leader accepts any sequence number from an unknown producer. The second batch could therefore overtake the first if the
+            # first went to another broker, or arrived before this broker became the leader.
             return False
         return len(queue.in_flight) < IN_FLIGHT_MAX
 
@@ -196,10 +196,10 @@ class Accumulator:
             batch.base_sequence = queue.next_sequence
             queue.next_sequence = (queue.next_sequence + batch.record_count) % SEQUENCES
 
-    # What comes back
+    # Responses
 
     def written(self, batch: PendingBatch, base_offset: int, log_append_time_ms: int) -> None:
-        """The leader has the batch, and so have the replicas that `acks` asks for."""
+        """Complete a batch that the leader has acknowledged."""
         self._leave_flight(batch)
         self._queues[batch.partition].known_producer_id = batch.producer_id
         self._done(batch)
@@ -210,7 +210,7 @@ class Accumulator:
         batch.succeed(base_offset, log_append_time_ms)
 
     def refused(self, batch: PendingBatch, code: int, message: str | None, now_ms: int, backoff_ms: int) -> None:
-        """The leader said no: the batch is tried again, or given up."""
+        """Retry, split or fail a batch for which the leader returned an error."""
         if code == ErrorCode.DUPLICATE_SEQUENCE_NUMBER:
             self.written(batch, UNKNOWN_OFFSET, -1)
             return
@@ -235,7 +235,7 @@ class Accumulator:
             self.give_up(batch, self.explained(error), is_unwritten=is_unwritten)
 
     def again(self, batch: PendingBatch, now_ms: int, backoff_ms: int, error: ClientError) -> None:
-        """It may not have arrived: back to its place in the queue, unless it has been tried for long enough."""
+        """Re-enqueue a batch, or fail it if `retries` or `delivery.timeout.ms` is exhausted."""
         if batch.attempts > self._limits.attempts:
             self.give_up(batch, error)
             return
@@ -249,36 +249,36 @@ class Accumulator:
         self._put_back(self._queues[batch.partition], batch)
 
     def _split(self, batch: PendingBatch) -> None:
-        """The leader has none of its records, and may take them in two batches."""
+        """Re-enqueue a batch that was too large as two halves."""
         queue = self._queues[batch.partition]
         self._leave_flight(batch)
         self.counters.retries += 1
         first, second = halves(batch)
         self.intake.bytes_held += first.size + second.size - batch.size
-        # The next ones would be refused as well.
+        # Later batches of the same size would be rejected too.
         queue.batch_size = min(queue.batch_size, batch.size // 2)
         self._put_back(queue, second)
         self._put_back(queue, first)
 
     def _put_back(self, queue: PartitionQueue, batch: PendingBatch) -> None:
-        """Those that were sent before it are before it again, in whichever order they come back."""
+        """Re-enqueue a batch in its original order, whatever the order of the responses."""
         index = 0
         while index < len(queue.waiting) and queue.waiting[index].attempts and queue.waiting[index].position < batch.position:
             index += 1
         queue.waiting.insert(index, batch)
 
     def expire(self, now_ms: int) -> None:
-        """Give up what has waited for `delivery.timeout.ms`."""
+        """Fail the batches that have waited for `delivery.timeout.ms`."""
         for queue in self._queues.values():
             while queue.waiting and now_ms - queue.waiting[0].created_ms >= self._limits.delivery_timeout_ms:
                 batch = queue.waiting.popleft()
                 self._done(batch)
-                # It may have arrived, and those behind it have numbers that follow its own.
+                # It may or may not have been written, and the sequence numbers of later batches depend on that.
                 self.needs_new_epoch = self.needs_new_epoch or batch.base_sequence != NO_SEQUENCE
                 self._fail(batch, self._too_late(batch.last_error))
 
     def drop_waiting(self, error: ClientError) -> None:
-        """The transaction is aborted, and takes with it what has not been sent."""
+        """Fail the batches that are not in flight, because their transaction cannot commit."""
         for queue in self._queues.values():
             while queue.waiting:
                 batch = queue.waiting.popleft()
@@ -287,7 +287,7 @@ class Accumulator:
                 self._fail(batch, error)
 
     def give_up_all(self, error: ClientError) -> None:
-        """Nothing more can be sent, or an aborted transaction takes it with it."""
+        """Fail all batches, including those in flight."""
         for queue in self._queues.values():
             for batch in (*queue.waiting, *queue.in_flight):
                 if batch.base_sequence != NO_SEQUENCE:
@@ -298,7 +298,7 @@ class Accumulator:
             queue.in_flight.clear()
 
     def take_identity(self, identity: Identity) -> None:
-        """A new producer id or epoch: whatever has a number is numbered anew when it leaves. Nothing may be on its way."""
+        """Switch to a new producer id or epoch. Waiting batches get new sequence numbers. No batch may be in flight."""
         self.identity = identity
         self.needs_new_epoch = False
         for queue in self._queues.values():
@@ -351,7 +351,7 @@ class Accumulator:
 
 
 def by_leader(partitions: Iterable[TopicPartition], leader_of: Mapping[TopicPartition, int]) -> dict[int, list[TopicPartition]]:
-    """The partitions of each broker; those whose leader is not known are left out."""
+    """Group partitions by leader, and omit those whose leader is unknown."""
     found: dict[int, list[TopicPartition]] = {}
     for partition in partitions:
         leader = leader_of.get(partition)

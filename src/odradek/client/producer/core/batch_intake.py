@@ -1,6 +1,6 @@
-"""Where the records of a producer go in: the last batch of their partition, or a new one.
+"""Appends a record to the last batch of its partition, or to a new batch.
 
-It runs for each record, so mypyc compiles it; what becomes of the batches is decided batch by batch in `accumulator`.
+This code runs for every record, so mypyc compiles it. `accumulator` makes the decisions about whole batches.
 """
 
 from __future__ import annotations
@@ -20,40 +20,40 @@ SEQUENCES: Final = 1 << 31
 
 @final
 class PartitionQueue:
-    """The batches of one partition that are not done: those that wait, in order, and those that are on their way."""
+    """The unfinished batches of one partition: those that wait, in order, and those in flight."""
 
     __slots__ = ("batch_size", "in_flight", "known_producer_id", "next_sequence", "partition", "records_sent", "waiting")
 
     def __init__(self, partition: TopicPartition, batch_size: int) -> None:
         self.partition: Final = partition
-        # A leader may have refused larger ones.
+        # Reduced when the leader rejects a batch as too large.
         self.batch_size = batch_size
         self.waiting: deque[PendingBatch] = deque()
         self.in_flight: list[PendingBatch] = []
         self.next_sequence = 0
         self.records_sent = 0
-        # As whom the producer has written to the partition.
+        # The producer id of the last batch that the leader acknowledged.
         self.known_producer_id: int = NO_PRODUCER_ID
 
     def first_sequence(self) -> int:
-        """The lowest sequence number that is not settled; -1 where none is."""
+        """Return the oldest unresolved sequence number, or -1 if there is none."""
         numbered = [one for one in self.in_flight if one.base_sequence != NO_SEQUENCE]
         for batch in self.waiting:
             if batch.base_sequence != NO_SEQUENCE:
                 numbered.append(batch)
             if batch.base_sequence != NO_SEQUENCE or not batch.attempts:
-                # The others are behind it, or have never had a number.
+                # The remaining batches have later sequence numbers, or none.
                 break
         if not numbered:
             return NO_SEQUENCE
-        # Numbers begin anew after the greatest.
+        # Sequence numbers wrap around.
         greatest = self.next_sequence
         return max(numbered, key=lambda one: (greatest - one.base_sequence) % SEQUENCES).base_sequence
 
 
 @final
 class BatchIntake:
-    """`bytes_held` is what counts for `buffer.memory`: whoever is done with a batch takes its size off."""
+    """`bytes_held` counts against `buffer.memory`. The accumulator subtracts the size of each finished batch."""
 
     __slots__ = ("_batch_size", "bytes_held", "is_transactional", "queues")
 
@@ -65,7 +65,7 @@ class BatchIntake:
         self.is_transactional = False
 
     def queue_of(self, partition: TopicPartition) -> PartitionQueue:
-        """The queue of a partition, which is made when it is first asked for."""
+        """Return the queue of a partition, creating it on first use."""
         queue = self.queues.get(partition)
         if queue is None:
             queue = self.queues[partition] = PartitionQueue(partition, self._batch_size)
@@ -81,10 +81,10 @@ class BatchIntake:
         headers: Sequence[Header],
         size: int,
     ) -> tuple[PendingBatch, int]:
-        """Put in a record that takes `size` bytes at most; its batch, and its number in that.
+        """Append a record of at most `size` bytes, and return its batch and its index in the batch.
 
         Raises:
-            Misuse: a header or a timestamp cannot be written.
+            Misuse: a header or the timestamp cannot be encoded.
         """
         if queue.waiting:
             batch = queue.waiting[-1]
@@ -100,7 +100,7 @@ class BatchIntake:
                 return batch, index
         batch = PendingBatch(queue.partition, now_ms())
         batch.is_transactional = self.is_transactional
-        # What cannot be written leaves no empty batch behind.
+        # Append first, so that a record that cannot be encoded leaves no empty batch in the queue.
         index = batch.append(key, value, timestamp_ms, headers)
         self.bytes_held += batch.size
         queue.waiting.append(batch)
@@ -109,7 +109,7 @@ class BatchIntake:
     def append_lines(
         self, queue: PartitionQueue, batch: PendingBatch, lines: LineBlock, timestamp_ms: int, size_max: int, record_size_max: int
     ) -> int:
-        """Add to a batch that waits, and has a record, the next lines that it has room for; how many."""
+        """Append as many lines as fit to a waiting batch that is not empty, and return their number."""
         before = batch.size
         count = batch.append_lines(lines, timestamp_ms, min(size_max, queue.batch_size), record_size_max)
         self.bytes_held += batch.size - before

@@ -1,7 +1,7 @@
-"""The lines of a block of text on their way into record batches.
+"""Iterates over the lines of a block of text, to append them to record batches.
 
-Short lines are split by whoever reads the block, all at once; long ones are found and copied when they are asked for, so that they are
-still near the processor when they are written. Compiled by mypyc; it also runs as it stands.
+The caller splits short lines in one step. Long lines are found and copied on demand, so that they are still in the CPU cache when they are
+appended. mypyc compiles this module; it also runs interpreted.
 """
 
 from __future__ import annotations
@@ -10,16 +10,16 @@ from typing import Final, final
 
 from mypy_extensions import i64
 
-# No byte above it is white space.
+# No greater byte is whitespace.
 _SPACE: Final[i64] = 32
 
 
 @final
 class LineBlock:
-    """An iterator over `lines`, and behind them what lies between `begin` and `end` of `block`, where a line ends.
+    """Yields `lines`, then the lines of `block` from `begin` to `end`, which must be the end of a line.
 
-    `has_returns` takes the \\r before a line end away, and `is_blank_kept` tells whether blank lines are among them. `count` is how many
-    came, and `passed` how many lines these were with the blank ones.
+    `has_returns` strips a carriage return before each line feed, and `is_blank_kept` includes blank lines. `count` is the number of lines
+    returned, and `passed` also counts the skipped ones.
     """
 
     __slots__ = ("_ahead", "_block", "_end", "_has_returns", "_index", "_is_blank_kept", "_lines", "_position", "count", "passed")
@@ -46,7 +46,7 @@ class LineBlock:
         return line
 
     def take(self) -> bytes | None:
-        """The next line; None where there is no more."""
+        """Return the next line, or None at the end."""
         line = self._ahead
         if line is not None:
             self._ahead = None
@@ -76,6 +76,6 @@ class LineBlock:
         return self._ahead is not None
 
     def put_back(self, line: bytes) -> None:
-        """The line that was taken last is the next one again."""
+        """Make the line that was just taken the next one again."""
         self._ahead = line
         self.count -= 1

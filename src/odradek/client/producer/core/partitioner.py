@@ -1,7 +1,7 @@
-"""Which partition a record goes to, as Kafka's producer decides it, so that both write a key to the same one.
+"""Chooses partitions as the Java producer does, so that both map a key to the same partition.
 
-A key is hashed by murmur2 (`Utils.java`). Without a key records stick to a partition until as many bytes have gone there as a batch takes
-(KIP-794), and partitions whose queues are long get less often chosen. Compiled by mypyc; it also runs as it stands.
+Keys are hashed with murmur2 (`Utils.java`). Records without a key stick to one partition for `batch.size` bytes (KIP-794), and partitions
+with long queues are chosen less often. mypyc compiles this module; it also runs interpreted.
 """
 
 from __future__ import annotations
@@ -50,9 +50,9 @@ def partition_of_key(key: bytes, partition_count: int) -> int:
 
 @final
 class StickyPartition:
-    """Where records without a key go, for one topic (`BuiltInPartitioner.java`).
+    """Chooses the partition for one topic's records without a key (`BuiltInPartitioner.java`).
 
-    `queue_sizes` says for each partition how many batches wait for it; an empty result leaves out the preference.
+    `queue_sizes` returns the number of unfinished batches of each partition. An empty result makes the choice uniform.
     """
 
     __slots__ = ("_bytes_left", "_checked", "_current", "_rng", "_sticky_bytes")
@@ -61,12 +61,12 @@ class StickyPartition:
         self._sticky_bytes = max(1, sticky_bytes)
         self._rng = rng
         self._current = -1
-        # The partitions among which the current one was found: they are the same for many records.
+        # The list that is known to contain the current partition. Many records pass the same list.
         self._checked: Sequence[int] = ()
         self._bytes_left = 0
 
     def take(self, size: int, partitions: Sequence[int], queue_sizes: Callable[[], Sequence[int]]) -> int:
-        """The partition for a record of `size` bytes; `partitions` are those that have a leader, at least one."""
+        """Return the partition for a record of `size` bytes. `partitions` lists those that have a leader, and is not empty."""
         if self._bytes_left <= 0 or (partitions is not self._checked and self._current not in partitions):
             self._current = self._choose(partitions, queue_sizes())
             self._bytes_left = self._sticky_bytes
@@ -75,13 +75,13 @@ class StickyPartition:
         return self._current
 
     def spend(self, size: int) -> None:
-        """So many bytes more have gone to the current partition."""
+        """Count `size` more bytes for the current partition."""
         self._bytes_left -= size
 
     def _choose(self, partitions: Sequence[int], queue_sizes: Sequence[int]) -> int:
         if len(queue_sizes) != len(partitions) or len(partitions) < 2:
             return self._rng.choice(partitions)
-        # The longest queue keeps a chance of one, an empty one has the most.
+        # The longest queue has weight 1, and shorter queues have more.
         longest = max(queue_sizes)
         chances = list(accumulate(longest + 1 - size for size in queue_sizes))
         return partitions[bisect_right(chances, self._rng.randrange(chances[-1]))]
@@ -89,7 +89,7 @@ class StickyPartition:
 
 @final
 class RoundRobin:
-    """Each partition in turn (`RoundRobinPartitioner.java`)."""
+    """Cycles through the partitions (`RoundRobinPartitioner.java`)."""
 
     __slots__ = ("_next",)
 

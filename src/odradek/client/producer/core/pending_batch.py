@@ -1,7 +1,7 @@
-"""A batch of records for one partition on its way: filled, closed, sent, perhaps sent again, and in the end written or given up.
+"""A batch of records for one partition, from its first record until it is delivered or fails.
 
-Records are encoded as they come, so that a closed batch only lacks its header. Large values are not copied before that. Those who wait for
-a record wait for its batch: `listeners` are called once, when `is_done`. mypyc compiles this module; it also runs as it stands.
+Records are encoded when they are appended, so sending only adds the batch header. Large values are not copied until then. Waiting for a
+record means waiting for its batch: `listeners` are called once, when it is done. mypyc compiles this module; it also runs interpreted.
 """
 
 from __future__ import annotations
@@ -24,9 +24,9 @@ from odradek.records.plain_batch import NULL_SIZE, varint_size, write_varint
 from odradek.records.record import Header
 
 UNKNOWN_OFFSET: Final = -1
-# Length, attributes, deltas, sizes of key and value, count of headers: what a record takes beside its bytes, at most.
+# The maximum overhead of a record: length, attributes, deltas, key and value lengths, and header count.
 RECORD_OVERHEAD_MAX: Final = 36
-# A value from this size on stays where it is until the batch is sent: to remember it costs less than to copy it.
+# Values of at least this size are referenced until the batch is sent, which is cheaper than copying them.
 PIECE_BYTES_MIN: Final[i64] = 512
 _INT64_MAX: Final = (1 << 63) - 1
 _NO_HEADERS: Final = b"\0"
@@ -34,7 +34,7 @@ _NO_HEADERS: Final = b"\0"
 
 @final
 class PendingBatch:
-    """Filled by `append` until `encode`; from then on only its fate changes. One that was split has the fate of its `parts`."""
+    """Accepts records until it is first encoded. A batch that was split is done when both of its `parts` are."""
 
     __slots__ = (
         "_body",
@@ -65,13 +65,13 @@ class PendingBatch:
     def __init__(self, partition: TopicPartition, now_ms: int) -> None:
         self.partition = partition
         self.created_ms = now_ms
-        # The records: what is closed, and behind it what is still written to.
+        # The encoded records are the finished pieces, followed by the open buffer.
         self._pieces: list[bytes] = []
         self._body = BytesWriter()
         self.record_count = 0
         self.base_timestamp = 0
         self.max_timestamp = NO_TIMESTAMP
-        # Of the records as they came: what counts for `buffer.memory`.
+        # The uncompressed size, which counts against `buffer.memory`.
         self.size = HEADER_SIZE
         self.attempts = 0
         # How many records of the partition were sent before this batch. Unlike its sequence number, this survives a new epoch.
@@ -84,7 +84,7 @@ class PendingBatch:
         self.is_done = False
         self.base_offset = UNKNOWN_OFFSET
         self.log_append_time_ms = NO_TIMESTAMP
-        # Why it was given up, and why it had to be tried again.
+        # The error that failed the batch, and the error that caused its latest retry.
         self.error: ClientError | None = None
         self.last_error: ClientError | None = None
         # How many of its records the application knows to have failed.
@@ -93,10 +93,10 @@ class PendingBatch:
         self.listeners: list[Callable[[], object]] = []
 
     def append(self, key: bytes | None, value: bytes | None, timestamp_ms: int, headers: Sequence[Header]) -> int:
-        """Add a record; its number in the batch.
+        """Append a record and return its index in the batch.
 
         Raises:
-            Misuse: a header or a timestamp cannot be written.
+            Misuse: a header or the timestamp cannot be encoded.
         """
         index = self.record_count
         if index == 0:
@@ -106,7 +106,7 @@ class PendingBatch:
             raise Misuse(f"{timestamp_ms} is no timestamp")
         delta: i64 = since_first
         encoded_headers = encode_headers(headers) if headers else _NO_HEADERS
-        # A byte of attributes comes first.
+        # The first byte holds the attributes.
         size: i64 = 1 + zigzag_size(delta) + varint_size(index) + part_size(key) + part_size(value) + len(encoded_headers)
         body = self._body
         write_varint(body, size)
@@ -128,10 +128,9 @@ class PendingBatch:
         return index
 
     def append_lines(self, lines: LineBlock, timestamp_ms: int, size_max: i64, record_size_max: i64) -> int:
-        """Add the next lines, each the value of a record of this time; how many.
+        """Append lines as the values of records with this timestamp, and return their number. The batch must not be empty.
 
-        The first that would make the batch larger than `size_max`, or is larger than `record_size_max` itself, stays in `lines`. There has
-        to be a record already.
+        The first line that exceeds `record_size_max`, or would make the batch exceed `size_max`, stays in `lines`.
         """
         body = self._body
         first_index: i64 = self.record_count
@@ -157,7 +156,7 @@ class PendingBatch:
             write_varint(body, index)
             body.append(NULL_SIZE)
             write_varint(body, length)
-            # Copied at once: the memory of the line is that of the next one, and still near the processor.
+            # Copy it now, so that the next line reuses its memory while that is still in the CPU cache.
             body.write(line)
             body.append(u8(0))
             index += 1
@@ -185,7 +184,7 @@ class PendingBatch:
         self._body.truncate(0)
 
     def encode(self, codec: Codec, level: int | None) -> bytearray:
-        """The batch as it is sent, with the producer's identity as it is now."""
+        """Return the batch in wire format, with its current producer id, epoch and sequence number."""
         self._close_piece()
         return batch_of_pieces(
             self._pieces if codec is Codec.NONE else (compress(codec, b"".join(self._pieces), level),),
@@ -199,18 +198,18 @@ class PendingBatch:
         )
 
     def succeed(self, base_offset: int, log_append_time_ms: int) -> None:
-        """The records are written."""
+        """Mark the records as delivered."""
         self.base_offset = base_offset
         self.log_append_time_ms = log_append_time_ms
         self._finish()
 
     def fail(self, error: ClientError) -> None:
-        """The records are given up. After an error of the connection they may be written all the same."""
+        """Mark the records as failed. After a timeout or a lost connection, they may still have been written."""
         self.error = error
         self._finish()
 
     def replace(self, first: PendingBatch, second: PendingBatch) -> None:
-        """These two have the records from now on."""
+        """Hand the records over to the two halves of a split."""
         self.parts = (first, second)
         self._pieces = []
         self._body = BytesWriter()

@@ -1,6 +1,6 @@
-"""Requests of a producer beside its batches: an identity, and what a transaction consists of (`TransactionManager.java`).
+"""The requests that obtain a producer id and run transactions (`TransactionManager.java`).
 
-The key of each call is the transactional id, whose coordinator is asked; for an identity without transactions it is the id of any broker.
+A call's key is the transactional id whose coordinator receives it. Without transactions, the key is the id of any broker.
 """
 
 from __future__ import annotations
@@ -33,19 +33,19 @@ from odradek.protocol.messages.txn_offset_commit import (
     TxnOffsetCommitResponse,
 )
 
-# Older transactions have their partitions announced; the newer ones (KIP-890) say so in the version of what they send.
+# In transaction version 1, the client adds partitions explicitly. In version 2 (KIP-890), newer request versions add them implicitly.
 ADD_PARTITIONS_BY_CLIENTS_UNTIL: Final = 3
 END_WITH_NEW_EPOCH_SINCE: Final = 5
 OFFSETS_ANNOUNCED_UNTIL: Final = 4
 
-# The last transaction is still being ended, or another request for this id is.
+# Retry while the previous transaction is completing, or another request for this id is running.
 _RULE: Final = AT_COORDINATOR.also_again(ErrorCode.CONCURRENT_TRANSACTIONS, ErrorCode.REQUEST_TIMED_OUT)
 _PARTITIONS_RULE: Final = _RULE.also_again(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
 
 
 @final
 class InitPlainProducer:
-    """An identity for a producer without transactions, from any broker."""
+    """Requests a producer id without transactions from any broker."""
 
     def __init__(self) -> None:
         self.lookup: Lookup[int] = each_broker()
@@ -66,10 +66,10 @@ class InitPlainProducer:
 
 @final
 class InitTransactionalProducer:
-    """The identity of a transactional id, in a new epoch: what was open is aborted, and whoever had it before is fenced."""
+    """Requests a new epoch for a transactional id, which aborts its open transaction and fences the previous producer."""
 
     def __init__(self, timeout_ms: int, before: Identity) -> None:
-        """With an identity from `before`, nobody else can have come in between unnoticed (KIP-360)."""
+        """If `before` is set, the request fails if another producer has taken over the id since then (KIP-360)."""
         self.lookup = CoordinatorLookup(CoordinatorKind.TRANSACTION)
         self._timeout_ms = timeout_ms
         self._before = before
@@ -100,7 +100,7 @@ class InitTransactionalProducer:
 
 @final
 class AnnouncePartitions:
-    """Make partitions part of the open transaction, before the first batch goes there."""
+    """Adds partitions to the open transaction before their first batch is sent."""
 
     def __init__(self, identity: Identity, partitions: Collection[TopicPartition]) -> None:
         self.lookup = CoordinatorLookup(CoordinatorKind.TRANSACTION)
@@ -126,7 +126,7 @@ class AnnouncePartitions:
         (key,) = ask.keys
         api_result: ApiResult[str, None] = ApiResult()
         codes = [one.partition_error_code for topic in response.results_by_topic_v3_and_below for one in topic.results_by_partition]
-        # One partition that is refused has the others refused with OPERATION_NOT_ATTEMPTED, which says nothing.
+        # If one partition fails, the others return OPERATION_NOT_ATTEMPTED, which hides the cause.
         failed = [code for code in codes if code not in (ErrorCode.NONE, ErrorCode.OPERATION_NOT_ATTEMPTED)]
         api_result.add_outcome(key, failed[0] if failed else ErrorCode.NONE, None, _PARTITIONS_RULE)
         return api_result
@@ -134,7 +134,7 @@ class AnnouncePartitions:
 
 @final
 class AnnounceOffsets:
-    """Make the committed offsets of a group part of the open transaction."""
+    """Adds a group's offsets to the open transaction."""
 
     def __init__(self, identity: Identity, group_id: str) -> None:
         self.lookup = CoordinatorLookup(CoordinatorKind.TRANSACTION)
@@ -157,7 +157,7 @@ class AnnounceOffsets:
 
 @final
 class EndTransaction:
-    """Commit or abort; the identity for the next transaction, which is a new one since KIP-890."""
+    """Commits or aborts, and returns the producer id and epoch for the next transaction. Version 2 bumps the epoch (KIP-890)."""
 
     def __init__(self, identity: Identity, *, is_committed: bool, is_newer: bool) -> None:
         self.lookup = CoordinatorLookup(CoordinatorKind.TRANSACTION)
@@ -189,7 +189,7 @@ class EndTransaction:
 
 @final
 class CommitInTransaction:
-    """Offsets of a group that count when the transaction does; asked of the group's coordinator, by group id."""
+    """Sends offsets that take effect when the transaction commits. The key is the group id, and the group coordinator receives it."""
 
     def __init__(
         self,

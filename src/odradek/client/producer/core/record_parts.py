@@ -1,4 +1,4 @@
-"""What users give for keys, values and headers, as bytes; and how these lie in a batch. Compiled by mypyc; it also runs as it stands."""
+"""Converts keys, values and headers to bytes, and encodes them for a batch. mypyc compiles this module; it also runs interpreted."""
 
 from __future__ import annotations
 
@@ -15,19 +15,19 @@ from odradek.records.record import Header
 Headers = Mapping[str, bytes | str | None] | Sequence[tuple[str, bytes | None]]
 
 NO_HEADERS: Final[tuple[Header, ...]] = ()
-# Seven bits of a byte are the number's; what is left of a shifted one of 64 bits.
+# Makes a right shift by 7 of a 64-bit number unsigned.
 _SHIFTED_MASK: Final[i64] = (1 << 57) - 1
-# The size -1, which stands for null.
+# The varint -1, which means null.
 _NULL: Final[u8] = 1
 # The lengths of a header's name and value.
 _HEADER_OVERHEAD_MAX: Final = 10
 
 
 def as_bytes(data: Any) -> bytes | None:
-    """Bytes as they are, text as UTF-8.
+    """Return bytes unchanged, and encode text as UTF-8.
 
     Raises:
-        Misuse: it is neither.
+        Misuse: `data` is neither bytes nor text.
     """
     if data is None or isinstance(data, bytes):
         return data
@@ -39,12 +39,12 @@ def as_bytes(data: Any) -> bytes | None:
 
 
 def headers_of(headers: Headers) -> Sequence[Header]:
-    """Headers as they are written; text becomes UTF-8.
+    """Return a copy of the headers, with text values encoded as UTF-8.
 
     Raises:
-        Misuse: a name is no text, or a value is neither bytes nor text.
+        Misuse: a name is not text, or a value is neither bytes nor text.
     """
-    # As objects: compiled code would refuse another type with a TypeError of its own.
+    # Typed as Any, because compiled code would otherwise raise its own TypeError for a wrong type.
     pairs: Iterable[Any] = headers.items() if isinstance(headers, Mapping) else headers
     found: list[Header] = []
     for name, content in pairs:
@@ -55,7 +55,7 @@ def headers_of(headers: Headers) -> Sequence[Header]:
 
 
 def encode_headers(headers: Sequence[Header]) -> bytes:
-    """Their number, then name and value of each.
+    """Encode the header count, followed by each name and value.
 
     Raises:
         Misuse: a name cannot be encoded.
@@ -80,12 +80,12 @@ def headers_size_max(headers: Sequence[Header]) -> int:
 
 
 def part_size(data: bytes | None) -> i64:
-    """Bytes of a key or value with its size."""
+    """Return the encoded size of a key or value, including its length prefix."""
     return 1 if data is None else varint_size(len(data)) + len(data)
 
 
 def write_part(out: BytesWriter, data: bytes | None) -> None:
-    """Append a key or value, with its size before it."""
+    """Append a key or value with its length prefix."""
     if data is None:
         out.append(_NULL)
     else:
@@ -94,7 +94,7 @@ def write_part(out: BytesWriter, data: bytes | None) -> None:
 
 
 def zigzag_size(value: i64) -> i64:
-    """Bytes of a number of 64 bits as a signed varint."""
+    """Return the size of a 64-bit number as a signed varint."""
     rest: i64 = (value << 1) ^ (value >> 63)
     size: i64 = 1
     while rest & ~0x7F != 0:
@@ -104,7 +104,7 @@ def zigzag_size(value: i64) -> i64:
 
 
 def write_zigzag(out: BytesWriter, value: i64) -> None:
-    """Append a number of 64 bits as a signed varint."""
+    """Append a 64-bit number as a signed varint."""
     rest: i64 = (value << 1) ^ (value >> 63)
     while rest & ~0x7F != 0:
         out.append(u8((rest & 0x7F) | 0x80))

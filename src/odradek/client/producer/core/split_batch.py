@@ -1,4 +1,4 @@
-"""A batch that its leader finds too large goes on as two (`ProducerBatch.split`, KIP-126)."""
+"""Splits a batch that the leader rejected as too large (`ProducerBatch.split`, KIP-126)."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from odradek.records.compression import Codec
 
 
 def halves(batch: PendingBatch) -> tuple[PendingBatch, PendingBatch]:
-    """Two batches with the records of `batch`, and its sequence numbers if it has any. It is done when both are."""
+    """Return two batches with the records and sequence numbers of `batch`, which is done when both are."""
     assert batch.record_count > 1, "a record cannot be split"
     records = decode_records(bytes(batch.encode(Codec.NONE, None)))
     middle = len(records) // 2
@@ -18,13 +18,13 @@ def halves(batch: PendingBatch) -> tuple[PendingBatch, PendingBatch]:
     for part, own in ((first, records[:middle]), (second, records[middle:])):
         for record in own:
             part.append(record.key, record.value, record.timestamp, record.headers)
-        # A batch that was tried takes no more records.
+        # A batch with attempts accepts no more records.
         part.attempts = batch.attempts
         part.position = batch.position + own[0].offset
         part.is_transactional = batch.is_transactional
         part.producer_id, part.producer_epoch = batch.producer_id, batch.producer_epoch
         if batch.base_sequence != NO_SEQUENCE:
-            # Beyond the greatest number they begin anew.
+            # Sequence numbers wrap around.
             part.base_sequence = (batch.base_sequence + own[0].offset) % SEQUENCES
     batch.replace(first, second)
     return first, second
