@@ -20,6 +20,7 @@ from odradek.connect.connectors.s3.sink import S3Sink
 from odradek.connect.connectors.s3.source import S3Source
 from odradek.connect.connectors.sample_data import SampleSource
 from odradek.connect.data.errors import DataError
+from odradek.connect.data.inference import inferred_schema
 from odradek.connect.data.record import ConnectHeader, ConnectRecord
 from odradek.connect.data.schema import INT32, STRING, struct_of
 from odradek.connect.plugin.catalog import Catalog
@@ -106,6 +107,15 @@ def test_datagen_follows_a_custom_schema_and_resumes():
     assert try_source(SampleSource, config, count=2, offsets=[({"topic": "t"}, {"iteration": 2})]).records == records[2:]
     wrong = settings_from(SampleSource.settings_class, config | {"schema.string": json.dumps(schema).replace("regex", "faker")})
     assert "faker" in asyncio.run(SampleSource.validate(wrong))["schema.string"]
+
+
+@pytest.mark.parametrize("quickstart", ["Stock_Trades", "purchases", "credit_cards", "clickstream"])
+def test_a_quickstart_has_a_key_and_one_schema(quickstart):
+    records = try_source(
+        SampleSource, {"kafka.topic": "t", "quickstart": quickstart, "max.interval": "0", "iterations": "30"}, count=30
+    ).records
+    assert all(one.key for one in records)
+    assert len({inferred_schema(one.value) for one in records}) == 1
 
 
 @pytest.mark.parametrize("object_format", ["JsonFormat", "AvroFormat", "ParquetFormat"])

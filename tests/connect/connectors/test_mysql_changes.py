@@ -1,6 +1,10 @@
-"""The MySQL CDC source against a real MariaDB server."""
+"""The MySQL CDC source against a real MariaDB server.
+
+ODRADEK_TEST_MYSQL_PORT selects a disposable MySQL on 127.0.0.1 instead, with GTIDs, binlog_row_metadata=FULL and no password for root.
+"""
 
 import asyncio
+import os
 from contextlib import closing
 from itertools import count
 
@@ -21,6 +25,9 @@ numbers = count()
 
 @pytest.fixture(scope="module")
 def port():
+    if given := os.environ.get("ODRADEK_TEST_MYSQL_PORT"):
+        yield int(given)
+        return
     if reason := missing_reason("mariadb"):
         pytest.skip(reason)
     with DatabaseServer("mariadb") as server:
@@ -31,7 +38,7 @@ class Shop:
     """A new database, and a connector that remembers its offsets."""
 
     def __init__(self, connection, port):
-        self.connection, self.name, self.offsets = connection, f"shop{next(numbers)}", ()
+        self.connection, self.name, self.offsets = connection, f"shop{os.getpid()}_{next(numbers)}", ()
         self.is_mariadb = "MariaDB" in connection.get_server_info()
         self.sql(f"CREATE DATABASE {self.name}", f"USE {self.name}", "SET sql_mode = ''")
         self.config = {
@@ -80,6 +87,7 @@ def test_snapshot_and_binlog_agree_on_schemas_and_values(shop):
     if shop.is_mariadb:
         texts = {"UUID": "123e4567-e89b-12d3-a456-426614174000", "INET6": "2001:db8::", "INET4": "10.0.0.0"}
         columns += [*((kind, f"'{text}'", text) for kind, text in texts.items()), ("TEXT UNIQUE", "NULL", None)]
+    columns += [("BLOB", "''", b""), ("JSON", "'[-1.5]'", "[-1.5]"), ("JSON", "'\"ü\"'", '"ü"'), ("JSON", "NULL", None)]
     shop.sql(f"CREATE TABLE `a%b` (id INT PRIMARY KEY, {', '.join(f'c{n} {one[0]}' for n, one in enumerate(columns))})")
     records = []
     for key in (1, 2):

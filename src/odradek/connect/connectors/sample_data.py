@@ -13,6 +13,7 @@ import re
 import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
+from decimal import Decimal
 from pathlib import Path
 from typing import Any, Final, final
 
@@ -29,6 +30,8 @@ from odradek.connect.plugin.settings import setting
 _CITIES: Final = ("Berlin", "Lagos", "Lima", "Osaka", "Turin")
 _CHANNELS: Final = ("web", "ios", "android", "shop")
 _WORDS: Final = ("fine", "late", "friendly", "crowded", "never again", "as always")
+_SYMBOLS: Final = ("ZBZX", "ZJZZT", "ZTEST", "ZVV", "ZVZZT", "ZWZZT", "ZXZZT")
+_ITEMS: Final = ("boots", "shirt", "table", "chair", "clock", "guitar")
 RECORDS_AT_ONCE: Final = 500
 PAUSE_S_MAX: Final = 0.5
 
@@ -62,18 +65,49 @@ def _ratings(rng: random.Random, number: int, now_ms: int) -> dict[str, Any]:
     }  # fmt: skip
 
 
+def _stock_trades(rng: random.Random, number: int, now_ms: int) -> dict[str, Any]:
+    return {
+        "side": rng.choice(("BUY", "SELL")), "quantity": rng.randrange(1, 5_000), "symbol": rng.choice(_SYMBOLS),
+        "price": rng.randrange(5, 1_000), "account": rng.choice(("ABC123", "LMN456", "XYZ789")), "userid": f"User_{rng.randint(1, 9)}",
+    }  # fmt: skip
+
+
+def _purchases(rng: random.Random, number: int, now_ms: int) -> dict[str, Any]:
+    price = Decimal(rng.randrange(1_000, 5_000)).scaleb(-2)
+    return {"id": number - 1, "item_type": rng.choice(_ITEMS), "quantity": rng.randrange(1, 10), "price_per_unit": price}
+
+
+def _credit_cards(rng: random.Random, number: int, now_ms: int) -> dict[str, Any]:
+    return {
+        "card_id": number, "card_number": rng.randrange(10**15, 10**16), "cvv": rng.randrange(100, 1_000),
+        "expiration_date": f"{rng.randint(1, 12):02}/{rng.randint(27, 35)}",
+    }  # fmt: skip
+
+
+def _clickstream(rng: random.Random, number: int, now_ms: int) -> dict[str, Any]:
+    return {
+        "ip": f"192.0.2.{rng.randint(1, 40)}", "userid": rng.randint(1, 40), "remote_user": "-", "time": str(now_ms), "_time": now_ms,
+        "request": f"GET /{rng.choice(_ITEMS)}.html HTTP/1.1", "status": rng.choice(("200", "200", "302", "404")),
+        "bytes": str(rng.randrange(200, 15_000)), "referrer": "-", "agent": f"Sample/{rng.choice(_CHANNELS)}",
+    }  # fmt: skip
+
+
 # With the field that is the key, if none is named.
 _KINDS: Final[Mapping[str, tuple[Callable[[random.Random, int, int], dict[str, Any]], str]]] = {
     "users": (_users, "userid"),
     "pageviews": (_pageviews, "viewtime"),
     "orders": (_orders, "orderid"),
     "ratings": (_ratings, "rating_id"),
+    "stock_trades": (_stock_trades, "symbol"),
+    "purchases": (_purchases, "id"),
+    "credit_cards": (_credit_cards, "card_id"),
+    "clickstream": (_clickstream, "ip"),
 }
 
 
 @dataclass(frozen=True, kw_only=True)
 class SampleSettings:
-    """Of the original's many kinds, the four that its examples use."""
+    """The quickstarts have the original's fields, with values of their own."""
 
     kafka_topic: str = setting("The topic that gets the records.")
     quickstart: str = setting("What they are about.", default="orders", one_of=tuple(_KINDS))

@@ -25,6 +25,7 @@ from odradek.connect.transforms.part import Part, PartChange
 from odradek.connect.transforms.predicates import HasHeaderKey, Predicate, RecordIsTombstone, TopicNameMatches
 from odradek.connect.transforms.restructuring import Flatten, ValueToKey
 from odradek.connect.transforms.routing import DropHeaders, Filter, HeaderFrom, InsertHeader, RegexRouter, TimestampRouter
+from odradek.connect.transforms.third_party import THIRD_PARTY
 from odradek.connect.transforms.timestamps import TimestampConverter
 
 ENTRY_POINTS: Final = "odradek.connect.transforms"
@@ -135,7 +136,8 @@ def chain_settings(config: Mapping[str, str]) -> tuple[str, ...]:
     for setting, common in (("transforms", ("type", "predicate", "negate")), ("predicates", ("type",))):
         classes: Mapping[str, object] = PREDICATES if setting == "predicates" else {**OF_PARTS, **OF_RECORDS}
         for alias in filter(None, map(str.strip, config.get(setting, "").split(","))):
-            kind = classes.get(config.get(f"{setting}.{alias}.type", "").strip().rpartition(".")[2].partition("$")[0])
+            class_name = config.get(f"{setting}.{alias}.type", "").strip()
+            kind = THIRD_PARTY.get(class_name) or classes.get(class_name.rpartition(".")[2].partition("$")[0])
             own = ["*"] if kind is None else [one.name for one in definitions_of(getattr(kind, "settings_class", NoSettings))]
             names += [f"{setting}.{alias}.{name}" for name in (*common, *own)]
     return tuple(names)
@@ -170,6 +172,8 @@ def transformation_of(kind: str, own: Mapping[str, str], prefix: str) -> Transfo
         made = _made(change, own, prefix)
         return OfKey(made) if part.lower() == "key" else OfValue(made)
     found = OF_RECORDS.get(name) or next((one.load() for one in entry_points(group=ENTRY_POINTS) if one.name == kind), None)
+    # An installed package that provides one of these classes takes precedence.
+    found = found or THIRD_PARTY.get(kind)
     if found is None:
         raise SettingError(_unknown(f"{prefix}type", kind, [*OF_PARTS, *OF_RECORDS]))
     transformation: Transformation = _made(found, own, prefix)

@@ -56,7 +56,7 @@ class Binlog:
     """One replication connection. `position` is the start of the current transaction, and moves when `read` has seen its end."""
 
     def __init__(self, settings: MySqlSettings, server: Server, position: Position, is_captured: Callable[[Table], bool]) -> None:
-        self.position = position
+        self.position = server.with_gtids(position)
         self.gtid: str | None = None
         self.time_ms = self.server_id = 0
         self._server = server

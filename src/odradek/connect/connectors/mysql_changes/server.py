@@ -141,6 +141,13 @@ class Server:
                 return self._mariadb_position(connection, file, FIRST_EVENT_POS)
             return self._mysql_position(connection, file, FIRST_EVENT_POS, "gtid_purged")
 
+    def with_gtids(self, position: Position) -> Position:
+        """In MariaDB, the position with the GTIDs of all domains, if it has none. Otherwise the position as it is."""
+        if position.gtids or not self.is_mariadb:
+            return position
+        with closing(self.connect()) as connection:
+            return self._mariadb_position(connection, position.file, position.pos)
+
     def _mariadb_position(self, connection: Any, file: str, pos: int) -> Position:
         return Position(file, pos, _query(connection, "SELECT BINLOG_GTID_POS(%s, %s)", (file, pos))[0][0] or "")
 
