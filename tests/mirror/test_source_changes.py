@@ -97,6 +97,21 @@ def test_progress_without_a_topic_id_resumes_and_gets_one(clusters):
     assert asyncio.run(progress_of(chosen))[partition].topic_id is not None
 
 
+def test_progress_past_the_end_of_the_source_is_reported(clusters, caplog):
+    chosen, partition = flow_of(clusters, "restored"), TopicPartition("restored", 0)
+    fill(clusters[0], "restored", OLD)
+
+    async def mirror():
+        async with mirroring(flow_of(clusters, "nothing")) as run:
+            await until(lambda: run.metrics.is_up)
+        await asyncio.to_thread(clusters[1].topic(chosen.places_topic).send, place_value(9), key=place_key("east", partition))
+        async with mirroring(chosen):
+            return await copies(clusters, "restored", 2)
+
+    assert asyncio.run(mirror()) == OLD
+    assert [(one.topic, one.offset) for one in caplog.records if "went back" in one.message] == [("restored", 0)]
+
+
 def test_a_gap_is_reported_once(clusters, caplog):
     chosen, topic = flow_of(clusters, "expired"), fill(clusters[0], "expired", OLD)
 

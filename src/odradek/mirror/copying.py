@@ -196,6 +196,10 @@ class Copying:
             for one in [one for one in fetched if one.topic in changed]:
                 del fetched[one]
         firsts = {one: records[0].offset for one, records in fetched.items() if one.topic in ids}
+        for one, first in firsts.items():
+            if one in self._target.progress and first < self._target.progress[one].offset:
+                where = {"flow": str(self._flow), "topic": one.topic, "partition": one.partition, "offset": first}
+                log.warning("a source partition went back to an earlier offset; the copy may have duplicates", extra=where)
         jumped = [one for one, first in firsts.items() if first > self._read_to.get(one, first)]
         await self._report_gaps({one: min(start, firsts[one]) for one, start in (await self._log_starts(jumped)).items()})
 
