@@ -8,6 +8,9 @@ from datetime import date
 from decimal import Decimal
 
 import pytest
+from google.protobuf.descriptor_pb2 import FileDescriptorProto
+from google.protobuf.descriptor_pool import DescriptorPool
+from google.protobuf.message_factory import GetMessageClass
 
 from odradek.schema.json_schema.patterns import python_pattern
 from odradek.serde.avro_serde import AvroSerde
@@ -80,6 +83,25 @@ def test_protobuf_with_an_unreferenced_import_of_options_is_read(url):
     known = Asking(url)("POST /subjects/checked-value/versions", {"schema": text, "schemaType": "PROTOBUF"})[1]["id"]
 
     assert ProtobufSerde(url).deserialize("checked", framed(known, b"\x00\x0a\x01x")).a == "x"
+
+
+def test_a_nested_protobuf_message_after_a_map_is_found_in_the_normalized_schema(url):
+    # protoc lists the map's entry type among the nested messages, in the order of declaration.
+    file = FileDescriptorProto(name="events.proto", syntax="proto3")
+    outer = file.message_type.add(name="Event")
+    entry = outer.nested_type.add(name="TagsEntry", options={"map_entry": True})
+    for number, name in enumerate(("key", "value"), 1):
+        entry.field.add(name=name, number=number, type="TYPE_STRING", label="LABEL_OPTIONAL")
+    outer.field.add(name="tags", number=1, type="TYPE_MESSAGE", label="LABEL_REPEATED", type_name=".Event.TagsEntry")
+    for name in ("Created", "Deleted"):
+        outer.nested_type.add(name=name)
+    pool = DescriptorPool()
+    pool.Add(file)
+    created = GetMessageClass(pool.FindMessageTypeByName("Event.Created"))
+
+    written = ProtobufSerde(url, created, settings={"normalize.schemas": True}).serialize("events", created())
+
+    assert ProtobufSerde(url).deserialize("events", written).DESCRIPTOR.name == "Created"
 
 
 def test_json_validation_uses_java_patterns_and_decimal_arithmetic(url):

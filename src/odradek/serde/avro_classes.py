@@ -6,7 +6,7 @@ import datetime
 import enum
 import re
 from collections.abc import Callable, Mapping
-from decimal import Decimal
+from decimal import Context, Decimal
 from typing import Any, Final, NamedTuple, final
 from uuid import UUID
 
@@ -43,7 +43,7 @@ _SCALARS: Final[Mapping[type, Any]] = {
 }
 _EPOCH: Final = datetime.datetime(1970, 1, 1, tzinfo=datetime.UTC)
 _MICROSECOND: Final = datetime.timedelta(microseconds=1)
-# fastavro gives a field that a record lacks its default as it stands in the schema.
+# A value is read as a plain number or string if the writer's schema has no logical type.
 _FROM_DEFAULT: Final[Mapping[type, Callable[[Any], Any]]] = {
     datetime.datetime: lambda plain: _EPOCH + plain * _MICROSECOND if isinstance(plain, int) else plain,
     datetime.date: lambda plain: datetime.date.fromordinal(_EPOCH.toordinal() + plain) if isinstance(plain, int) else plain,
@@ -145,8 +145,8 @@ class AvroClass:
     def _union(self, branches: tuple[Kind, ...]) -> _Form:
         forms = [(branch, self._form(branch)) for branch in branches]
         others = [(branch, form) for branch, form in forms if branch != NULL]
-        # fastavro says which record it was, and wants to be told, only where there are several.
-        is_named = sum(isinstance(branch, RecordOf) for branch, _ in others) > 1
+        # A record is written and read with its name if another branch is a mapping too.
+        is_named = sum(isinstance(branch, RecordOf | MapOf) for branch, _ in others) > 1
 
         def to_plain(value: Any) -> Any:
             for branch, form in others:
@@ -164,7 +164,8 @@ class AvroClass:
                 return _applied(named.from_plain, plain)
             if len(others) == 1:
                 return _applied(others[0][1].from_plain, plain)
-            return next((_applied(form.from_plain, plain) for branch, form in others if _is_plain_of(branch, plain)), plain)
+            unnamed = ((branch, form) for branch, form in others if not (is_named and isinstance(branch, RecordOf)))
+            return next((_applied(form.from_plain, plain) for branch, form in unnamed if _is_plain_of(branch, plain)), plain)
 
         return _Form([form.schema for _, form in forms], to_plain, from_plain)
 
@@ -203,7 +204,7 @@ def _default(plain: Any, schema: Any) -> Any:
         return plain
     match plain:
         case Decimal():
-            unscaled = int(plain.scaleb(schema["scale"]))
+            unscaled = int(plain.scaleb(schema["scale"], Context(prec=schema["precision"])))
             return unscaled.to_bytes(unscaled.bit_length() // 8 + 1, "big", signed=True).decode("iso-8859-1")
         case list():
             return [_default(one, schema["items"]) for one in plain]
@@ -216,7 +217,7 @@ def _default(plain: Any, schema: Any) -> Any:
 
 
 def _decimal_of(plain: Any, scale: int) -> Any:
-    return Decimal(int.from_bytes(plain, "big", signed=True)).scaleb(-scale) if isinstance(plain, bytes) else plain
+    return Decimal(f"{int.from_bytes(plain, signed=True)}E{-scale}") if isinstance(plain, bytes) else plain
 
 
 def _decimal(digits: Digits) -> dict[str, Any]:
@@ -249,7 +250,7 @@ def _is_plain_of(kind: Kind, plain: Any) -> bool:
     """The same for what fastavro reads."""
     match kind:
         case EnumOf(type=type_):
-            return plain in _members_by_symbol(type_)
+            return isinstance(plain, str) and plain in _members_by_symbol(type_)
         case RecordOf():
             return isinstance(plain, dict)
         case _:

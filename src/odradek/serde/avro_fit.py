@@ -7,6 +7,7 @@ optional field is lost. So each value is looked at first. A schema becomes neste
 from __future__ import annotations
 
 import datetime
+import math
 from collections.abc import Callable, Mapping, Sequence
 from decimal import Decimal
 from numbers import Integral, Real
@@ -21,6 +22,8 @@ Check = Callable[[Any], None]
 # How fastavro is told which record of a union a mapping is.
 TYPE_HINT: Final = "-type"
 _SHOWN_MAX: Final = 60
+# The smallest number that rounds to infinity in 32 bits.
+_FLOAT_OVERFLOW: Final = 2.0**128 - 2.0**103
 _RANGES: Final = {"int": (-(2**31), 2**31 - 1), "long": (-(2**63), 2**63 - 1)}
 _CLASSES: Final[Mapping[str, tuple[type, ...]]] = {
     "string": (str,),
@@ -64,6 +67,26 @@ def fit_check(schema: Any, *, is_strict: bool) -> Callable[[Any], None]:
     return fits
 
 
+def branch_tests(schema: Any, *, is_strict: bool) -> Callable[[Any], Callable[[Any], bool]]:
+    """A function that returns, for a part of the schema, a test of whether a value fits that part."""
+    compiler = _Compiler(is_strict)
+    compiler.check_of(schema)
+
+    def test_of(part: Any) -> Callable[[Any], bool]:
+        check = compiler.check_of(part)
+
+        def fits(value: Any) -> bool:
+            try:
+                check(value)
+            except _Misfit:
+                return False
+            return True
+
+        return fits
+
+    return test_of
+
+
 class _Compiler:
     def __init__(self, is_strict: bool) -> None:
         self._is_strict = is_strict
@@ -84,8 +107,8 @@ class _Compiler:
             case "enum":
                 return self._keep(schema, _enum(schema["symbols"]))
             case "fixed":
-                plain = self._keep(schema, _fixed(schema["size"]))
-                return _decimal(schema, plain) if logical == "decimal" else (lambda value: None) if logical else plain
+                plain = _fixed(schema["size"])
+                return self._keep(schema, _decimal(schema, plain) if logical == "decimal" else _logical_fixed(plain) if logical else plain)
             case "array":
                 return _array(self.check_of(schema["items"]))
             case "map":
@@ -184,7 +207,12 @@ def _primitive(name: str) -> Check:
         if not isinstance(value, classes) or (isinstance(value, bool) and name != "boolean"):
             raise _Misfit("null is not allowed" if value is None else f"{_shown(value)} is no {name}")
 
-    return check
+    def check_float(value: Any) -> None:
+        check(value)
+        if _FLOAT_OVERFLOW <= abs(value) < math.inf:
+            raise _Misfit(f"{value} is too large for a float")
+
+    return check_float if name == "float" else check
 
 
 def _enum(symbols: Sequence[str]) -> Check:
@@ -201,6 +229,16 @@ def _fixed(size: int) -> Check:
     def check(value: Any) -> None:
         if not isinstance(value, bytes | bytearray) or len(value) != size:
             raise _Misfit(f"{_shown(value)} is not {size} bytes")
+
+    return check
+
+
+def _logical_fixed(plain: Check) -> Check:
+    """Whether fastavro can convert another object, such as a UUID, depends on its version and on the registered logical types."""
+
+    def check(value: Any) -> None:
+        if value is None or isinstance(value, bytes | bytearray | str | int | float | list | dict):
+            plain(value)
 
     return check
 
@@ -260,7 +298,7 @@ def _decimal(schema: Mapping[str, Any], plain: Check) -> Check:
             raise _Misfit(f"{value} is no number that a decimal can have")
         if -exponent > scale:
             raise _Misfit(f"{value} has {-exponent} decimal places, and the schema keeps {scale}: round it with quantize()")
-        if len(digits) + exponent + scale > precision:
+        if value and len(digits) + exponent + scale > precision:
             raise _Misfit(f"{value} needs more than the {precision} digits that the schema keeps")
 
     return check

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import io
 import json
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final, final
 
@@ -25,9 +25,10 @@ from odradek.config.client.load import Given
 from odradek.records.record import Header
 from odradek.schema.parsed_schema import SchemaType
 from odradek.serde.avro_classes import AvroClass
+from odradek.serde.bounded_cache import BoundedCache
 from odradek.serde.class_types import instance_of
 from odradek.serde.errors import SerdeError
-from odradek.serde.parsed_schemas import ParsedSchemas
+from odradek.serde.parsed_schemas import PARSED_MAX, ParsedSchemas
 from odradek.serde.registered_schema import RegisteredSchema, Schema
 from odradek.serde.registry_client import RegistryClient
 from odradek.serde.rules import Phase, RuleExecutor
@@ -36,9 +37,9 @@ from odradek.serde.subject_names import SubjectNames
 
 try:
     import fastavro
-    from fastavro.read import SchemaResolutionError
 
     from odradek.serde.avro_parsing import ParsedAvro, parse_avro, without_java_properties
+    from odradek.serde.avro_reading import SchemaMismatch, avro_reader
 except ImportError as error:
     raise ImportError(f"Avro records need fastavro: {install_command('serde')}") from error
 
@@ -68,6 +69,7 @@ class AvroSerde:
         self._choice = SchemaChoice(self._registry, settings, subject=subject, rules=rules)
         self._is_strict = self._choice.settings[setting.VALIDATE_STRICT]
         self._schemas: ParsedSchemas[ParsedAvro] = ParsedSchemas(self._choice, self._parse)
+        self._readers: BoundedCache[tuple[Schema, Schema], Callable[[bytes], Any]] = BoundedCache(PARSED_MAX)
         self._class = AvroClass(schema) if isinstance(schema, type) else None
         self._schemas.own = None if schema is None else self._own(self._class.schema if self._class is not None else schema)
 
@@ -95,12 +97,11 @@ class AvroSerde:
         parsed.check(data)
         if parsed.is_bytes:
             return self._choice.framed(registered, bytes(data), headers, is_key=is_key)
-        out = io.BytesIO()
         try:
-            fastavro.schemaless_writer(out, parsed.for_writing, data)
+            payload = _encoded(parsed, data)
         except (ValueError, TypeError, LookupError, OverflowError, AttributeError) as error:
             raise SerdeError(f"{topic}: the value cannot be written as {parsed.name or 'its schema'}: {error}") from error
-        return self._choice.framed(registered, out.getvalue(), headers, is_key=is_key)
+        return self._choice.framed(registered, payload, headers, is_key=is_key)
 
     def deserialize(self, topic: str, data: bytes | None, *, is_key: bool = False, headers: Iterable[Header] = ()) -> Any:
         """The key or value as the serde's schema has it.
@@ -119,11 +120,11 @@ class AvroSerde:
         wanted = None if self._class is not None else self._choice.for_reading(topic, written, writer.name, is_key=is_key)
         own = self._schemas.own if wanted is None else wanted.schema.schema
         is_migrated = wanted is not None and bool(wanted.migrations)
-        reader = None if own is None or own == written.schema or is_migrated else self._schemas.parsed(own).schema
+        read = self._reader(written.schema, written.schema if own is None or is_migrated else own)
         where = f"{topic}: a record was written with schema {frame.schema_id} ({writer.name or 'no name'})"
         try:
-            value = payload if writer.is_bytes else self._read(io.BytesIO(payload), writer.schema, reader)
-        except SchemaResolutionError as error:
+            value = payload if writer.is_bytes else read(payload)
+        except SchemaMismatch as error:
             raise SerdeError(f"{where}, and this schema cannot read it: {error}; give new fields a default") from error
         except (EOFError, ValueError, TypeError, LookupError, OverflowError) as error:
             raise SerdeError(f"{where}, and it is damaged ({error or 'it ends too soon'})") from error
@@ -138,19 +139,19 @@ class AvroSerde:
         Raises:
             SerdeError: it does not fit.
         """
-        parsed, out = self._schemas.parsed(wanted.schema), io.BytesIO()
+        parsed = self._schemas.parsed(wanted.schema)
         try:
-            fastavro.schemaless_writer(out, parsed.for_writing, value)
+            payload = _encoded(parsed, value)
         except (ValueError, TypeError, LookupError, OverflowError, AttributeError) as error:
             what = f"{topic}: migration rules have made a value that is no {parsed.name or 'such value'} of version {wanted.version}"
             raise SerdeError(f"{what}: {error}") from error
-        return fastavro.schemaless_reader(io.BytesIO(out.getvalue()), parsed.schema, None)
+        return self._reader(wanted.schema, wanted.schema)(payload)
 
-    def _read(self, payload: io.BytesIO, writer: Any, reader: Any) -> Any:
-        if self._class is None:
-            return fastavro.schemaless_reader(payload, writer, reader)
-        # Where a union has several records, their names say which class it is.
-        return fastavro.schemaless_reader(payload, writer, reader, return_record_name=True, return_record_name_override=True)
+    def _reader(self, writer: Schema, reader: Schema) -> Callable[[bytes], Any]:
+        parsed = self._schemas.parsed
+        # In a union of several records, the name selects the class.
+        names_records = self._class is not None
+        return self._readers.get((writer, reader), lambda: avro_reader(parsed(writer), parsed(reader), names_records=names_records))
 
     def _own(self, schema: Any) -> Schema:
         if isinstance(schema, Schema):
@@ -172,3 +173,9 @@ class AvroSerde:
             raise SerdeError(f"the schema is one of {schema.schema_type}, not of Avro: another serde reads it")
         referenced = {name: one.text for name, one in self._registry.referenced(schema).items()}
         return parse_avro(schema.text, referenced, is_strict=self._is_strict)
+
+
+def _encoded(parsed: ParsedAvro, value: Any) -> bytes:
+    out = io.BytesIO()
+    fastavro.schemaless_writer(out, parsed.schema, value if parsed.prepare is None else parsed.prepare(value))
+    return out.getvalue()

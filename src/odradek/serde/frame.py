@@ -1,7 +1,7 @@
 """Which schema a key or value was written with, as the record says it.
 
 Either the id stands before the payload (`00`, four bytes), or a header has the GUID (`01`, sixteen bytes) and the payload stands alone. In
-Protobuf the path to the message follows the id, wherever that is. Readers look into the header first.
+Protobuf the path to the message follows the id, wherever that is. Readers check the last such header first.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ def read_frame(data: bytes, headers: Iterable[Header], *, is_key: bool, has_inde
         SerdeError: there is no id: something else has written this.
     """
     name = KEY_HEADER if is_key else VALUE_HEADER
-    in_header = next((content for key, content in headers if key == name and content is not None), None)
+    in_header = next((content for key, content in reversed(list(headers)) if key == name and content is not None), None)
     source = data if in_header is None else in_header
     if len(source) >= _ID_SIZE and source[0] == _ID:
         schema_id: int | UUID = int.from_bytes(source[1:_ID_SIZE], "big")

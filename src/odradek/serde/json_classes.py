@@ -10,7 +10,9 @@ import base64
 import datetime
 import enum
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from decimal import Decimal
+from operator import itemgetter
 from typing import Any, Final, NamedTuple, final
 from uuid import UUID
 
@@ -137,15 +139,24 @@ class JsonClass:
         def from_plain(plain: Any) -> Any:
             if plain is None:
                 return None
+            readings = []
             for form in others:
-                try:
-                    return form.from_plain(plain)
-                except (TypeError, ValueError, KeyError, AttributeError):
-                    continue
-            return plain
+                with suppress(TypeError, ValueError, KeyError, AttributeError, ArithmeticError):
+                    value = form.from_plain(plain)
+                    if len(others) == 1:
+                        return value
+                    readings.append((_kept(plain, form.to_plain(value)), value))
+            # JSON does not name the branch, so take the first one that loses the least.
+            return max(readings, key=itemgetter(0))[1] if readings else plain
 
         is_nullable = len(others) == 1 and len(forms) == 2
         return _Form({"oneOf" if is_nullable else "anyOf": [form.schema for _, form in forms]}, to_plain, from_plain)
+
+
+def _kept(plain: Any, again: Any) -> tuple[bool, int]:
+    """How much of a JSON value survives being read and written again: whether all of it does, and how many of its properties."""
+    are_objects = isinstance(plain, dict) and isinstance(again, dict)
+    return plain == again, len(plain.keys() & again.keys()) if are_objects else 0
 
 
 def _closed(schema: Any) -> Any:
@@ -171,7 +182,7 @@ def _list(item: _Form, make: Callable[[Any], Any]) -> _Form:
     return _Form(
         {"type": "array", "items": item.schema},
         lambda values: [item.to_plain(one) for one in values],
-        lambda plain: make(item.from_plain(one) for one in plain),
+        lambda plain: make(item.from_plain(one) for one in _exactly(list)(plain)),
     )
 
 

@@ -73,7 +73,8 @@ class ProtobufSerde:
         self._choice = SchemaChoice(self._registry, settings, subject=subject, rules=rules)
         self._classes = {one.DESCRIPTOR.full_name: one for one in classes}
         self._files: BoundedCache[Schema, FileOfMessages] = BoundedCache(MESSAGES_MAX)
-        self._own: BoundedCache[str, Schema] = BoundedCache(MESSAGES_MAX)
+        # By file descriptor. Names are not unique: every file that is built from a registry schema has the same one.
+        self._own: BoundedCache[object, Schema] = BoundedCache(MESSAGES_MAX)
 
     def prepare(self, topic: str, *, is_key: bool = False) -> None:
         """Ask the registry now for all that writing this serde's classes to `topic` needs; `serialize` waits for nobody after that.
@@ -164,8 +165,13 @@ class ProtobufSerde:
         if self._choice.is_given_by_registry:
             registered = self._choice.for_writing(subject, None)
             return _Choice(registered, self._file(registered.schema).indexes_of(descriptor.full_name))
-        own = self._own.get(descriptor.file.name, lambda: self._with_references(descriptor.file))
-        return _Choice(self._choice.for_writing(subject, own), indexes_of_descriptor(descriptor))
+        own = self._own.get(descriptor.file, lambda: self._with_references(descriptor.file))
+        registered = self._choice.for_writing(subject, own)
+        if descriptor.containing_type is None or registered.id is None:
+            return _Choice(registered, indexes_of_descriptor(descriptor))
+        # Readers count nested messages in the stored schema. Normalization removes map entries from it, which shifts the others.
+        stored = self._registry.schema(registered.id, subject=subject)
+        return _Choice(registered, self._file(stored.schema).indexes_of(descriptor.full_name))
 
     def _with_references(self, file: Any) -> Schema:
         """The schema of a file. What it imports is registered first, each file under a subject of its own."""
