@@ -115,3 +115,22 @@ def test_unsigned_64_bit_integers_stay_exact(numbers) -> None:
     table = arranged(valued(*(b'{"id": %d}' % number for number in numbers)))
 
     assert [row["id"] for row in table.column("value").to_pylist()] == [Decimal(number) for number in numbers]
+
+
+@pytest.mark.parametrize("other", [b'{"ID": 1}', b'{"http": {"Status": 1}}', b'{"Items.SKU": 1}', b'{"A_x2Db": 1}'])
+def test_iceberg_columns_never_differ_only_in_case(other) -> None:
+    """Trino and Spark cannot read such a table."""
+    records = valued(*[ORDINARY] * 20, other)
+    ordinary = Layout.chosen(keys=Form.AUTO, values=Form.AUTO, sample=[valued(ORDINARY)])
+
+    assert Layout.chosen(keys=Form.AUTO, values=Form.AUTO, sample=[records]).without_case_clashes([records]) == ordinary
+    assert ordinary.grown(ordinary.arranged(records)) == ordinary
+    assert ordinary.arranged(records).column("value_bytes").drop_null().to_pylist() == [other]
+
+
+def test_values_are_text_in_iceberg_if_most_have_fields_that_differ_only_in_case() -> None:
+    records = valued(b'{"e": "trade", "E": 1}')
+    layout = Layout.chosen(keys=Form.AUTO, values=Form.AUTO, sample=[records])
+
+    assert layout.arranged(records).column("value").to_pylist() == [{"e": "trade", "E": 1}]
+    assert layout.without_case_clashes([records]).arranged(records).column("value").to_pylist() == ['{"e": "trade", "E": 1}']

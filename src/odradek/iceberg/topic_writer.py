@@ -163,12 +163,16 @@ class TopicKeeping:
     def _append(self, tables: Sequence[pa.Table], expected: Mapping[int, LogPosition], positions: Mapping[int, LogPosition]) -> None:
         raw = pa.concat_tables(tables)
         plain = self._as_json(raw)
-        layout = self._table.layout or Layout.chosen(keys=Form.AUTO, values=Form.AUTO, sample=list(map(self._as_json, _sample(tables))))
+        layout = self._table.layout or self._first_layout(tables)
         rows = layout.arranged(plain)
         grown = layout.grown(rows)
         if grown != layout:
             rows = grown.arranged(plain)
         self._table.append(rows if self._values is None else with_originals(rows, raw), expected, positions)
+
+    def _first_layout(self, tables: Sequence[pa.Table]) -> Layout:
+        sample = list(map(self._as_json, _sample(tables)))
+        return Layout.chosen(keys=Form.AUTO, values=Form.AUTO, sample=sample).without_case_clashes(sample)
 
     def _as_json(self, raw: pa.Table) -> pa.Table:
         return raw if self._values is None else self._values.as_json(self._topic, raw)

@@ -92,8 +92,11 @@ def arrow_type(shape: Shape) -> pa.DataType:
 
 
 def grown_type(column_type: pa.DataType, objects: Iterable[dict[str, object]]) -> pa.DataType:
-    """The struct type with the additional fields of these objects. Existing fields keep their types."""
-    return without_clashes(_with_new_fields(column_type, shape_of_objects(objects)), column_type)
+    """The struct type with the additional fields of these objects. Existing fields keep their types.
+
+    Only Iceberg tables grow, so a name that differs from another only in case is not added.
+    """
+    return without_clashes(_with_new_fields(column_type, shape_of_objects(objects)), column_type, ignores_case=True)
 
 
 def _with_new_fields(column_type: pa.DataType, shape: Shape) -> pa.DataType:

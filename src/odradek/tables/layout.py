@@ -14,6 +14,7 @@ from typing import Final, Self, final
 
 import pyarrow as pa
 
+from odradek.tables.column_names import without_clashes
 from odradek.tables.json_values import Misfit, grown_type, parsed_object, struct_column, struct_type
 from odradek.tables.record_columns import RAW_SCHEMA
 
@@ -76,6 +77,15 @@ class Layout:
             columns[name] = pa.chunked_array([fitting for fitting, _ in fitted], column_type)
             columns[name + _BYTES_SUFFIX] = pa.chunked_array([others for _, others in fitted], pa.binary())
         return pa.Table.from_arrays([columns[name] for name in self.schema.names], schema=self.schema)
+
+    def without_case_clashes(self, sample: Sequence[pa.Table]) -> Self:
+        """This layout for engines that ignore case. Values become text if too many in `sample` have a field that loses its column."""
+        value = without_clashes(self.value, ignores_case=True)
+        if value == self.value:
+            return self
+        values = pa.array(_present(sample, "value"), pa.binary())
+        fitting_count = _fitted(values, value)[1].null_count
+        return type(self)(self.key, value if _are_nearly_all(fitting_count, len(values)) else pa.string())
 
     def grown(self, arranged: pa.Table) -> Self:
         """This layout, with columns for the fields that objects among the misfits of `arranged` have besides."""

@@ -15,10 +15,10 @@ from odradek.records.control import ControlType
 from odradek.records.end_marker import encode_end_marker
 from odradek.records.record import Record
 from odradek.storage.tiered.remote_segment import SegmentState
-from odradek.storage.tiered.store import IndexType, StoreUnavailable
+from odradek.storage.tiered.store import IndexType, NotInStore, StoreUnavailable
 from tests.broker.fetch.reader import Reader, at, by_id, partitions_of, values_of
 from tests.broker.fetch.tiered_node import TieredNode, settle, with_loop
-from tests.storage.tiered.segments import remote_log
+from tests.storage.tiered.segments import bring_to, remote_log
 
 TOPIC = "orders"
 CONFIGURATION = LogConfiguration(segment_bytes=250, remote_storage_enable=True)
@@ -347,5 +347,56 @@ def test_missing_segment_is_an_error_that_does_not_reset_the_consumer() -> None:
         node.remote_logs = {identity: remote_log() for identity in node.remote_logs}
 
         assert await fetch_committed(node) == (ErrorCode.UNKNOWN_SERVER_ERROR, [])
+
+    with_loop(scenario)
+
+
+def test_timestamp_lookup_skips_deleted_segments_but_not_missing_ones() -> None:
+    async def scenario() -> None:
+        node = TieredNode(CONFIGURATION)
+        node.create_topic(TOPIC)
+        partition = node.partition(TOPIC)
+        for timestamp in range(4):
+            node.append(TOPIC, b"value", timestamp=timestamp)
+            partition.log.roll()
+        node.tier(TOPIC, 3, 3)
+        ((identity, remote),) = node.remote_logs.items()
+        first, second, third = (replace(it, state=SegmentState.COPY_STARTED) for it in remote.segments())
+        lookup = node.remote_times.first_at_or_after
+
+        node.remote_logs[identity] = remote_log(first, third)
+        assert (await lookup(partition, 0)).offset == 0
+        with pytest.raises(NotInStore):
+            await lookup(partition, 1)
+
+        node.remote_logs[identity] = remote = remote_log(first, second, third)
+        bring_to(remote, first, SegmentState.DELETE_STARTED)
+        assert (await lookup(partition, 0)).offset == 1
+
+    with_loop(scenario)
+
+
+def test_abort_marker_that_arrives_after_a_remote_read_is_found() -> None:
+    """A replica that starts after the remote segments serves them before it has fetched the markers of their transactions."""
+
+    async def scenario() -> None:
+        node = TieredNode(replace(CONFIGURATION, segment_bytes=1_000))
+        node.create_topic(TOPIC)
+        partition = node.partition(TOPIC)
+        node.append(TOPIC, b"committed")
+        records = [Record(0, 1_000, None, b"aborted")]
+        partition.log.append(encode_batch(records, producer_id=5, producer_epoch=0, base_sequence=0, is_transactional=True), 0, 1_000)
+        partition.log.roll()
+        partition.after_append()
+        node.tier(TOPIC, 1, 1)
+        partition.log.high_watermark = 2
+        assert await fetch_committed(node) == (ErrorCode.NONE, [])
+
+        partition.log.append(
+            encode_end_marker(ControlType.ABORT, coordinator_epoch=0, producer_id=5, producer_epoch=0, timestamp=0), 0, 1_000
+        )
+        partition.after_append()
+
+        assert await fetch_committed(node) == (ErrorCode.NONE, [5])
 
     with_loop(scenario)

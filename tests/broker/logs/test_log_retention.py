@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import errno
+import random
 from collections.abc import Hashable
 from dataclasses import replace
 from itertools import pairwise
@@ -13,7 +14,7 @@ import pytest
 from odradek.base.clock import ManualClock
 from odradek.base.error_codes import ErrorCode
 from odradek.broker.configs.dynamic import DynamicConfiguration
-from odradek.broker.logs.housekeeping import SEGMENTS_PER_TURN_MAX, LogHousekeeping
+from odradek.broker.logs.housekeeping import LogHousekeeping
 from odradek.config.broker.settings_file import load_broker_settings
 from odradek.config.resource_type import ResourceType
 from odradek.config.topic.log_configuration import LogConfiguration
@@ -38,6 +39,7 @@ from odradek.records.builder import encode_batch
 from odradek.records.record import Record
 from odradek.storage.files.memory_filesystem import MemoryFileSystem
 from tests.broker.small_node import SmallNode
+from tests.simulator.machine.disk import CrashKind, SimulatedDisk
 from tests.simulator.machine.virtual_loop import InlineExecutor, run_in_virtual_time
 from tests.support.node_in_process import SETTINGS, NodeInProcess
 from tests.support.wire_client import WireClient
@@ -181,7 +183,7 @@ def test_segments_stay_when_the_name_of_the_new_one_cannot_be_made_durable(monke
 def test_others_have_their_turn_between_two_logs_and_two_portions() -> None:
     household = Household(log_initial_task_delay_ms="0")
     household.node.create_topic("orders", 50)
-    household.fill("orders", 10 * SEGMENTS_PER_TURN_MAX, index=7)
+    household.fill("orders", 80, index=7)
     for index in range(50):
         household.fill("orders", 4, index=index)
     household.clock.advance(2 * MINUTE_MS)
@@ -198,8 +200,30 @@ def test_others_have_their_turn_between_two_logs_and_two_portions() -> None:
     run_in_virtual_time(household.clock, scenario())
 
     gone = [before - after for before, after in pairwise(segments_count)]
-    assert max(gone) <= SEGMENTS_PER_TURN_MAX
+    assert max(gone) == 1
     assert len([count for count in gone if count > 0]) >= 50
+
+
+def test_power_loss_during_retention_leaves_no_gap(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Consumers would skip the gap, and would miss the abort markers that were in it."""
+    disk = SimulatedDisk(ManualClock().now_ms)
+    monkeypatch.setattr("tests.broker.small_node.MemoryFileSystem", disk.mount)
+    household = Household(log_initial_task_delay_ms="0")
+    household.node.create_topic("orders")
+    household.fill("orders", 10)
+    log = household.node.partition("orders").log
+    log.flush()
+    disk.settle()
+    household.clock.advance(2 * MINUTE_MS)
+
+    household.live(500)
+
+    assert log.segments.base_offsets == [10]
+    for seed in range(30):
+        crashed = disk.copy()
+        crashed.crash(CrashKind.POWER, random.Random(seed))
+        found = sorted(int(name[:-4]) for name in crashed.mount().list_names(log.directory) if name.endswith(".log"))
+        assert found == list(range(found[0], 11, 2)), f"seed {seed}"
 
 
 class Waiting:

@@ -14,6 +14,7 @@ from odradek.storage.files.checkpoint_file import EpochStart
 from odradek.storage.files.names import LEADER_EPOCH_CHECKPOINT
 from odradek.storage.log.leader_epochs import LeaderEpochs
 from odradek.storage.tiered.expiration import ABANDONED_COPY_MS, Expiry, expire
+from odradek.storage.tiered.lineage import copied_offset
 from odradek.storage.tiered.metadata_codec import REMOTE_LOG_METADATA_TOPIC
 from odradek.storage.tiered.reconciliation import LogStart, find_log_start, lost_epochs
 from odradek.storage.tiered.remote_log import RemoteLog
@@ -110,3 +111,11 @@ def test_remote_log_metadata_is_flushed_before_local_retention_relies_on_it():
 
     assert configuration.log_configuration(REMOTE_LOG_METADATA_TOPIC, EMPTY_IMAGE).flush_messages == 1
     assert configuration.log_configuration("orders", EMPTY_IMAGE).flush_messages > 1
+
+
+def test_copy_counts_although_compaction_left_the_first_offsets_without_an_epoch():
+    """Otherwise the leader uploads the whole log again at every interval, and a follower never frees its disk."""
+    epochs = [EpochStart(2, 57)]
+
+    assert copied_offset(remote_log(remote_segment(1, 0, 99, leader_epochs={2: 57})), epochs, 0, 200) == 99
+    assert copied_offset(remote_log(remote_segment(1, 50, 99, leader_epochs={2: 57})), epochs, 0, 200) == -1

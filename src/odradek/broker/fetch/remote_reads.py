@@ -335,7 +335,10 @@ class RemoteReads:
                     raise NotInStore(f"the remote log metadata has no segment with offset {read.searched_to}")
                 aborted += held.aborted_transactions(part.segment.start_offset, part.upper_bound)
             # Two copies of a segment, or one here and one in the store, say the same twice.
-            known = self._aborted_by_segment[key] = list(dict.fromkeys(aborted))
+            known = list(dict.fromkeys(aborted))
+            # A replica that is catching up may still lack the markers of transactions above its last stable offset.
+            if part.upper_bound <= read.key.upper_bound:
+                self._aborted_by_segment[key] = known
             if len(self._aborted_by_segment) > SEGMENTS_REMEMBERED_MAX:
                 self._aborted_by_segment.popitem(last=False)
         return known

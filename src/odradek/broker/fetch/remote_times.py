@@ -13,10 +13,11 @@ from typing import final
 from odradek.broker.fetch.remote_threads import RemoteThreads
 from odradek.broker.replicas.partition import Partition
 from odradek.storage.segment.segment import TimestampAt
-from odradek.storage.tiered.reading.log_parts import RemotePart, parts_between
+from odradek.storage.tiered.reading.log_parts import RemotePart, unbroken_parts
 from odradek.storage.tiered.reading.reader import RemoteReader
 from odradek.storage.tiered.reading.remote_logs import RemoteLogs
-from odradek.storage.tiered.store import StoreUnavailable
+from odradek.storage.tiered.reconciliation import find_log_start
+from odradek.storage.tiered.store import NotInStore, StoreUnavailable
 
 
 @final
@@ -76,14 +77,15 @@ class RemoteTimes:
             remote_log = self._logs.remote_log(partition.topic_id, partition.index)
             if remote_log is None:
                 raise StoreUnavailable(f"this node does not know yet what the remote store has of {partition.topic_partition}")
-            parts = [
-                part
-                for part in parts_between(remote_log, log.leader_epochs, offset, searched_to)
-                if part.segment.max_timestamp_ms >= timestamp
-            ]
+            offset = max(offset, find_log_start(remote_log, log.leader_epochs, log.log_start_offset, searched_to).recorded)
+            unbroken, end_offset = unbroken_parts(remote_log, log.leader_epochs, offset, searched_to)
+            parts = [part for part in unbroken if part.segment.max_timestamp_ms >= timestamp]
             found = await self._search(parts, timestamp, offset) if parts else None
             if found is not None:
                 return found
+            if end_offset < searched_to:
+                # The record could be in the missing segment. A later offset would make the consumer skip it.
+                raise NotInStore(f"the remote log metadata has no segment with offset {end_offset}")
             offset = searched_to
         return log.offset_for_timestamp(timestamp)
 

@@ -36,7 +36,7 @@ from odradek.storage.errors import NoRoom
 from odradek.storage.log.flush_work import FlushWork
 from odradek.storage.log.log import Log
 from odradek.storage.log.owner import Lease, Work
-from odradek.storage.log.retention import OldSegments, drop_old_segments, make_way, old_segments
+from odradek.storage.log.retention import Reason, advance_log_start, directory_sync, drop_old_segments, make_way, old_segments
 
 log = logging.getLogger("odradek.broker.log_housekeeping")
 
@@ -46,8 +46,6 @@ LOOK_INTERVAL_MS = 1000
 RETENTION_WITHOUT_ROOM_INTERVAL_MS = 5_000
 # What could not be removed is tried again after this time.
 REMOVAL_RETRY_MS = 60_000
-# So many segments are dropped in one turn of the loop: five files each get another name, which is some milliseconds for all.
-SEGMENTS_PER_TURN_MAX = 8
 # So many logs wait for the disk together before their segments go: the first wait is as a rule the only one that takes long.
 LOGS_PER_WAIT_MAX = 64
 
@@ -202,9 +200,22 @@ class LogHousekeeping:
         # If the first segment starts past the checkpointed recovery point, recovery concludes that a power loss took the earlier ones.
         await self._flush_rolled(shrinking)
         await self._write_checkpoint(Checkpoint.RECOVERY_POINTS)
-        for held in shrinking:
-            while self._drop_portion(held, now_ms):
+        reasons: dict[Log, list[Reason]] = {held: [] for held in shrinking}
+        # Segments that are rolled meanwhile wait for the next check, so that a fast producer cannot starve the other chores.
+        rounds_left = max(len(held.segments) for held in shrinking)
+        while shrinking and rounds_left:
+            rounds_left -= 1
+            # One segment per log and directory sync, so that a power loss cannot leave a gap. The logs share the wait.
+            failed = await self._wait_for_all([(held, directory_sync(held)) for held in shrinking])
+            remaining = []
+            for held in shrinking:
+                if held not in failed and self._drop_oldest(held, now_ms, reasons[held]):
+                    remaining.append(held)
                 await asyncio.sleep(0)
+            shrinking = remaining
+        for held, found in reasons.items():
+            if found:
+                _report_dropped(held, found)
 
     def _make_way(self, held: Log, now_ms: int, works: list[tuple[Log, FlushWork]]) -> bool:
         """Whether the log has segments to delete. Adds to `works` what must be durable before they are deleted."""
@@ -219,40 +230,32 @@ class LogHousekeeping:
             works.append((held, work))
         return True
 
-    async def _wait_for_all(self, works: list[tuple[Log, FlushWork]]) -> None:
+    async def _wait_for_all(self, works: list[tuple[Log, FlushWork]]) -> set[Log]:
+        """Run the works in one thread. Returns the logs whose work failed."""
         failed = await asyncio.get_running_loop().run_in_executor(self._pool, _run_all, [work for _, work in works])
         for held, work in works:
             error = failed.get(work)
             if error is not None:
                 held.flush_failed(error)
                 log.error("flush failed", extra={"partition": str(held.topic_partition), "reason": str(error)})
+        return {held for held, work in works if work in failed}
 
-    def _drop_portion(self, held: Log, now_ms: int) -> bool:
-        """Drop a few segments; False when there was none. Since the log was looked at last it may have failed or been deleted."""
+    def _drop_oldest(self, held: Log, now_ms: int, reasons: list[Reason]) -> bool:
+        """Delete the oldest segment if it has expired, and add why to `reasons`. Returns whether the next one has expired too."""
         if held.is_offline:
             return False
         try:
-            dropped = drop_old_segments(held, now_ms, SEGMENTS_PER_TURN_MAX)
+            reason = reasons[0] if reasons else advance_log_start(held, now_ms)
+            if not drop_old_segments(held, now_ms, 1).segments:
+                return False
+            reasons.append(reason)
+            partition = self._partition_of(held)
+            if partition is not None:
+                partition.log_start_moved()
+            return bool(old_segments(held, now_ms, 1).segments)
         except (StorageFailure, OSError) as error:
             log.error("old segments were not dropped", extra={"partition": str(held.topic_partition), "reason": str(error)})
             return False
-        if dropped.segments:
-            self._note_dropped(held, dropped)
-        return bool(dropped.segments)
-
-    def _note_dropped(self, held: Log, dropped: OldSegments) -> None:
-        log.info(
-            "dropped old segments",
-            extra={
-                "partition": str(held.topic_partition),
-                "segments": len(dropped.segments),
-                "log_start_offset": held.log_start_offset,
-                "reason": dropped.reason.value,
-            },
-        )
-        partition = self._partition_of(held)
-        if partition is not None:
-            partition.log_start_moved()
 
     def _partition_of(self, held: Log) -> Partition | None:
         partition = self._partitions.get(held.topic_partition.topic, held.topic_partition.partition)
@@ -320,6 +323,18 @@ class LogHousekeeping:
 
     async def _remove_expired_producers(self) -> None:
         self._logs.remove_expired_producers(self._clock.now_ms())
+
+
+def _report_dropped(held: Log, reasons: list[Reason]) -> None:
+    log.info(
+        "dropped old segments",
+        extra={
+            "partition": str(held.topic_partition),
+            "segments": len(reasons),
+            "log_start_offset": held.log_start_offset,
+            "reason": reasons[-1].value,
+        },
+    )
 
 
 def _run_all(works: list[FlushWork]) -> dict[FlushWork, StorageFailure]:

@@ -42,36 +42,36 @@ class OldSegments(NamedTuple):
     reason: Reason
 
 
-def old_segments(log: Log, now_ms: int) -> OldSegments:
+def old_segments(log: Log, now_ms: int, segments_max: int | None = None) -> OldSegments:
     """The segments that no rule keeps, with the rule that lets the last of them go.
 
     Log start and size count from the same end, so the one that lets more go decides. Time goes on where these have stopped: a young
-    segment that has to go for its size does not keep old ones behind it.
+    segment that has to go for its size does not keep old ones behind it. No rule examines more than `segments_max` segments.
     """
-    found = OldSegments(segments_below_log_start(log), Reason.LOG_START)
+    found = OldSegments(segments_below_log_start(log, segments_max), Reason.LOG_START)
     is_copied = log.configuration.is_copied_to_remote
     # Without a policy a log is kept for ever, but not all of it here.
     if log.configuration.is_deleted_by_retention or is_copied:
-        beyond_size = segments_beyond_size(log)
+        beyond_size = segments_beyond_size(log, segments_max)
         if len(beyond_size) > len(found.segments):
             found = OldSegments(beyond_size, Reason.LOCAL_SIZE if is_copied else Reason.SIZE)
-        beyond_time = segments_beyond_time(log, now_ms, behind=len(found.segments))
+        beyond_time = segments_beyond_time(log, now_ms, behind=len(found.segments), segments_max=segments_max)
         if beyond_time:
             found = OldSegments(found.segments + beyond_time, Reason.LOCAL_TIME if is_copied else Reason.TIME)
     return found
 
 
-def segments_below_log_start(log: Log) -> list[Segment]:
+def segments_below_log_start(log: Log, segments_max: int | None = None) -> list[Segment]:
     """Segments whose records have all been deleted by a client. The last one stays, however little of it is left."""
 
     def is_below(segment: Segment) -> bool:
         following = log.segments.higher(segment.base_offset)
         return following is not None and following.base_offset <= log.log_start_offset
 
-    return _oldest_while(log, is_below)
+    return _oldest_while(log, is_below, segments_max)
 
 
-def segments_beyond_time(log: Log, now_ms: int, *, behind: int = 0) -> list[Segment]:
+def segments_beyond_time(log: Log, now_ms: int, *, behind: int = 0, segments_max: int | None = None) -> list[Segment]:
     """Segments whose latest record is older than `retention.ms`, from the one behind the first `behind` on.
 
     A record from the future keeps its segment.
@@ -87,10 +87,10 @@ def segments_beyond_time(log: Log, now_ms: int, *, behind: int = 0) -> list[Segm
         latest = segment.max_timestamp().timestamp
         return now_ms - (latest if latest >= 0 else segment.modified_ms()) > retention_ms
 
-    return _oldest_while(log, is_old, behind)
+    return _oldest_while(log, is_old, segments_max, behind)
 
 
-def segments_beyond_size(log: Log) -> list[Segment]:
+def segments_beyond_size(log: Log, segments_max: int | None = None) -> list[Segment]:
     """Segments without which the log still has at least `retention.bytes`."""
     configuration = log.configuration
     retention_bytes = configuration.retention_bytes
@@ -107,7 +107,7 @@ def segments_beyond_size(log: Log) -> list[Segment]:
         excess -= segment.size
         return True
 
-    return _oldest_while(log, is_excess)
+    return _oldest_while(log, is_excess, segments_max)
 
 
 def make_way(log: Log, now_ms: int) -> FlushWork | None:
@@ -123,7 +123,28 @@ def make_way(log: Log, now_ms: int) -> FlushWork | None:
     if count == 0 or count < len(log.segments) - 1:
         return None
     # Only the active segment will be left.
+    return directory_sync(log)
+
+
+def directory_sync(log: Log) -> FlushWork:
+    """The work that makes the file names of `log` durable. It must run between the removals of two segments.
+
+    A power loss can otherwise undo the earlier removal and keep the later one. Consumers would skip the gap although the remote store has
+    its records, and would receive aborted records whose markers were in it.
+    """
     return FlushWork(0, log.location.filesystem, (), (), log.directory)
+
+
+def advance_log_start(log: Log, now_ms: int) -> Reason:
+    """Move the log start past all expired segments, so that a consumer is reset once while they are removed. Returns why they expired.
+
+    Raises:
+        OSError: the disk could not be read.
+    """
+    found = old_segments(log, now_ms)
+    if found.segments and not log.configuration.is_copied_to_remote:
+        log.delete_records_before((log.segments.higher(found.segments[-1].base_offset) or log.segments.active).base_offset)
+    return found.reason
 
 
 def drop_old_segments(log: Log, now_ms: int, segments_max: int) -> OldSegments:
@@ -138,7 +159,7 @@ def drop_old_segments(log: Log, now_ms: int, segments_max: int) -> OldSegments:
     if log.owner.is_being_cleaned:
         # The cleaner opens segments by name. Retention waits for its lease (`storage.log.owner`).
         return OldSegments([], Reason.LOG_START)
-    found = old_segments(log, now_ms)
+    found = old_segments(log, now_ms, segments_max)
     going = [segment for segment in found.segments if segment is not log.segments.active][:segments_max]
     if going:
         following = log.segments.higher(going[-1].base_offset)
@@ -151,11 +172,11 @@ def drop_old_segments(log: Log, now_ms: int, segments_max: int) -> OldSegments:
     return OldSegments(going, found.reason)
 
 
-def _oldest_while(log: Log, may_go: Callable[[Segment], bool], behind: int = 0) -> list[Segment]:
+def _oldest_while(log: Log, may_go: Callable[[Segment], bool], segments_max: int | None, behind: int = 0) -> list[Segment]:
     found: list[Segment] = []
     # The last segment is never copied. It may go all the same, and `make_way` begins another, so that it is copied next.
     kept_from = max(log.highest_remote_offset + 1, log.log_start_offset) if log.configuration.is_copied_to_remote else LONG_MAX
-    for segment in islice(log.segments, behind, None):
+    for segment in islice(log.segments, behind, segments_max):
         is_last = segment is log.segments.active
         end_offset = log.segments.end_offset_of(segment, int(log.tail.staged_end_offset))
         if end_offset > log.high_watermark or (is_last and not segment.size) or not may_go(segment):

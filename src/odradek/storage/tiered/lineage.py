@@ -52,6 +52,11 @@ def copied_offset(remote: RemoteLog, epochs: Sequence[EpochStart], local_start_o
     and enabled again, the store has deleted what it had.
     """
     offset = local_start_offset
+    if epochs and offset < epochs[0].start_offset:
+        # A replica that fetched a compacted log has no epoch for the offsets before its first record.
+        first = remote.segment_at(epochs[0].epoch, epochs[0].start_offset)
+        if first is not None and first.start_offset <= offset:
+            offset = epochs[0].start_offset
     while offset < log_end_offset:
         position = bisect_right(epochs, offset, key=_start_of) - 1
         segment = remote.segment_at(epochs[position].epoch, offset) if position >= 0 else None

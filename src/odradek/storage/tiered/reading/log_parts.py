@@ -47,6 +47,25 @@ def parts_between(remote_log: RemoteLog, epochs: LeaderEpochs, offset: int, uppe
         offset = part.upper_bound
 
 
+def unbroken_parts(remote_log: RemoteLog, epochs: LeaderEpochs, offset: int, upper_bound: int) -> tuple[list[RemotePart], int]:
+    """The parts from `offset` on, and the offset at which they end. That is below `upper_bound` if a segment is missing there.
+
+    Only offsets whose deletion is on record are skipped.
+    """
+    parts = []
+    while offset < upper_bound:
+        part = part_at(remote_log, epochs, offset)
+        if part is not None:
+            parts.append(part)
+            offset = part.upper_bound
+        elif (following := remote_log.skip_deleted(offset)) > offset:
+            # A deleted duplicate can reach into a segment that is still there.
+            offset = min([following, *(it.start_offset for it in remote_log.segments() if it.start_offset > offset)])
+        else:
+            break
+    return parts, offset
+
+
 def first_offset_kept(remote_log: RemoteLog, epochs: LeaderEpochs, log_start_offset: int, local_log_start_offset: int) -> int:
     """The first offset from `log_start_offset` on that can be read, from the store or from the local disk."""
     first = next(parts_between(remote_log, epochs, log_start_offset, local_log_start_offset), None)
