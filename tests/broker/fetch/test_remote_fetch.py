@@ -400,3 +400,24 @@ def test_abort_marker_that_arrives_after_a_remote_read_is_found() -> None:
         assert await fetch_committed(node) == (ErrorCode.NONE, [5])
 
     with_loop(scenario)
+
+
+@pytest.mark.parametrize("kept_ratio", [0, 0.5, 0.6])
+def test_truncated_object_is_an_error_until_it_is_restored(kept_ratio: float) -> None:
+    """An interrupted restore or migration of the store leaves such objects."""
+
+    async def scenario() -> None:
+        node = node_with_records()
+        (remote,) = node.remote_logs.values()
+        key = remote.segments()[0].segment_id, "log"
+        whole = node.store.contents[key]
+        reader = Reader(node)
+
+        for content, expected in ((whole[: int(kept_ratio * len(whole))], (ErrorCode.UNKNOWN_SERVER_ERROR, [])), (whole, (0, [b"1"]))):
+            node.store.contents[key] = content
+            reader.fetch(by_id(node.partition(TOPIC).topic_id, at(1)))
+            await settle()
+            partition = reader.partition
+            assert (partition.error_code, first_bytes(values_of(partition))) == expected
+
+    with_loop(scenario)

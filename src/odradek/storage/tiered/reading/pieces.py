@@ -21,7 +21,7 @@ from typing import Final, final
 from odradek.base.identifiers import Uuid
 from odradek.storage.tiered.reading.read_only_file import HeldRange
 from odradek.storage.tiered.remote_segment import RemoteSegment
-from odradek.storage.tiered.store import SegmentStore
+from odradek.storage.tiered.store import NotInStore, SegmentStore
 
 # As large that a store's time to begin does not matter; as small that the first records are not late.
 PIECE_BYTES: Final = 8 << 20
@@ -195,6 +195,10 @@ class SegmentPieces:
         end = min(start + len(pieces) * self._piece_bytes, segment.size)
         try:
             self._fill(pieces, self._store.stream(segment, start, end))
+            size = sum(len(chunk) for piece in pieces for chunk in piece.chunks)
+            if size < end - start:
+                # The short pieces must not stay cached, or reads would keep failing after the object is restored.
+                raise NotInStore(f"the remote store has only {start + size} of the {segment.size} bytes of segment {segment}")
         except Exception as error:  # every reader that waits for a piece gets it
             for number, piece in enumerate(pieces, first):
                 if not piece.is_done.is_set():
