@@ -1,1 +1,1 @@
-"""Who may do what: access control lists and the rules of credentials. Pure."""
+"""Authentication, ACL and quota logic, without I/O."""

@@ -1,4 +1,4 @@
-"""Entries of access control lists, under the numbers of the ACL APIs (`org.apache.kafka.common.acl` and `.resource`)."""
+"""ACLs, with the numeric codes of the ACL APIs (`org.apache.kafka.common.acl` and `.resource`)."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from odradek.base.quick_dataclass import dataclass
 
 
 class ResourceKind(IntEnum):
-    """What an entry protects. ANY is for filters alone."""
+    """The type of resource that an ACL protects. ANY is valid only in filters."""
 
     ANY = 1
     TOPIC = 2
@@ -22,7 +22,7 @@ class ResourceKind(IntEnum):
 
 
 class PatternType(IntEnum):
-    """How an entry names its resources. ANY and MATCH are for filters: any type, and all that concerns the resource of that name."""
+    """How an ACL matches resource names. ANY and MATCH are valid only in filters; MATCH selects all ACLs that apply to a name."""
 
     ANY = 1
     MATCH = 2
@@ -31,7 +31,7 @@ class PatternType(IntEnum):
 
 
 class AclOperation(IntEnum):
-    """What is allowed or denied. ANY is for filters alone; ALL stands for every operation."""
+    """The operation that an ACL allows or denies. ALL covers every operation. ANY is valid only in filters."""
 
     ANY = 1
     ALL = 2
@@ -51,18 +51,18 @@ class AclOperation(IntEnum):
 
 
 class Permission(IntEnum):
-    """ANY is for filters alone. Who is denied something is not allowed it by another entry."""
+    """DENY overrides ALLOW. ANY is valid only in filters."""
 
     ANY = 1
     DENY = 2
     ALLOW = 3
 
 
-# The name of the only CLUSTER resource, and what stands for all names, all hosts and all users.
+# The name of the only CLUSTER resource, and the wildcard for names, hosts and users.
 CLUSTER_NAME = "kafka-cluster"
 WILDCARD = "*"
 
-# What can be done with each type of resource, as Kafka's own script has it. Brokers take entries about anything else too, without effect.
+# The valid operations for each resource type, as in `kafka-acls`. Brokers also accept other combinations, which have no effect.
 OPERATIONS: Final[Mapping[ResourceKind, frozenset[AclOperation]]] = {
     ResourceKind.TOPIC: frozenset(
         {
@@ -108,7 +108,7 @@ OPERATIONS: Final[Mapping[ResourceKind, frozenset[AclOperation]]] = {
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Acl:
-    """One entry. A principal is a type and a name, `User:alice`; the host is an address, as the broker sees it."""
+    """One ACL. `principal` is a type and a name, such as `User:alice`. `host` is the client's IP address as the broker sees it."""
 
     resource: ResourceKind
     name: str
@@ -122,7 +122,7 @@ class Acl:
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AclFilter:
-    """Which entries are meant. Without arguments it is all of them."""
+    """Selects ACLs. The default filter matches all of them."""
 
     resource: ResourceKind = ResourceKind.ANY
     name: str | None = None
@@ -133,7 +133,7 @@ class AclFilter:
     permission: Permission = Permission.ANY
 
     def matches(self, entry: Acl) -> bool:
-        """Whether `entry` is meant. With MATCH, those are meant that concern the resource of that name (KIP-290)."""
+        """Whether the filter selects `entry`. MATCH also selects the wildcard and prefixed ACLs that apply to the name (KIP-290)."""
         if self.resource not in (ResourceKind.ANY, entry.resource) or self.pattern not in _PATTERNS_OF[entry.pattern]:
             return False
         if self.name is not None and self.name != entry.name and not (self.pattern is PatternType.MATCH and _concerns(entry, self.name)):

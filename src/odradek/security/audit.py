@@ -1,8 +1,7 @@
-"""Which verdicts an audit has: every refusal and every right to change something, and of the rest enough to see who is there.
+"""Selects the decisions for the audit log: all denials, all administrative changes, and a sample of the rest.
 
-What is allowed all the time (reading, writing, looking) is written once a minute for each client and resource, and only so often a second
-in all. What nodes do with each other is left out. Refusals have a limit too, far above what is usual: whoever tries again and again must
-not fill the disk. Time is an argument.
+Allowed reads, writes and describes are recorded once a minute per client and resource, up to a total rate. Allowed requests between nodes
+are omitted. Denials have a much higher rate limit, so that a retrying client cannot fill the disk. The caller passes the time.
 """
 
 from __future__ import annotations
@@ -11,7 +10,7 @@ from typing import Final, final
 
 from odradek.security.acl import AclOperation, ResourceKind
 
-# Each, a second.
+# The most denials and administrative changes per second.
 NOTABLE_MAX: Final = 1_000
 REPEATED_MS: Final = 60_000
 REMEMBERED_MAX: Final = 10_000
@@ -28,27 +27,27 @@ _ORDINARY: Final = frozenset(
     }
 )
 
-# Who did what to which resource from where.
+# Principal, host, operation, resource type and resource name.
 Action = tuple[str, str, AclOperation, ResourceKind, str]
 
 
 @final
 class AuditChoice:
-    """Chooses what is written, and counts what is not."""
+    """Selects the decisions to record, and counts the dropped ones."""
 
     __slots__ = ("_counts", "_ordinary_max", "_second", "_written_ms", "left_out")
 
     def __init__(self, ordinary_max: int) -> None:
-        """So many ordinary verdicts are written in a second."""
+        """`ordinary_max` is the most allowed reads, writes and describes that are recorded per second."""
         self._ordinary_max = ordinary_max
         self._second = -1
         self._counts = {True: 0, False: 0}
         self._written_ms: dict[Action, int] = {}
-        # Since somebody set it to 0.
+        # The number of dropped decisions. The caller resets it.
         self.left_out = 0
 
     def takes(self, action: Action, *, is_allowed: bool, now_ms: int) -> bool:
-        """Whether this verdict is written."""
+        """Whether to record this decision."""
         operation = action[2]
         if is_allowed and operation is AclOperation.CLUSTER_ACTION:
             return False

@@ -1,10 +1,10 @@
-"""Decides who may do what, as Apache Kafka's StandardAuthorizer does.
+"""Evaluates ACLs as Apache Kafka's StandardAuthorizer does.
 
-An entry concerns a resource by its exact name, by a prefix of it, or, with the literal name `*`, always. Whoever is denied something by
-one entry is allowed it by no other. Some operations imply a weaker one, but only where they are allowed: who may not read a topic may still
-see it. Where no entry at all concerns a resource, a setting decides; where some do, only they.
+An ACL applies to a resource by its exact name, by a prefix, or by the literal name `*`. A deny ACL overrides every allow ACL. Some
+operations imply a weaker one, but only in allow ACLs: denying Read does not deny Describe. If no ACL applies to a resource,
+`allow.everyone.if.no.acl.found` decides.
 
-A decision looks names up and walks through nothing: one look for the exact name, one for `*`, and one for each length that prefixes have.
+A decision never scans the ACLs. It takes one lookup for the exact name, one for `*`, and one for each distinct prefix length.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from odradek.base.quick_dataclass import dataclass
 from odradek.security.acl import WILDCARD, Acl, AclOperation, PatternType, Permission, ResourceKind
 
 EVERYBODY: Final = "User:*"
-# What Kafka asks for when it wants to know whether somebody may do something with any resource of a type.
+# The resource name that Kafka's `authorizeByResourceType` checks first.
 _PROBE_NAME: Final = "hardcode"
 
 _ALLOWED_BY_MORE: Final[Mapping[AclOperation, frozenset[AclOperation]]] = {
@@ -28,27 +28,27 @@ _ALLOWED_BY_MORE: Final[Mapping[AclOperation, frozenset[AclOperation]]] = {
 _DENIED_BY: Final = {operation: frozenset({operation, AclOperation.ALL}) for operation in AclOperation}
 _ALLOWED_BY: Final = {operation: _DENIED_BY[operation] | _ALLOWED_BY_MORE.get(operation, frozenset()) for operation in AclOperation}
 
-# Whom entries are about: a principal and a host.
+# A principal and a host.
 _Client = tuple[str, str]
-# The entries of one name, in the order in which they came. A dict, because one of them may be taken away.
+# The ACLs for one resource name, in insertion order. The inner dict is an ordered set.
 _EntriesByClient = dict[_Client, dict[Acl, None]]
 
 
 class Reason(Enum):
-    """What a verdict stands on."""
+    """The reason for a decision."""
 
     SUPER_USER = "super.users"
     ENTRY = "entry"
-    # No entry concerns the resource, whoever it is about: `allow.everyone.if.no.acl.found` decides.
+    # No ACL of any principal applies to the resource, so `allow.everyone.if.no.acl.found` decides.
     NO_ENTRY = "no entry"
-    # Entries concern the resource, and none allows it.
+    # ACLs apply to the resource, but none allows the operation.
     NONE_ALLOWS = "none allows"
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """Yes or no, and why. `entry` is the one that decided: the one that names the resource most exactly, where several would."""
+    """A decision and its reason. `entry` is the deciding ACL; of several, the one with the most specific resource name."""
 
     is_allowed: bool
     reason: Reason
@@ -60,10 +60,10 @@ _NONE_ALLOWS: Final = Verdict(False, Reason.NONE_ALLOWS)
 
 
 def super_users_of(setting: str) -> frozenset[str]:
-    """The principals in the value of `super.users`, which separates them by semicolons because names may have commas.
+    """Parse `super.users`. The separator is a semicolon, because names may contain commas.
 
     Raises:
-        Misuse: one of them is not a type and a name.
+        Misuse: a principal does not have the form `type:name`.
     """
     principals = frozenset(one.strip() for one in setting.split(";") if one.strip())
     for one in principals:
@@ -74,7 +74,7 @@ def super_users_of(setting: str) -> frozenset[str]:
 
 @final
 class Authorizer:
-    """The entries of a cluster, and what follows from them. A host is an address as Java prints it (IPv6 in full)."""
+    """Evaluates a cluster's ACLs. Hosts are IP addresses in Java's format, with IPv6 uncompressed."""
 
     def __init__(self, entries: Iterable[Acl] = (), *, super_users: Iterable[str] = (), is_open_without_entries: bool = False) -> None:
         """`is_open_without_entries` is the setting `allow.everyone.if.no.acl.found`."""
@@ -85,15 +85,15 @@ class Authorizer:
             self.add(one)
 
     def add(self, entry: Acl) -> None:
-        """Takes effect from the next verdict on. One that is there already stays."""
+        """Add an ACL. Adding a duplicate has no effect."""
         self._by_resource.setdefault(entry.resource, _Entries()).add(entry)
 
     def remove(self, entry: Acl) -> None:
-        """Raises KeyError where there is no such entry."""
+        """Raises KeyError if the ACL does not exist."""
         self._by_resource[entry.resource].remove(entry)
 
     def verdict(self, principal: str, host: str, operation: AclOperation, resource: ResourceKind, name: str) -> Verdict:
-        """Whether somebody may do something with one resource."""
+        """Decide whether a principal may perform an operation on a resource."""
         if principal in self._super_users:
             return _SUPER_USER
         entries = self._by_resource.get(resource)
@@ -115,9 +115,9 @@ class Authorizer:
         return _NONE_ALLOWS if is_concerned else self._without_entries
 
     def verdict_on_any(self, principal: str, host: str, operation: AclOperation, resource: ResourceKind) -> Verdict:
-        """Whether somebody may do something with at least one resource of a type, one that need not exist.
+        """Decide whether a principal may perform an operation on at least one resource of a type. The resource need not exist.
 
-        Kafka's `authorizeByResourceType`, which is stricter than it could be: here no operation implies another.
+        As in Kafka's `authorizeByResourceType`, no operation implies another here.
         """
         verdict = self.verdict(principal, host, operation, resource, _PROBE_NAME)
         entries = self._by_resource.get(resource)
@@ -144,7 +144,7 @@ def _of_client(entries: _EntriesByClient, principal: str, host: str) -> Iterator
 
 
 def _overruling(allowing: Acl, denying: Mapping[tuple[PatternType, str], Acl]) -> Acl | None:
-    """The entry that leaves nothing of what another allows."""
+    """Return the deny ACL that covers everything that `allowing` allows, or None."""
     if allowing.pattern is PatternType.LITERAL:
         if allowing.name == WILDCARD:
             return None
@@ -156,7 +156,7 @@ def _overruling(allowing: Acl, denying: Mapping[tuple[PatternType, str], Acl]) -
 
 @final
 class _Entries:
-    """The entries about one type of resource."""
+    """The ACLs for one resource type."""
 
     __slots__ = ("_count_by_length", "_lengths", "_literal", "_prefixed", "by_client")
 
@@ -164,12 +164,12 @@ class _Entries:
         self.by_client: _EntriesByClient = {}
         self._literal: dict[str, _EntriesByClient] = {}
         self._prefixed: dict[str, _EntriesByClient] = {}
-        # How many prefixes have a length; and these lengths, the longest first.
+        # The number of prefixes of each length, and those lengths in descending order.
         self._count_by_length: dict[int, int] = {}
         self._lengths: list[int] = []
 
     def concerning(self, name: str) -> Iterator[_EntriesByClient]:
-        """Those that concern a resource, by the names that they have for it, the most exact first."""
+        """Yield the ACLs that apply to a resource, grouped by pattern, most specific first."""
         if name in self._literal:
             yield self._literal[name]
         for length in self._lengths:

@@ -1,7 +1,7 @@
-"""The subject of an X.509 certificate as text, exactly as Java has it (RFC 2253 of `X500Principal.getName`), because entries of access
-control lists compare it as text. `CN=anna,OU=shop,O=Example` is the order of a reader, the last part of the certificate's name first.
+"""Formats the subject of an X.509 certificate exactly as Java does (RFC 2253, `X500Principal.getName`), because ACLs compare it as text.
 
-Read from the encoded certificate, because what libraries make of it has lost the types of values, which Java's text depends on.
+The last RDN of the encoded name comes first, as in `CN=anna,OU=shop,O=Example`. This module parses the DER itself, because libraries drop
+the ASN.1 types of the values, and Java's format depends on them.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ _FIELDS_BEFORE_SUBJECT: Final = 4
 
 
 class _Element(NamedTuple):
-    """One value of DER: its tag, its content, and all its bytes."""
+    """One DER value: its tag, its content and its complete encoding."""
 
     tag: int
     content: bytes
@@ -38,10 +38,10 @@ class _Element(NamedTuple):
 
 
 def certificate_subject(certificate: bytes) -> str:
-    """The subject of a certificate in DER.
+    """Return the subject of a DER certificate.
 
     Raises:
-        ProtocolViolation: it is no certificate.
+        ProtocolViolation: the certificate is malformed.
     """
     try:
         (signed,) = _elements(certificate)

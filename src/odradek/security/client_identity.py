@@ -1,9 +1,9 @@
-"""Who is at the other end of a connection, as authentication left it: what entries of access control lists are compared with.
+"""The identity of a connection's client, which ACLs are matched against.
 
-A connection has one, which is replaced as a whole when its client authenticates; nobody changes it. Requests only point to it, so that
-they pay nothing for it. Where nothing authenticates, the client is `User:ANONYMOUS`.
+An identity is immutable, and authentication replaces it. Requests share their connection's identity, so they do not allocate one. An
+unauthenticated client is `User:ANONYMOUS`.
 
-mypyc compiles this module; it also runs as it stands.
+mypyc compiles this module; it also runs interpreted.
 """
 
 from __future__ import annotations
@@ -20,10 +20,10 @@ ANONYMOUS: Final = "User:ANONYMOUS"
 
 @final
 class ClientIdentity:
-    """A principal, where it comes from, and by which listener.
+    """A principal, its address and the listener that it connected to.
 
-    `principal` is `User:anna`, `host` an address as Kafka's entries have it. `is_by_token` is set for the bearer of a delegation token, who
-    may not ask for another one.
+    `principal` has the form `User:anna`, and `host` has the format used in ACLs. `is_by_token` marks a client that authenticated with a
+    delegation token, and therefore may not request another one.
     """
 
     __slots__ = ("host", "is_by_token", "listener_name", "principal", "security_protocol")
@@ -39,7 +39,7 @@ class ClientIdentity:
 
     @property
     def principal_type(self) -> str:
-        """`User`, for everybody whom a broker authenticates."""
+        """The principal's type, which is `User` for every client that a broker authenticates."""
         return self.principal.partition(":")[0]
 
     @property
@@ -48,7 +48,7 @@ class ClientIdentity:
         return self.principal.partition(":")[2]
 
     def authenticated_as(self, principal: str, *, is_by_token: bool = False) -> ClientIdentity:
-        """The same client once it is known who it is."""
+        """Return this client's identity after authentication."""
         return ClientIdentity(
             principal=principal,
             host=self.host,
@@ -59,7 +59,7 @@ class ClientIdentity:
 
 
 def anonymous_client(address: str, listener_name: str, security_protocol: SecurityProtocol = SecurityProtocol.PLAINTEXT) -> ClientIdentity:
-    """A client of which only its address is known, and the listener that it came to."""
+    """Return the identity of a client that has not authenticated."""
     return ClientIdentity(principal=ANONYMOUS, host=_host(address), listener_name=listener_name, security_protocol=security_protocol)
 
 
@@ -69,5 +69,5 @@ def _host(address: str) -> str:
     try:
         return host_text(address)
     except Misuse:
-        # Not every network has numbers.
+        # Not every transport uses IP addresses.
         return address

@@ -1,4 +1,4 @@
-"""Addresses as Kafka's entries have them: as Java prints them, which compares them as text."""
+"""Formats IP addresses as Java does, because Kafka compares the hosts in ACLs as text."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ from odradek.base.errors import Misuse
 
 
 def host_text(address: str) -> str:
-    """`::1` becomes `0:0:0:0:0:0:0:1`, and an IPv4 address in IPv6 becomes itself.
+    """Normalize an address: `::1` becomes `0:0:0:0:0:0:0:1`, and an IPv4-mapped address becomes plain IPv4.
 
     Raises:
-        Misuse: it is no address. An entry with a name of a host would be about nobody.
+        Misuse: `address` is not an IP address. An ACL with a host name would never match.
     """
     plain, percent, scope = address.partition("%")
     try:

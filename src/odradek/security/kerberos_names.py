@@ -1,8 +1,8 @@
-"""`sasl.kerberos.principal.to.local.rules`: names of users made of principals of Kerberos (`KerberosShortNamer`, KIP-203).
+"""Maps Kerberos principals to user names with `sasl.kerberos.principal.to.local.rules` (`KerberosShortNamer`, KIP-203).
 
-`RULE:[2:$1@$0](kafka@EXAMPLE\\.COM)s/@.*//`: for principals with two parts before the realm, which is `$0`, the text in brackets is made;
-the whole of it has to match the expression in parentheses; what `s` finds is exchanged, and `/L` or `/U` changes the case. `DEFAULT` is the
-first part of a principal of the node's own realm. The first rule that fits gives the name, and a principal without one is nobody's.
+`RULE:[2:$1@$0](kafka@EXAMPLE\\.COM)s/@.*//` applies to principals with two components. It builds the string in brackets, where `$0` is the
+realm. That string must fully match the expression in parentheses. `s` then substitutes, and `/L` or `/U` changes the case. `DEFAULT`
+returns the first component of a principal in the default realm. The first matching rule wins, and a principal without one is rejected.
 """
 
 from __future__ import annotations
@@ -20,10 +20,10 @@ _RULE: Final = re.compile(
 )
 _DEFAULT: Final = "DEFAULT"
 _PARAMETER: Final = re.compile(r"\$(\d*)")
-# A group, or a character that stands for itself, as Java writes replacements.
+# In a Java replacement, `$1` is a group and a backslash escapes the next character.
 _REPLACED: Final = re.compile(r"\$(\d)|\\(.)", re.DOTALL)
 
-# The realm and the parts before it; None where the rule is not about them.
+# Takes the realm followed by the components. Returns None if the rule does not match.
 Rule = Callable[[Sequence[str]], str | None]
 
 
@@ -34,14 +34,14 @@ class LocalNames:
     __slots__ = ("_rules",)
 
     def __init__(self, rules: Sequence[str], default_realm: str) -> None:
-        """Raises Misuse where a rule cannot be read."""
+        """Raises Misuse if a rule is invalid."""
         self._rules = [_rule(text.strip(), default_realm) for text in rules]
 
     def name_of(self, principal: str) -> str | None:
-        """The name behind `User:`; None where no rule has one.
+        """Return the user name without `User:`, or None if no rule matches.
 
         Raises:
-            Misuse: the rule that fits makes no simple name.
+            Misuse: the matching rule produces a name that contains `/` or `@`.
         """
         found = _PRINCIPAL.fullmatch(principal)
         if found is None:

@@ -1,7 +1,7 @@
-"""`ssl.principal.mapping.rules`: names of users made of the subjects of their certificates (KIP-371, `SslPrincipalMapper`).
+"""Maps certificate subjects to user names with `ssl.principal.mapping.rules` (KIP-371, `SslPrincipalMapper`).
 
-`RULE:^CN=(.*?),.*$/$1/L,DEFAULT`: the first rule whose pattern is about the whole subject gives the name; DEFAULT leaves the subject as it
-is. A subject without a rule is nobody's.
+An example is `RULE:^CN=(.*?),.*$/$1/L,DEFAULT`. The first rule whose pattern matches the whole subject wins, and DEFAULT returns the
+subject unchanged. A subject without a matching rule is rejected.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ class PrincipalMapping:
     __slots__ = ("_rules",)
 
     def __init__(self, text: str) -> None:
-        """Raises Misuse where a rule cannot be read."""
+        """Raises Misuse if a rule is invalid."""
         self._rules: list[Callable[[str], str | None]] = []
         position = 0
         while position < len(text.rstrip()):
@@ -37,7 +37,7 @@ class PrincipalMapping:
             position = match.end()
 
     def name_of(self, subject: str) -> str | None:
-        """The name behind `User:`; None where no rule has one."""
+        """Return the user name without `User:`, or None if no rule matches."""
         return next((name for rule in self._rules if (name := rule(subject)) is not None), None)
 
 

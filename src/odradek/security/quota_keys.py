@@ -1,4 +1,4 @@
-"""The limits that a quota can set, by the names of Kafka's records, and what each may be (`QuotaConfig`)."""
+"""The quota keys in Kafka's metadata records, and their valid ranges (`QuotaConfig`)."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ CONNECTION_CREATION_RATE: Final = "connection_creation_rate"
 INT_MAX: Final = 2**31 - 1
 LONG_MAX: Final = 2**63 - 1
 
-# The largest value of a whole number and the name of its type, which a refusal says; None for a number with a fraction.
+# The maximum of an integer quota and its type name for error messages. None for a floating-point quota.
 Range = tuple[int, str] | None
 OF_CLIENTS: Final[Mapping[str, Range]] = {
     PRODUCER_BYTE_RATE: (LONG_MAX, "a LONG"),

@@ -18,24 +18,24 @@ from odradek.security.quota_keys import (
 from odradek.security.sentences import quoted
 
 _UNITS: Final = (("GB", 10**9), ("GiB", 2**30), ("MB", 10**6), ("MiB", 2**20), ("kB", 10**3), ("KiB", 2**10))
-# A unit is taken where the rate has no more digits than this behind the point, and none is lost.
+# A unit is used only if it represents the rate exactly with at most this many decimal places.
 _DIGITS_MAX: Final = 1
 
 
 def quota_sentence(whom: Mapping[str, str | None], quota: str, value: float) -> str:
-    """What a quota says. `whom` has names by `user`, `client-id` and `ip`; None is whoever has no quota that names them."""
+    """Describe a quota. `whom` maps `user`, `client-id` and `ip` to names, where None means the default entity."""
     say = _SAYINGS.get(quota)
     return f"{subject(whom)} {f'has {quota}={number(value)}' if say is None else f'may {say(value)}'}."
 
 
 def subject(whom: Mapping[str, str | None]) -> str:
-    """Whom a quota is for."""
+    """Describe a quota's entity."""
     parts = [_named(noun, whom[kind]) for kind, noun in ((CLIENT_ID, "client"), (USER, "user"), (IP, "address")) if kind in whom]
     return " of ".join(parts)
 
 
 def rate(bytes_per_second: float) -> str:
-    """A rate in the unit that has it exactly and shortly."""
+    """Format a byte rate in the largest unit that represents it exactly."""
     for unit, size in _UNITS:
         count = round(bytes_per_second / size, _DIGITS_MAX)
         if count >= 1 and count * size == bytes_per_second:
@@ -44,7 +44,7 @@ def rate(bytes_per_second: float) -> str:
 
 
 def number(value: float) -> str:
-    """Without a fraction where there is none."""
+    """Format a number, omitting a zero fraction."""
     return str(int(value)) if value == int(value) else str(value)
 
 

@@ -1,8 +1,8 @@
-"""How fast clients may be, and how long one that was faster has to wait (KIP-13, KIP-124, KIP-599, KIP-612).
+"""Quota arithmetic: rates, throttle times and quota lookup (KIP-13, KIP-124, KIP-599, KIP-612).
 
-`ClientRate` counts what went by in windows, as Kafka's `Rate` does: a client that was quiet may send ten seconds' worth at once, and is
-silent afterwards until its average is what it may be. `MutationBucket` holds permits for changes of metadata, which can be refused instead.
-Who has which limit, and with whom he shares it, is in `LimitTable`. Time is an argument everywhere.
+`ClientRate` measures usage in windows, as Kafka's `Rate` does. An idle client may send a burst of ten seconds' quota, and is then throttled
+until its average is within the quota. `MutationBucket` is a token bucket for metadata changes, which can be rejected instead. `LimitTable`
+finds a client's quota and the clients that share it. The caller always passes the time.
 """
 
 from __future__ import annotations
@@ -14,16 +14,16 @@ from typing import Final, final
 from odradek.base.quick_tuple import NamedTuple
 from odradek.security.quota_keys import CLIENT_ID, CONNECTION_CREATION_RATE, IP, USER
 
-# Parts of an entity by type: a name, or None for everybody who has no limit of his own.
+# A quota entity as pairs of type and name. None is the default entity.
 Entity = frozenset[tuple[str, str | None]]
 MS_PER_S: Final = 1_000
-# As many windows as Kafka's `quota.window.num` has by default, and as many addresses as can matter at a time.
+# The default of Kafka's `quota.window.num`, and the most addresses that are tracked.
 CONNECTION_WINDOWS: Final = 11
 ADDRESSES_MAX: Final = 10_000
 
 
 class Limit(NamedTuple):
-    """So much a second. All who share it have the same `user` and `client_id` here; an empty one is of no account."""
+    """A quota per second. Clients with the same `user` and `client_id` share it; an empty field matches any value."""
 
     value: float
     user: str
@@ -32,18 +32,17 @@ class Limit(NamedTuple):
 
 @final
 class ClientRate:
-    """What a client did lately. `windows_max` windows of `window_ms` are remembered."""
+    """A client's recent usage, in up to `windows_max` windows of `window_ms`."""
 
     __slots__ = ("_window_ms", "_windows", "_windows_max")
 
     def __init__(self, *, windows_max: int, window_ms: int) -> None:
         self._windows_max = windows_max
         self._window_ms = window_ms
-        # Beginning and sum of each window, the oldest first.
+        # The start time and total of each window, oldest first.
         self._windows: deque[tuple[int, float]] = deque()
 
     def record(self, amount: float, now_ms: int) -> None:
-        """The client has done so much."""
         self._forget(now_ms)
         if self._windows and now_ms - self._windows[-1][0] < self._window_ms:
             began_ms, before = self._windows.pop()
@@ -52,7 +51,7 @@ class ClientRate:
             self._windows.append((now_ms, amount))
 
     def take_back(self, amount: float) -> bool:
-        """Forget the last amount, unless there is nothing else: then it is kept, and the outcome is False."""
+        """Undo the last recorded amount. If it is the only usage, keep it and return False."""
         if sum(one for _, one in self._windows) <= amount:
             return False
         began_ms, before = self._windows.pop()
@@ -61,19 +60,19 @@ class ClientRate:
         return True
 
     def wait_ms(self, limit: float, now_ms: int) -> int:
-        """How long the client has to be silent until it has done no more than `limit` a second on the average."""
+        """Return the throttle time that brings the average rate down to `limit` per second."""
         self._forget(now_ms)
         if not self._windows:
             return 0
         elapsed_ms = now_ms - self._windows[0][0]
-        # A client that has just come is measured as if it had been there all the time, or its first request would be a hurry.
+        # Measure a new client over the full period. Otherwise its first request would exceed the quota.
         missing = max(self._windows_max - 1 - elapsed_ms // self._window_ms, 0)
         elapsed_ms = max(elapsed_ms + missing * self._window_ms, 1)
         rate = sum(amount for _, amount in self._windows) * MS_PER_S / elapsed_ms
         return round((rate - limit) / limit * elapsed_ms) if rate > limit else 0
 
     def most_at_once(self, limit: float) -> float:
-        """What a client that was silent may do without having to wait afterwards."""
+        """Return the largest burst that an idle client can send without being throttled."""
         return limit * max(self._windows_max - 1, 1) * self._window_ms / MS_PER_S
 
     def _forget(self, now_ms: int) -> None:
@@ -83,7 +82,7 @@ class ClientRate:
 
 @final
 class MutationBucket:
-    """Permits for changes of metadata. It may go below nothing once, and then has to fill up again."""
+    """A token bucket for metadata changes. It can be overdrawn once, and must then refill."""
 
     __slots__ = ("_burst_s", "_filled_ms", "_permits")
 
@@ -93,13 +92,13 @@ class MutationBucket:
         self._filled_ms = 0
 
     def take(self, count: float, rate: float, now_ms: int) -> None:
-        """Use up `count` permits, of which `rate` a second come."""
+        """Consume `count` permits. The bucket refills at `rate` permits per second."""
         self._fill(rate, now_ms)
         assert self._permits is not None, "it was filled"
         self._permits -= count
 
     def wait_ms(self, rate: float, now_ms: int) -> int:
-        """How long it takes until there are permits again; 0 if there are."""
+        """Return the time until permits are available, or 0 if they are available now."""
         self._fill(rate, now_ms)
         assert self._permits is not None, "it was filled"
         return round(-self._permits / rate * MS_PER_S) if self._permits < 0 else 0
@@ -113,7 +112,7 @@ class MutationBucket:
 
 @final
 class LimitTable:
-    """The limits of one kind, such as `producer_byte_rate`, of all users and client ids."""
+    """The quotas of one type, such as `producer_byte_rate`, for all users and client ids."""
 
     __slots__ = ("_limits",)
 
@@ -124,7 +123,7 @@ class LimitTable:
         return bool(self._limits)
 
     def of(self, user: str, client_id: str) -> Limit | None:
-        """The limit of a client: the first that there is, of those that name it the most exactly. None where it has none."""
+        """Return the most specific quota that applies to a client, or None."""
         for named_user, named_client, shared_by in (
             (user, client_id, (user, client_id)),
             (user, None, (user, client_id)),
@@ -144,7 +143,7 @@ class LimitTable:
 
 @final
 class AddressRates:
-    """How many connections a second addresses may open (KIP-612). Without a limit nothing is counted."""
+    """Connection rate quotas per IP address (KIP-612). Addresses without a quota are not tracked."""
 
     __slots__ = ("_limits", "_rates")
 
@@ -158,7 +157,7 @@ class AddressRates:
         self._rates: dict[str, ClientRate] = {}
 
     def wait_ms(self, address: str, now_ms: int) -> int:
-        """Another connection has come from `address`; how long it is too early, 0 if it is not. One that is too early does not count."""
+        """Record a connection from `address`, and return its throttle time. A throttled connection is not counted."""
         limit = self._limits.get(address, self._limits.get(None))
         if limit is None:
             return 0
@@ -173,5 +172,5 @@ class AddressRates:
         return wait_ms
 
 
-# Stands for a part that an entity does not have. No record names it: empty names are refused.
+# Marks a part that an entity does not have. Empty names are rejected, so no record uses this value.
 _NOBODY: Final = ""

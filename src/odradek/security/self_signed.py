@@ -1,6 +1,6 @@
-"""An authority that signs itself, and the certificates of the nodes and users that it vouches for.
+"""Creates a self-signed certificate authority (CA), and issues node and user certificates with it.
 
-Needs the library `cryptography`, which only this module, its users and PKCS#12 files do.
+Requires the `cryptography` library.
 """
 
 from __future__ import annotations
@@ -23,16 +23,16 @@ from cryptography.hazmat.primitives.serialization import (
 )
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
-# Every client has a copy of the authority's, so that it should outlive the cluster; those of nodes are renewed by themselves.
+# Every client has a copy of the CA certificate, so it should outlive the cluster. Node certificates are renewed automatically.
 AUTHORITY_VALID: Final = datetime.timedelta(days=3650)
-# No longer than browsers and others take.
+# The longest validity that browsers accept.
 VALID: Final = datetime.timedelta(days=398)
 RENEWED_DAYS_BEFORE: Final = 30
 _NAME: Final = "odradek"
 
 
 def is_good(certificate: bytes, hosts: Collection[str], now: datetime.datetime) -> bool:
-    """Whether a certificate in PEM is for these hosts, and will be for a while."""
+    """Whether a PEM certificate covers `hosts` and is not yet due for renewal."""
     current = x509.load_pem_x509_certificate(certificate)
     is_lasting = current.not_valid_after_utc - now > datetime.timedelta(days=RENEWED_DAYS_BEFORE)
     if not is_lasting or not hosts:
@@ -42,9 +42,9 @@ def is_good(certificate: bytes, hosts: Collection[str], now: datetime.datetime) 
 
 
 def new_authority(now: datetime.datetime) -> tuple[str, str]:
-    """A key and a certificate in PEM, with which `issued` makes others."""
+    """Return the key and certificate of a new CA in PEM."""
     key = ec.generate_private_key(ec.SECP256R1())
-    # Two clusters have different authorities, and a client that knows both has to tell them apart.
+    # A unique name lets a client that trusts two clusters distinguish their CAs.
     subject = _subject(f"{_NAME} authority {x509.random_serial_number() >> 128:08x}")
     certificate = (
         _builder(subject, subject, key.public_key(), now, now + AUTHORITY_VALID)
@@ -58,12 +58,12 @@ def new_authority(now: datetime.datetime) -> tuple[str, str]:
 def issued(
     authority: bytes, hosts: Collection[str], now: datetime.datetime, *, name: str = _NAME, valid: datetime.timedelta = VALID
 ) -> tuple[str, str]:
-    """A new key and its certificate in PEM, for a node at `hosts`, or without any for a user. `authority` is all of `new_authority`.
+    """Return a new key and certificate in PEM, for a node at `hosts`, or for a user if `hosts` is empty.
 
-    It ends no later than the certificate of the authority.
+    `authority` holds the CA's key and certificate. The new certificate expires no later than the CA's.
 
     Raises:
-        ValueError: `authority` has no key that can sign, or its time is over.
+        ValueError: `authority` has no usable signing key, or has expired.
     """
     try:
         signing = load_pem_private_key(authority, None)
@@ -92,12 +92,12 @@ def issued(
 
 
 def expiry_of(certificate: str) -> datetime.datetime:
-    """When a certificate in PEM ends."""
+    """Return the expiry time of a PEM certificate."""
     return x509.load_pem_x509_certificate(certificate.encode()).not_valid_after_utc
 
 
 def as_pkcs12(name: str, key: str, chain: str, password: str) -> bytes:
-    """A key and its certificates in PEM as one file in PKCS#12, for Java and others."""
+    """Convert a PEM key and certificate chain to PKCS#12."""
     private = load_pem_private_key(key.encode(), None)
     assert isinstance(private, ec.EllipticCurvePrivateKey)
     certificate, *others = x509.load_pem_x509_certificates(chain.encode())

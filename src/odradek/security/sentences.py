@@ -1,4 +1,4 @@
-"""Entries as plain sentences: "alice may read topics that begin with orders."."""
+"""Describes ACLs in sentences, such as `alice may read topics that begin with orders`."""
 
 from __future__ import annotations
 
@@ -33,29 +33,29 @@ _NOUNS: Final[Mapping[ResourceKind, str]] = {
     ResourceKind.DELEGATION_TOKEN: "delegation token",
     ResourceKind.USER: "user",
 }
-# What can stand in a sentence without quotes, and before its full stop.
+# Names that need no quotes, even directly before the final period.
 _PLAIN: Final = re.compile(r"[\w-]([\w.:-]*[\w-])?")
 
 
 def sentence(entry: Acl) -> str:
-    """What an entry says."""
+    """Describe an ACL."""
     may = "may" if entry.permission is Permission.ALLOW else "may not"
     origin = "" if entry.host == WILDCARD else f" from {entry.host}"
     return f"{who(entry.principal)} {may} {action(entry.operation, entry.resource, entry.name, entry.pattern)}{origin}."
 
 
 def who(principal: str) -> str:
-    """A principal: users by their names alone."""
+    """Format a principal without the `User:` prefix."""
     return "everybody" if principal == EVERYBODY else quoted(principal.removeprefix("User:"))
 
 
 def action(operation: AclOperation, resource: ResourceKind, name: str, pattern: PatternType = PatternType.LITERAL) -> str:
-    """What is done to what: `read topics that begin with orders`."""
+    """Describe an operation on a resource, such as `read topics that begin with orders`."""
     return f"{_VERBS[operation]} {thing(resource, name, pattern)}"
 
 
 def thing(resource: ResourceKind, name: str, pattern: PatternType = PatternType.LITERAL) -> str:
-    """The resources that an entry is about."""
+    """Describe the resources that an ACL matches."""
     if resource is ResourceKind.CLUSTER:
         return "the cluster"
     noun = _NOUNS[resource]
@@ -67,5 +67,5 @@ def thing(resource: ResourceKind, name: str, pattern: PatternType = PatternType.
 
 
 def quoted(name: str) -> str:
-    """A name as it can stand in a sentence."""
+    """Quote a name if it would be ambiguous in a sentence."""
     return name if _PLAIN.fullmatch(name) else json.dumps(name, ensure_ascii=False)

@@ -29,13 +29,13 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("odradek.audit")
 
-# What gathers while the disk or the topic takes its time.
+# The most lines that are buffered while a write to the file or the topic is in progress.
 LINES_MAX: Final = 10_000
 PAUSE_S: Final = 0.2
 ROUNDS_PER_CACHE_CLEAR: Final = 5
 # Clients choose names and client ids of up to 32 kB. A valid topic name is never truncated.
 NAME_LENGTH_MAX: Final = 512
-# Readable for the node's user alone: it names everybody.
+# Only the node's user may read the file, because it lists principals and resources.
 FILE_MODE: Final = 0o600
 
 Publish = Callable[[str, list[bytes]], Awaitable[None]]
@@ -43,12 +43,12 @@ Publish = Callable[[str, list[bytes]], Awaitable[None]]
 
 @final
 class AuditTrail:
-    """Takes the verdicts of `Access`, and writes them."""
+    """Writes the authorization decisions of `Access` to the audit log."""
 
     __slots__ = ("_access", "_choice", "_clock", "_file", "_has_failed", "_lines", "_node_id", "_pool", "_publish", "_topic")
 
     def __init__(self, settings: Settings, clock: Clock, pool: Executor, publish: Publish) -> None:
-        """`publish` writes values to a topic; it raises OSError where they are not there for certain."""
+        """`publish` writes values to a topic, and raises OSError unless they were acknowledged."""
         self._node_id = settings[NODE_ID]
         self._file = settings[AUDIT_FILE]
         self._topic = settings[AUDIT_TOPIC]
@@ -66,7 +66,7 @@ class AuditTrail:
         access.on_event = self.note
 
     def note(self, event: AccessEvent) -> None:
-        """Keep a verdict, if it is one that the audit has."""
+        """Buffer a decision if the audit log selects it."""
         identity = event.identity
         name = _shortened(event.name)
         action = (identity.principal, identity.host, event.operation, event.resource, name)
@@ -92,7 +92,7 @@ class AuditTrail:
         )
 
     async def run(self) -> None:
-        """Write what has gathered, again and again."""
+        """Flush the buffered lines periodically."""
         for round_number in itertools.count(1):
             await asyncio.sleep(PAUSE_S)
             if self._access is not None and round_number % ROUNDS_PER_CACHE_CLEAR == 0:
@@ -102,7 +102,7 @@ class AuditTrail:
                 await self._write()
 
     async def close(self) -> None:
-        """Write the last lines, to the file alone: the topic may have nobody any more who leads it."""
+        """Flush the remaining lines to the file only, because the topic may no longer have a leader."""
         self._topic = ""
         if self._lines:
             await self._write()

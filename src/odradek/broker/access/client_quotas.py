@@ -1,6 +1,6 @@
-"""The quotas of clients on this node: what is set in the metadata log, and what clients did lately (KIP-546).
+"""Client quotas on this node: the limits from the metadata log, and each client's recent usage (KIP-546).
 
-Where nothing is set, which is so on most nodes, nothing is counted: `on_change` hears when that begins and when it ends.
+Most nodes have no quotas, and then nothing is measured. `on_change` is called when measuring starts or stops.
 """
 
 from __future__ import annotations
@@ -20,23 +20,23 @@ if TYPE_CHECKING:
     from odradek.metadata.delta import MetadataDelta
     from odradek.metadata.image import MetadataImage
 
-# Clients that are counted; with one more the one that was quiet for the longest time is forgotten.
+# The most rates that are tracked. Beyond that, the least recently used one is evicted.
 RATES_MAX: Final = 10_000
-# Without any other limit: as much as a fetch can ask for.
+# The largest `max_bytes` of a fetch request, which applies if there is no quota.
 BYTES_MAX: Final = 2**31 - 1
 _KEYS: Final = (PRODUCER_BYTE_RATE, CONSUMER_BYTE_RATE, REQUEST_PERCENTAGE)
 
 
 @final
 class ClientQuotas:
-    """Counts what clients do, and says how long they have to wait for it."""
+    """Records client usage and computes throttle times."""
 
     __slots__ = ("_clock", "_is_active", "_on_addresses", "_on_change", "_quotas", "_rates", "_tables", "_window_ms", "_windows_max")
 
     def __init__(
         self, settings: Settings, clock: Clock, on_change: Callable[[bool], None], on_addresses: Callable[[AddressRates], None]
     ) -> None:
-        """`on_change` is told whether any client has a limit now, `on_addresses` the limits of addresses."""
+        """`on_change` receives whether any client quota exists. `on_addresses` receives the per-IP connection quotas."""
         self._clock = clock
         self._on_change = on_change
         self._on_addresses = on_addresses
@@ -44,17 +44,16 @@ class ClientQuotas:
         self._window_ms = settings[QUOTA_WINDOW_SIZE_SECONDS] * MS_PER_S
         self._quotas = NO_CLIENT_QUOTAS
         self._tables = {key: LimitTable((), key) for key in _KEYS}
-        # By limit and by who shares it, the one that was quiet for the longest time first.
+        # Keyed by quota type, user and client id, in least recently used order.
         self._rates: dict[tuple[str, str, str], ClientRate] = {}
         self._is_active = False
 
     def on_metadata_update(self, delta: MetadataDelta, image: MetadataImage) -> None:
-        """Take over what is set now. What clients have done stays known."""
+        """Apply the current quotas, and keep the recorded usage."""
         if image.client_quotas is self._quotas:
             return
         self._quotas = image.client_quotas
         self._tables = {key: LimitTable(self._quotas.quotas.items(), key) for key in _KEYS}
-        # How much of that is too much the controller says; this node is silent for as long.
         self._on_addresses(AddressRates(self._quotas.quotas.items()))
         is_active = any(self._tables.values()) or bool(LimitTable(self._quotas.quotas.items(), CONTROLLER_MUTATION_RATE))
         if is_active != self._is_active:
@@ -62,7 +61,7 @@ class ClientQuotas:
             self._on_change(is_active)
 
     def record(self, key: str, identity: ClientIdentity, client_id: str | None, amount: float) -> int:
-        """A client has done so much; how many milliseconds it has to wait, if that was too much."""
+        """Record `amount` of usage, and return the throttle time in milliseconds."""
         limit = self._tables[key].of(identity.name, client_id or "")
         if limit is None:
             return 0
@@ -74,17 +73,17 @@ class ClientQuotas:
         self._rates[rate_key] = rate
         rate.record(amount, now_ms)
         wait_ms = rate.wait_ms(limit.value, now_ms)
-        # Nobody is silent for longer than a window for having kept the node busy.
+        # The throttle time for the request quota is capped at one window.
         return min(wait_ms, self._window_ms) if key == REQUEST_PERCENTAGE else wait_ms
 
     def take_back(self, key: str, identity: ClientIdentity, client_id: str | None, amount: float) -> bool:
-        """What was recorded last has not happened after all. False where the client has done nothing else lately: then it counts."""
+        """Undo the last recorded amount. If it is the client's only recent usage, keep it and return False."""
         limit = self._tables[key].of(identity.name, client_id or "")
         rate = None if limit is None else self._rates.get((key, limit.user, limit.client_id))
         return rate is not None and rate.take_back(amount)
 
     def fetch_bytes_max(self, identity: ClientIdentity, client_id: str | None) -> int:
-        """What a consumer may be sent at once: a larger response would silence it for longer than its requests wait."""
+        """Return the largest fetch response for a consumer. A larger one would throttle it for longer than its request timeout."""
         limit = self._tables[CONSUMER_BYTE_RATE].of(identity.name, client_id or "")
         if limit is None:
             return BYTES_MAX

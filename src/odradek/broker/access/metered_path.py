@@ -1,10 +1,10 @@
-"""Stands before an API while clients have quotas: measures the request, tells the client how long to wait, and is deaf for so long.
+"""Wraps an API while client quotas exist: measures each request, sets the throttle time and mutes the connection for that long.
 
-The response leaves at once (KIP-219), and says how long the node will take no further request over the connection. A consumer that was too
-fast gets no records before it has waited: it asks for the same again. Where that response alone is too much, which a large batch can be, it
-leaves all the same, or the consumer would never get on. Followers are not clients: replication has limits of its own.
+The response is sent immediately with the throttle time (KIP-219). A throttled consumer gets an empty response and repeats the fetch. If a
+single response exceeds the quota, as a large batch can, it is sent anyway, because the consumer could not make progress otherwise.
+Followers are exempt, because replication has separate quotas.
 
-mypyc compiles this module; it also runs as it stands.
+mypyc compiles this module; it also runs interpreted.
 """
 
 from __future__ import annotations
@@ -32,19 +32,19 @@ if TYPE_CHECKING:
 
 Pieces = Sequence[bytes | FileRange]
 CallLater = Callable[[float, Callable[[], None]], object]
-# Told of the session whose response did not leave, and whether it was to begin with that.
+# Receives the id of a fetch session whose response was dropped, and whether that response would have created the session.
 TakeBack = Callable[[int, bool], None]
 MS_PER_S: Final = 1_000
-# A percentage of one processor, as KIP-124 has it.
+# One percent of a CPU core for one second (KIP-124).
 NS_PER_PERCENT_SECOND: Final = 10_000_000
 FRAME_SIZE_BYTES: Final = 4
-# To which the controller may have said already that the client has to wait.
+# The controller may already have set a throttle time in the responses of these APIs.
 CHANGES_OF_TOPICS: Final = frozenset({api_keys.CREATE_TOPICS, api_keys.DELETE_TOPICS, api_keys.CREATE_PARTITIONS})
 
 
 @final
 class Silence:
-    """Takes no request of a client for a while."""
+    """Mutes throttled connections."""
 
     __slots__ = ("_call_later",)
 
@@ -52,14 +52,14 @@ class Silence:
         self._call_later = call_later
 
     def keep(self, connection: FrameConnection, wait_ms: int) -> None:
-        """Nothing that comes over `connection` is looked at for `wait_ms`."""
+        """Process no request from `connection` for `wait_ms`."""
         connection.pause()
         self._call_later(wait_ms / MS_PER_S, connection.go_on)
 
 
 @final
 class MeteredPath(FramePath):
-    """One API. `path` serves its frames where it has one, and `serve` all that this leaves alone."""
+    """Meters one API. `path` is its fast path, if it has one, and `serve` handles the remaining frames."""
 
     __slots__ = ("_api_key", "_path", "_quotas", "_serve", "_silence", "_take_back")
 
@@ -80,7 +80,7 @@ class MeteredPath(FramePath):
         self._take_back = take_back
 
     def handle(self, connection: FrameConnection, data: bytes, start: i64, end: i64) -> bool:
-        """Have the frame served, and its client wait if that was too much."""
+        """Serve the frame, and throttle the client if it exceeds a quota."""
         frame = data[start:end]
         header, position = decode_request_header(frame, 0)
         is_consumer = self._api_key == api_keys.FETCH and not _is_follower(frame, position, header)
@@ -122,11 +122,11 @@ class MeteredPath(FramePath):
         return True
 
     def _without_records(self, pieces: Pieces, header: RequestHeader, is_new_session: bool, wait_ms: int) -> Pieces:
-        """The response to a consumer that shall ask again."""
+        """Return the empty response for a throttled consumer."""
         session_id = 0
         first = pieces[0] if pieces else b""
         if isinstance(first, bytes) and header.api_version >= FETCH_SESSION_ID_SINCE:
-            # Behind the wait and the error.
+            # The session id follows the throttle time and the error code.
             place = _throttle_time_position(header.api_version) + 6
             session_id = int.from_bytes(first[place : place + 4], "big")
             self._take_back(session_id, is_new_session)
@@ -135,13 +135,13 @@ class MeteredPath(FramePath):
 
 
 def with_throttle_time(pieces: Pieces, header: RequestHeader, wait_ms: int) -> Pieces:
-    """The response with the time that its client has to wait; the same one where its version has no field for that."""
+    """Return the response with its throttle time set, or unchanged if its version has no such field."""
     if not pieces or not isinstance(pieces[0], bytes):
         return pieces
     key, version = header.api_key, header.api_version
     first = pieces[0]
     if key == api_keys.FETCH:
-        # The records are none of our business.
+        # Patch the field in place, so that the records are not decoded.
         position = _throttle_time_position(version)
         return [first[:position] + wait_ms.to_bytes(4, "big") + first[position + 4 :], *pieces[1:]]
     response = _response_in(first, header)
@@ -163,7 +163,7 @@ def _framed(response: Message, header: RequestHeader) -> bytes:
 
 
 def _throttle_time_position(version: int) -> int:
-    """In the response to a fetch: behind size, correlation id and, in flexible versions, an empty set of tags."""
+    """In a fetch response, the throttle time follows the size, the correlation id and, in flexible versions, empty tagged fields."""
     return 9 if version >= FETCH_FLEXIBLE_SINCE else 8
 
 
@@ -189,7 +189,7 @@ def _begins_session(frame: bytes, position: int, header: RequestHeader) -> bool:
 
 
 def _limited(frame: bytes, position: int, header: RequestHeader, bytes_max: int) -> bytes:
-    """The fetch request with no more than `bytes_max`; the field stands behind the wait and the least, and in old versions the replica."""
+    """Cap the request's `max_bytes`. It follows `max_wait_ms`, `min_bytes` and, in old versions, `replica_id`."""
     place = position + (8 if header.api_version >= FETCH_REPLICA_STATE_SINCE else 12)
     asked = int.from_bytes(frame[place : place + 4], "big", signed=True)
     return frame if asked <= bytes_max else frame[:place] + bytes_max.to_bytes(4, "big") + frame[place + 4 :]

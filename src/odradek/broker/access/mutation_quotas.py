@@ -1,4 +1,4 @@
-"""How many partitions a client may have made and deleted (`controller_mutation_rate`, KIP-599); the node that decides keeps count."""
+"""Limits the rate at which a client creates and deletes partitions (`controller_mutation_rate`, KIP-599). The controller tracks it."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ if TYPE_CHECKING:
     from odradek.metadata.delta import MetadataDelta
     from odradek.metadata.image import MetadataImage
 
-# Clients that are counted; with one more the one that has changed nothing for the longest time is forgotten.
+# The most buckets that are tracked. Beyond that, the least recently used one is evicted.
 BUCKETS_MAX: Final = 10_000
 
 
 @final
 class Permits:
-    """Those of one client."""
+    """The token bucket of one client."""
 
     __slots__ = ("_bucket", "_clock", "_rate")
 
@@ -32,18 +32,18 @@ class Permits:
         self._clock = clock
 
     def take(self, count: int) -> None:
-        """So many partitions are made or deleted; fewer than none if some were not after all."""
+        """Consume a permit for each partition that is created or deleted. A negative count returns unused permits."""
         self._bucket.take(count, self._rate, self._clock.monotonic_ms())
 
     @property
     def wait_ms(self) -> int:
-        """How long the client has to wait until it has permits again."""
+        """The time until the client has permits again."""
         return self._bucket.wait_ms(self._rate, self._clock.monotonic_ms())
 
 
 @final
 class MutationQuotas:
-    """The permits of all clients."""
+    """The token buckets of all clients."""
 
     __slots__ = ("_buckets", "_clock", "_quotas", "_table", "_window_ms", "_windows_max", "is_active")
 
@@ -54,18 +54,18 @@ class MutationQuotas:
         self._quotas = NO_CLIENT_QUOTAS
         self._table = LimitTable((), CONTROLLER_MUTATION_RATE)
         self._buckets: dict[tuple[str, str], MutationBucket] = {}
-        # Whether any client has such a limit.
+        # Whether any client has a mutation quota.
         self.is_active = False
 
     def on_metadata_update(self, delta: MetadataDelta, image: MetadataImage) -> None:
-        """Take over what is set now."""
+        """Apply the current quotas."""
         if image.client_quotas is not self._quotas:
             self._quotas = image.client_quotas
             self._table = LimitTable(self._quotas.quotas.items(), CONTROLLER_MUTATION_RATE)
             self.is_active = bool(self._table)
 
     def of(self, context: RequestContext) -> Permits | None:
-        """The permits of who sent a request; None where it has no limit."""
+        """Return the permits of the request's sender, or None if it has no quota."""
         limit: Limit | None = self._table.of(context.identity.name, context.client_id or "")
         if limit is None:
             return None

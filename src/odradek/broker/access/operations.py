@@ -1,4 +1,4 @@
-"""The operations that responses say a client may do, as bits by Kafka's operation codes (KIP-430)."""
+"""The authorized operations in responses, as a bit set of Kafka's operation codes (KIP-430)."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _ALL: Final[Mapping[ResourceKind, int]] = {
 
 
 def operations_on(access: Access | None, context: RequestContext, resource: ResourceKind, name: str = CLUSTER_NAME) -> int:
-    """What the client of `context` may do with one resource; without an authorizer all that there is."""
+    """Return the client's authorized operations on a resource. Without an authorizer, all operations are authorized."""
     possible = _ALL[resource]
     if access is None:
         return possible
@@ -28,7 +28,7 @@ def operations_on(access: Access | None, context: RequestContext, resource: Reso
 
 
 def cluster_operations(access: Access | None, context: RequestContext) -> int:
-    """As above, for the cluster, of which nobody is told anything who may not see it."""
+    """Return the authorized operations on the cluster, or none if the client lacks Describe on it."""
     if access is not None and not access.can(context, AclOperation.DESCRIBE, ResourceKind.CLUSTER):
         return 0
     return operations_on(access, context, ResourceKind.CLUSTER)

@@ -1,10 +1,10 @@
 """Authorization on one node: the ACLs from the metadata log, and a cache of decisions for Produce and Fetch.
 
-A node without an authorizer has no `Access`. Only permissions for existing topics are cached, so a client cannot fill the cache with names
-that it makes up, and every denial reaches the audit log. The cache is cleared when an ACL changes, when it is full, and regularly while
-the audit log is on. Until the metadata log has been read, only super users are allowed anything.
+A node without an authorizer has no `Access`. Only permissions for existing topics are cached, so a client cannot fill the cache with
+invented names, and every denial reaches the audit log. The cache is cleared when an ACL changes, when it is full, and regularly while the
+audit log is on. Until the metadata log has been read, only super users are authorized.
 
-mypyc compiles this module; it also runs as it stands.
+mypyc compiles this module; it also runs interpreted.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ _TOPIC: Final = ResourceKind.TOPIC
 
 @final
 class AccessEvent:
-    """One verdict, and who asked for it."""
+    """One authorization decision and the request that caused it."""
 
     __slots__ = ("api", "client_id", "identity", "name", "operation", "resource", "verdict")
 
@@ -60,7 +60,7 @@ class AccessEvent:
 
 @final
 class TopicRights:
-    """Which topics one client may read and write. Whoever asks takes it anew for each request."""
+    """The cached topic permissions of one client. Callers must look it up again for each request."""
 
     __slots__ = ("_access", "_identity", "_readable", "_writable", "_writable_by_id")
 
@@ -82,7 +82,7 @@ class TopicRights:
         return is_allowed
 
     def may_write(self, topic: bytes, client_id: str | None, is_id: bool) -> bool:
-        """Whether the client may produce to `topic`. An unknown id passes, and is rejected later as unknown."""
+        """Whether the client may produce to `topic`. An unknown topic id passes, and is rejected later as unknown."""
         known = self._writable_by_id if is_id else self._writable
         if topic in known:
             return True
@@ -110,11 +110,11 @@ class Access:
         self._is_ready = False
         self._rights_by_client: dict[tuple[str, str], TopicRights] = {}
         self._cached_count = 0
-        # Hears of each verdict that was not kept from before; None where nobody listens.
+        # Called for each decision that did not come from the cache.
         self.on_event: Callable[[AccessEvent], None] | None = None
 
     def on_metadata_update(self, delta: MetadataDelta, image: MetadataImage) -> None:
-        """Take in what has changed in the entries."""
+        """Apply the added and removed ACLs."""
         before = self._image
         self._image = image
         self._is_ready = True
@@ -131,7 +131,7 @@ class Access:
         self.clear_cache()
 
     def clear_cache(self) -> None:
-        """Decide the next Produce and Fetch of every client again."""
+        """Authorize the next Produce and Fetch of every client again."""
         self._rights_by_client.clear()
         self._cached_count = 0
 
@@ -148,7 +148,7 @@ class Access:
         self._cached_count += 1
 
     def of_topics(self, identity: ClientIdentity) -> TopicRights:
-        """What a client may do with topics, as of now."""
+        """Return a client's current topic permissions."""
         key = (identity.principal, identity.host)
         rights = self._rights_by_client.get(key)
         if rights is None:
@@ -157,18 +157,18 @@ class Access:
         return rights
 
     def may(self, context: RequestContext, operation: AclOperation, resource: ResourceKind, name: str = CLUSTER_NAME) -> bool:
-        """Whether who sent a request may do something. The audit hears of it."""
+        """Authorize an operation for the request's sender, and audit the decision."""
         return self.decide(context.identity, context.client_id, _api_name(context.api_key), operation, resource, name)
 
     def may_on_any(self, context: RequestContext, operation: AclOperation, resource: ResourceKind) -> bool:
-        """Whether who sent a request may do something with at least one resource of a type."""
+        """Whether the request's sender may perform the operation on at least one resource of a type."""
         identity = context.identity
         verdict = self._authorizer.verdict_on_any(identity.principal, identity.host, operation, resource) if self._is_ready else _NOT_READY
         self._tell(identity, context.client_id, _api_name(context.api_key), operation, resource, "*", verdict)
         return verdict.is_allowed
 
     def suffices(self, context: RequestContext, operation: AclOperation, resource: ResourceKind, name: str = CLUSTER_NAME) -> bool:
-        """As `may`, where another right would do as well: the audit does not hear that this one is missing."""
+        """Like `may`, but a denial is not audited, because another permission can still allow the request."""
         return self.can(context, operation, resource, name) and self.may(context, operation, resource, name)
 
     def audit_cluster_permission(self, context: RequestContext, operation: AclOperation, resource: ResourceKind, names: list[str]) -> None:
@@ -178,7 +178,7 @@ class Access:
             self._tell(context.identity, context.client_id, _api_name(context.api_key), operation, resource, name, verdict)
 
     def can(self, context: RequestContext, operation: AclOperation, resource: ResourceKind, name: str = CLUSTER_NAME) -> bool:
-        """As `may`, where nothing is refused for it: what a client is told of, and which of its rights it is told."""
+        """Like `may`, but never audited. Used to filter responses and to report authorized operations."""
         return self._verdict(context.identity, operation, resource, name).is_allowed
 
     def decide(
@@ -190,13 +190,13 @@ class Access:
         resource: ResourceKind,
         name: str,
     ) -> bool:
-        """Whether a client may do something, for the request `api`. The audit hears of it."""
+        """Authorize an operation for the request type `api`, and audit the decision."""
         verdict = self._verdict(identity, operation, resource, name)
         self._tell(identity, client_id, api, operation, resource, name, verdict)
         return verdict.is_allowed
 
     def topic_name(self, topic_id: bytes) -> str | None:
-        """The topic with an id; None if there is none."""
+        """Return the name for a topic id, or None if the id is unknown."""
         topic = None if self._image is None else self._image.topics.by_id.get(Uuid(topic_id))
         return None if topic is None else topic.name
 

@@ -1,14 +1,14 @@
-"""Which right each API takes, and on what (`KafkaApis`, `ControllerApis`): one table, by which requests are checked.
+"""The table of permissions that each API requires (`KafkaApis`, `ControllerApis`). COMPATIBILITY.md documents the same table.
 
-COMPATIBILITY.md has the same for people. A right is written `READ GROUP group_id`: the operation, the type of the resource,
-and where the request names it. `topics.name` is the field `name` of each element of `topics`, `topics` alone a list of names, or of topics
-that have a name or an id. Without a place it is the cluster. `SUBJECT` stands for the type that the element says itself.
+A permission is written `READ GROUP group_id`: the operation, the resource type, and the request field that names the resource.
+`topics.name` is the field `name` of each element of `topics`. `topics` alone is a list of names, or of topics that have a name or an id. A
+permission without a field applies to the cluster. `SUBJECT` means that each element specifies its resource type.
 
-- `whole`: without each of these the whole request is refused.
-- `each`: what the request names is refused or served one by one.
-- `shown`: what the response names is left out of it.
-- `instead`: whoever has this right needs none of the others.
-- `by_handler`: what is looked at by the code of that API, in words.
+- `whole`: the whole request is denied unless the client has all of these.
+- `each`: each resource in the request is authorized separately.
+- `shown`: unauthorized resources are omitted from the response.
+- `instead`: this permission replaces all the others.
+- `by_handler`: a description of the checks in the API's handler.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ SUBJECT: Final = "SUBJECT"
 
 
 class Need(NamedTuple):
-    """One right. `resource` is None where the request says the type; `path` is empty for the cluster."""
+    """One required permission. `resource` is None if the request specifies the type. `path` is empty for the cluster."""
 
     operation: AclOperation
     resource: ResourceKind | None
@@ -35,7 +35,7 @@ class Need(NamedTuple):
 
 
 class Rule(NamedTuple):
-    """The rights that an API takes. None of them: whoever gets through to the node may use it."""
+    """The permissions that an API requires. An empty rule allows every authenticated client."""
 
     whole: tuple[Need, ...] = ()
     each: Need | None = None
@@ -173,5 +173,5 @@ RULES: Final[Mapping[int, Rule]] = {
     api_keys.DELETE_SHARE_GROUP_OFFSETS: _rule("DELETE GROUP group_id"),
 }
 
-# What is otherwise on a listener of controllers.
+# Overrides for controller listeners.
 RULES_ON_CONTROLLER: Final[Mapping[int, Rule]] = {api_keys.FETCH: _BETWEEN_NODES, api_keys.DESCRIBE_CLUSTER: _ALTER}

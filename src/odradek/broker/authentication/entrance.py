@@ -1,4 +1,4 @@
-"""Listeners of a node that want TLS or a login, and its way to those of others. A node whose listeners want neither loads none of this."""
+"""Sets up TLS and SASL for a node's listeners and for its connections to other nodes. A plaintext node never imports this module."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from odradek.net.readiness import Readiness
 
 @final
 class Entrance:
-    """`settings_now` and `image_now` have the settings and the metadata as they are."""
+    """`settings_now` and `image_now` return the current settings and metadata image."""
 
     def __init__(
         self,
@@ -35,7 +35,7 @@ class Entrance:
         network: Network,
         readiness: Readiness,
     ) -> None:
-        """Raises SettingError where what the listeners of others want is not set."""
+        """Raises SettingError if the certificates or credentials for connections to other nodes are missing."""
         self.to_controllers, self.to_brokers = node_networks(network, readiness, settings_now, clock)
         self.tls_of = TlsContexts(settings_now, clock).terms_of
         self._settings = settings = settings_now()
@@ -52,14 +52,14 @@ class Entrance:
         )
 
     def check(self) -> None:
-        """Raises SettingError for a login that cannot work."""
+        """Raises SettingError if a listener's SASL configuration is unusable."""
         for endpoint in listeners(self._settings):
             self._logins.rules_of(endpoint.name)
 
     def check_change(self, wanted: Settings) -> None:
-        """Try what somebody wants to set while this node runs. Raises SettingError where it could not let clients in with it."""
+        """Validate a dynamic config change. Raises SettingError if TLS or SASL would not work with it."""
         if _of_security(wanted) == _of_security(self._settings_now()):
-            # A certificate that has gone bad meanwhile must not stand in the way of anything else.
+            # A certificate that has since become unusable must not block unrelated changes.
             return
         for endpoint in listeners(wanted):
             if endpoint.security_protocol.has_tls:
@@ -68,14 +68,14 @@ class Entrance:
         check_node_networks(wanted)
 
     def before(self, dispatcher: FrameDispatcher) -> FrameDispatcher:
-        """A dispatcher in front of `dispatcher`, which sees no request before it is known who the client is."""
+        """Wrap `dispatcher` so that it receives requests only after the client has authenticated."""
         return Doorkeeper(dispatcher, self._logins.rules_of, self._clock, self._loop.call_later)
 
     def own_client_settings(self) -> dict[str, str]:
-        """How a process beside this node gets in.
+        """Return the client settings for a companion process of this node.
 
         Raises:
-            SettingError: a file cannot be used, or user and password are missing.
+            SettingError: a file is unusable, or the user name or password is missing.
         """
         return own_client_settings(self._settings)
 

@@ -1,6 +1,6 @@
-"""Keys and certificates from what `ssl.keystore.*` and `ssl.truststore.*` name: PEM or PKCS#12, whichever the file is.
+"""Loads keys and certificates from `ssl.keystore.*` and `ssl.truststore.*`. The format, PEM or PKCS#12, is detected from the file.
 
-Java's own format (JKS) is one that only Java reads: the refusal has the command that converts it. PKCS#12 needs the library `cryptography`.
+JKS files are rejected with the command that converts them. PKCS#12 requires the `cryptography` library.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ _PEM_MARK: Final = "-----BEGIN "
 @final
 @dataclass(frozen=True, slots=True)
 class KeyStore:
-    """Certificates in PEM, and the key of the first one where it has one. `path` is the file, if there is one."""
+    """Certificates in PEM, and the private key of the first one, if present. `path` is empty for an inline store."""
 
     certificates: str
     key: str
@@ -45,19 +45,19 @@ class KeyStore:
     path: str
 
     def load_into(self, context: ssl.SSLContext) -> None:
-        """Have `context` show these certificates.
+        """Make `context` present these certificates.
 
         Raises:
-            SettingError: the key does not go with them, or needs another password.
+            SettingError: the key does not match the certificate, or the password is wrong.
         """
         if not self.key:
             raise SettingError(f"{self._name} has no private key")
-        # OpenSSL takes a key from a file only: it exists for a moment, for this user alone.
+        # OpenSSL loads keys only from files. The temporary file is readable only by this user.
         descriptor, path = tempfile.mkstemp(suffix=".pem")
         try:
             with os.fdopen(descriptor, "w", encoding="ascii") as file:
                 file.write(f"{self.key}\n{self.certificates}\n")
-            # A function, because OpenSSL would ask at the terminal where there is no password.
+            # Pass a callable, because OpenSSL would prompt on the terminal if the password were None.
             context.load_cert_chain(path, password=lambda: self.password or "")
         except ssl.SSLError as error:
             reason = "the key does not belong to the certificate" if error.reason == "KEY_VALUES_MISMATCH" else "is ssl.key.password right?"
@@ -71,10 +71,10 @@ class KeyStore:
 
 
 def key_store(settings: Settings, listener_name: str) -> KeyStore | None:
-    """What this node shows of itself; None where nothing is set.
+    """Return the listener's keystore, or None if none is configured.
 
     Raises:
-        SettingError: it cannot be read.
+        SettingError: the keystore cannot be read.
     """
     key_password = settings.of_listener(listener_name, SSL_KEY_PASSWORD)
     path = settings.of_listener(listener_name, SSL_KEYSTORE_LOCATION)
@@ -92,10 +92,10 @@ def key_store(settings: Settings, listener_name: str) -> KeyStore | None:
 
 
 def trust_store(settings: Settings, listener_name: str) -> KeyStore | None:
-    """Whom this node trusts; None where nothing is set.
+    """Return the listener's truststore, or None if none is configured.
 
     Raises:
-        SettingError: it cannot be read, or holds no certificate.
+        SettingError: the truststore cannot be read, or has no certificate.
     """
     path = settings.of_listener(listener_name, SSL_TRUSTSTORE_LOCATION)
     kind = _kind(settings.of_listener(listener_name, SSL_TRUSTSTORE_TYPE), SSL_TRUSTSTORE_TYPE)

@@ -1,4 +1,4 @@
-"""Delegation tokens that can log in, as the metadata log has them now (KIP-48)."""
+"""SCRAM credentials for the delegation tokens in the current metadata image (KIP-48)."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ from odradek.security.sasl.scram import TokenCredential
 from odradek.security.sasl.scram_credential import ScramCredential
 from odradek.security.sasl.tokens import token_credential
 
-# Making a credential takes milliseconds, so they are kept; with one more all are forgotten, and made again.
+# Deriving a credential takes milliseconds, so credentials are cached. A full cache is cleared.
 CREDENTIALS_MAX: Final = 10_000
 SALT_SIZE: Final = 24
 
 
 @final
 class KnownTokens:
-    """`tokens_now` has every token by its id."""
+    """`tokens_now` returns the current tokens by id."""
 
     __slots__ = ("_credentials", "_secret_key", "_tokens_now")
 
@@ -30,7 +30,7 @@ class KnownTokens:
         self._credentials: dict[tuple[str, str], ScramCredential] = {}
 
     def find(self, mechanism: str, token_id: str) -> TokenCredential | None:
-        """What `mechanism` compares with; None where there is no such token."""
+        """Return the token's credential for `mechanism`, or None if the token does not exist."""
         token = self._tokens_now().get(token_id)
         if token is None or self._secret_key is None:
             return None

@@ -34,15 +34,15 @@ GSSAPI: Final = "GSSAPI"
 SUPPORTED: Final = (PLAIN, *DIGEST_BY_MECHANISM, OAUTHBEARER, GSSAPI)
 SECRET_SIZE: Final = 32
 
-# The credential of a user for a mechanism, as the metadata has it now.
+# Looks up the current SCRAM credential by mechanism and user.
 FindCredential = Callable[[str, str], ScramCredential | None]
-# The same for a delegation token, by its id.
+# Looks up a delegation token's credential by mechanism and token id.
 FindToken = Callable[[str, str], TokenCredential | None]
 
 
 @final
 class ListenerLogins:
-    """The rules of every listener, made anew when the settings have changed. `settings_now` has them as they are."""
+    """The SASL configuration of each listener. It is rebuilt when `settings_now` returns new settings."""
 
     __slots__ = (
         "_find_credential",
@@ -63,18 +63,18 @@ class ListenerLogins:
         in_background: Callable[[Callable[[], None]], object],
         call_later: CallLater,
     ) -> None:
-        """`in_background` runs what may take seconds."""
+        """`in_background` runs blocking work, such as fetching a JWKS."""
         self._validators = TokenValidators(clock, in_background, call_later)
         self._find_credential = find_credential
         self._find_token = find_token
         self._settings_now = settings_now
         self._settings: Settings | None = None
         self._rules_by_listener: dict[str, LoginRules | None] = {}
-        # The last ones that could be used.
+        # The last valid rules of each listener.
         self._rules_before: dict[str, LoginRules | None] = {}
 
     def rules_of(self, listener_name: str) -> LoginRules | None:
-        """None where clients do not log in."""
+        """Return the listener's current rules, or None if it does not use SASL."""
         settings = self._settings_now()
         if settings is not self._settings:
             self._settings = settings
@@ -84,7 +84,7 @@ class ListenerLogins:
         return self._rules_by_listener[listener_name]
 
     def check(self, settings: Settings, listener_name: str) -> None:
-        """Raises SettingError where clients could not log in with `settings`."""
+        """Raises SettingError if clients could not authenticate with `settings`."""
         self._rules(settings, listener_name)
 
     def _renewed(self, settings: Settings, listener_name: str) -> LoginRules | None:
@@ -93,7 +93,7 @@ class ListenerLogins:
         except SettingError as error:
             if listener_name not in self._rules_before:
                 raise
-            # They were checked when they were set, but a file may have gone since, or another node has set them.
+            # The settings were validated, but possibly on another node, and a file may have been removed since.
             log.error("logins go on as before", extra={"listener": listener_name, "reason": str(error)})
             return self._rules_before[listener_name]
         self._rules_before[listener_name] = rules
@@ -106,10 +106,10 @@ class ListenerLogins:
 def login_rules(
     settings: Settings, listener_name: str, find_credential: FindCredential, find_token: FindToken, validators: TokenValidators
 ) -> LoginRules | None:
-    """The rules of one listener; None where clients do not log in.
+    """Build the rules of one listener. Returns None if it does not use SASL.
 
     Raises:
-        SettingError: a mechanism is not supported, or lacks what it needs.
+        SettingError: a mechanism is not supported, or its configuration is incomplete.
     """
     if not security_protocols(settings)[listener_name].has_sasl:
         return None
@@ -155,7 +155,7 @@ def _mechanism(
 
 
 def _kerberos(settings: Settings, listener_name: str, options: Mapping[str, str]) -> Mechanism:
-    # Few nodes have Kerberos.
+    # Imported here because few nodes use Kerberos.
     from odradek.net.kerberos import KerberosService, Keytab, default_realm
     from odradek.security.kerberos_names import LocalNames
     from odradek.security.sasl.kerberos import KerberosExchange

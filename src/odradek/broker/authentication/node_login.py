@@ -83,7 +83,7 @@ class NodeSession:
 
 
 def node_login(settings: Settings, listener_name: str, mechanism: str) -> NodeLogin:
-    """Raises SettingError where user and password are missing."""
+    """Raises SettingError if the mechanism is not supported, or the user name or password is missing."""
     if mechanism == "GSSAPI":
         options = login_options(settings, listener_name, mechanism)
         service = settings.of_listener(listener_name, SASL_KERBEROS_SERVICE_NAME, mechanism)
@@ -108,7 +108,7 @@ def _kerberos(options: Mapping[str, str], service: str | None, host: str) -> Dia
 
 
 def node_credentials(settings: Settings, listener_name: str, mechanism: str) -> tuple[str, str]:
-    """User and password of this node. Raises SettingError where they are missing."""
+    """Return this node's user name and password. Raises SettingError if either is missing."""
     options = login_options(settings, listener_name, mechanism)
     user, password = options.get("username"), options.get("password")
     if user is None or password is None:

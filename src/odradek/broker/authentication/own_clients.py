@@ -1,6 +1,6 @@
-"""How processes beside this node get in as clients of it: at the listener of the brokers, as this node logs in at others.
+"""Client settings for a node's companion processes, which connect to the inter-broker listener with the node's credentials.
 
-The settings have a password in them: they are handed on where nobody else reads them, and never as an argument of a process.
+The settings contain secrets. Pass them through a private channel, never as process arguments.
 """
 
 from __future__ import annotations
@@ -21,20 +21,20 @@ from odradek.config.settings import Settings
 
 
 def own_client_settings(settings: Settings) -> dict[str, str]:
-    """The settings of such a client; nothing where the listener wants neither TLS nor a login.
+    """Return the client settings for the inter-broker listener; empty if it uses neither TLS nor SASL.
 
     Raises:
-        SettingError: a file cannot be used, or user and password are missing.
+        SettingError: a file is unusable, or the user name or password is missing.
     """
     listener = own_listener(settings, broker_listeners(settings))
     return _client_settings(settings, listener.name, listener.security_protocol, settings[SASL_MECHANISM_INTER_BROKER_PROTOCOL])
 
 
 def controller_client_settings(settings: Settings) -> dict[str, str]:
-    """The same for the listener of the controllers.
+    """Return the client settings for the controller listener.
 
     Raises:
-        SettingError: a file cannot be used, or user and password are missing.
+        SettingError: a file is unusable, or the user name or password is missing.
     """
     name = settings[CONTROLLER_LISTENER_NAMES][0]
     protocol = security_protocols(settings).get(name, SecurityProtocol.PLAINTEXT)

@@ -1,8 +1,8 @@
-"""In front of the dispatcher on listeners with SASL: no request gets past before it is known who the client is.
+"""Keeps requests on SASL listeners from reaching the dispatcher until the client has authenticated.
 
-`security.sasl.login` decides; here its outcomes are carried out on a connection, and a failed login is told with a delay, so that guessing
-takes time. Whoever is in costs nothing any more: the connection's frames go to the dispatcher directly, unless its session has an end
-(`connections.max.reauth.ms`, or that of a token). Listeners without SASL never come here.
+`security.sasl.login` makes the decisions, and this module applies them to a connection. A failure is reported after a delay, which slows
+down password guessing. After authentication, frames go directly to the dispatcher, unless the session expires (`connections.max.reauth.ms`,
+or a token's lifetime). Listeners without SASL bypass this module.
 """
 
 from __future__ import annotations
@@ -22,18 +22,18 @@ from odradek.security.sasl.login import Failed, LoggedIn, Login, Respond, Sessio
 
 log = logging.getLogger("odradek.broker.authentication")
 
-# Who logs in again more often than this only keeps the node busy; Kafka serves such a handshake as any request, which refuses it.
+# Limits the cost of re-authentication. As in Kafka, an earlier handshake is dispatched as an ordinary request, which fails.
 LOGIN_INTERVAL_MS_MIN: Final = 1_000
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LoginRules:
-    """How clients of one listener log in. `session_ms_max` is by mechanism, where sessions have an end."""
+    """The SASL configuration of one listener. `session_ms_max` has the session lifetime of each mechanism that limits it."""
 
     mechanisms: dict[str, Mechanism]
     session_ms_max: dict[str, int] = field(default_factory=dict)
     failure_delay_ms: int = 100
-    # What a frame may have once its sender is known.
+    # The frame size limit after authentication.
     frame_size_max: int = 100 << 20
 
 
@@ -42,7 +42,7 @@ CallLater = Callable[[float, Callable[[], None]], object]
 
 @final
 class Doorkeeper:
-    """A dispatcher in front of `dispatcher`. `rules_of` has the rules of a listener as they are now; None where it has no SASL."""
+    """Wraps `dispatcher`. `rules_of` returns a listener's current rules, or None if it does not use SASL."""
 
     __slots__ = ("_call_later", "_clock", "_dispatcher", "_rules_of")
 
@@ -55,7 +55,7 @@ class Doorkeeper:
         self._call_later = call_later
 
     def handler_for(self, listener_name: str) -> FrameHandler:
-        """What decides the frames of a listener."""
+        """Return the frame handler for a listener."""
         handler = self._dispatcher.handler_for(listener_name)
         return handler if self._rules_of(listener_name) is None else partial(self._on_first_frame, handler)
 
@@ -67,7 +67,7 @@ class Doorkeeper:
 
 @final
 class _Client:
-    """One connection, from its first frame on."""
+    """The authentication state of one connection."""
 
     __slots__ = ("_call_later", "_clock", "_ends_at_ms", "_handler", "_logged_in_at_ms", "_login", "_rules", "_rules_now", "_session")
 
@@ -88,7 +88,7 @@ class _Client:
         self._login = Login(rules.mechanisms, rules.session_ms_max, self._session)
 
     def on_login_frame(self, connection: FrameConnection, data: bytes, start: int, end: int) -> None:
-        """Decide a frame of somebody who is not known, or has to say so again."""
+        """Handle a frame during authentication or re-authentication."""
         outcome = self._login.on_frame(data[start:end], self._clock.now_ms())
         if isinstance(outcome, VersionsAsked):
             self._handler(connection, data, start, end)
@@ -114,7 +114,7 @@ class _Client:
         connection.send(outcome.data)
 
     def _on_session_frame(self, connection: FrameConnection, data: bytes, start: int, end: int) -> None:
-        """A frame of somebody who is known for a while (KIP-368)."""
+        """Handle a frame of an authenticated client whose session expires (KIP-368)."""
         now_ms = self._clock.monotonic_ms()
         is_handshake = int.from_bytes(data[start : start + 2], "big", signed=True) == SASL_HANDSHAKE
         if is_handshake and now_ms - self._logged_in_at_ms >= LOGIN_INTERVAL_MS_MIN:
@@ -127,7 +127,7 @@ class _Client:
             self._handler(connection, data, start, end)
 
     def _turn_away(self, connection: FrameConnection, outcome: Failed) -> None:
-        """Say nothing for a while, then say no."""
+        """Send the error and close the connection after the failure delay."""
         connection.is_blocked = True
 
         def end() -> None:

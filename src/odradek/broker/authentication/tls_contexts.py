@@ -41,10 +41,10 @@ _CLIENT_AUTHENTICATION: Final = {"none": ssl.CERT_NONE, "requested": ssl.CERT_OP
 
 
 def listener_context(settings: Settings, listener_name: str) -> tuple[ssl.SSLContext, tuple[str, ...]]:
-    """What a listener shows and whom it trusts, and the files which that was read from.
+    """Return a listener's server context, and the files that it was read from.
 
     Raises:
-        SettingError: a file cannot be used, or settings are missing.
+        SettingError: a file is unusable, or settings are missing.
     """
     own = key_store(settings, listener_name)
     if own is None:
@@ -90,7 +90,7 @@ def _limit(context: ssl.SSLContext, settings: Settings, listener_name: str) -> N
 
 
 def _client_authentication(settings: Settings, listener_name: str) -> str:
-    """With SASL nobody needs a certificate beside, unless the listener itself says so (KIP-684)."""
+    """A SASL listener uses `ssl.client.auth` only if it is set with the listener prefix (KIP-684)."""
     is_own = f"{LISTENER_PREFIX}{listener_name.lower()}.{SSL_CLIENT_AUTH.name}" in settings.given
     if security_protocols(settings)[listener_name].has_sasl and not is_own:
         return "none"
@@ -134,24 +134,24 @@ class TlsContexts:
         self._loaded: dict[str, _Loaded] = {}
 
     def terms_of(self, endpoint: Endpoint) -> TlsTerms | None:
-        """How a listener speaks TLS; None where it does not.
+        """Return a listener's TLS configuration, or None if it does not use TLS.
 
         Raises:
-            SettingError: it cannot.
+            SettingError: the configuration is unusable.
         """
         if not endpoint.security_protocol.has_tls:
             return None
         self.context_of(endpoint.name)
         if endpoint.security_protocol.has_sasl:
-            # Who the client is comes out of its login.
+            # SASL determines the principal.
             return TlsTerms(partial(self.context_of, endpoint.name), lambda _: ANONYMOUS)
         return TlsTerms(partial(self.context_of, endpoint.name), principal_source(self._settings_now(), endpoint.name))
 
     def context_of(self, name: str) -> ssl.SSLContext:
-        """What the next connection to a listener gets.
+        """Return the context for the next connection.
 
         Raises:
-            SettingError: there is none yet, and the files cannot be used.
+            SettingError: no context has been loaded yet, and the files are unusable.
         """
         settings, now_ms = self._settings_now(), self._clock.monotonic_ms()
         loaded = self._loaded.get(name)
@@ -181,10 +181,10 @@ class TlsContexts:
 
 
 def principal_source(settings: Settings, listener_name: str) -> Callable[[bytes], str]:
-    """What makes a principal of a certificate.
+    """Return the function that maps a client certificate to a principal.
 
     Raises:
-        SettingError: `ssl.principal.mapping.rules` cannot be read.
+        SettingError: `ssl.principal.mapping.rules` is invalid.
     """
     try:
         mapping = PrincipalMapping(settings.of_listener(listener_name, SSL_PRINCIPAL_MAPPING_RULES))
@@ -205,7 +205,7 @@ def principal_source(settings: Settings, listener_name: str) -> Callable[[bytes]
 
 
 def _state(files: tuple[str, ...]) -> object:
-    """Changes with any of the files."""
+    """Return a value that changes whenever one of the files changes."""
     found: list[tuple[int, ...]] = []
     for path in files:
         try:

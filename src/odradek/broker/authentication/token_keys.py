@@ -26,19 +26,19 @@ log = logging.getLogger("odradek.broker.authentication")
 FETCH_TIMEOUT_S: Final = 10.0
 KEYS_SIZE_MAX: Final = 1 << 20
 HEADER_SIZE_MAX: Final = 64 << 10
-# Whoever invents names of keys must not keep the provider busy.
+# Tokens with invented key ids must not flood the provider with requests.
 FETCH_INTERVAL_MS_MIN: Final = 10_000
 REFRESH_MS_MIN: Final = 1_000
-# Signatures that only the provider can make: with a shared secret every node could issue tokens.
+# Asymmetric algorithms only: with a shared secret, every node could issue tokens.
 ALGORITHMS: Final = ("RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512", "EdDSA")
 
 
 @final
 class TokenKeys:
-    """Keys of one provider. `in_background` runs what may take seconds."""
+    """The keys of one identity provider. `in_background` runs the blocking fetches."""
 
     def __init__(self, url: str, refresh_ms: int, clock: Clock, in_background: Callable[[Callable[[], None]], object]) -> None:
-        """Raises SettingError where the keys cannot be had."""
+        """Raises SettingError if the keys cannot be fetched."""
         self._url = url
         self._refresh_ms = refresh_ms
         self._clock = clock
@@ -61,10 +61,10 @@ class TokenKeys:
         call_later(max(self._refresh_ms, REFRESH_MS_MIN) / 1000, refresh)
 
     def claims_of(self, token: str) -> Claims:
-        """What a token says.
+        """Verify a token's signature and return its claims.
 
         Raises:
-            Misuse: none of the keys has signed it.
+            Misuse: the token is malformed, or none of the keys signed it.
         """
         from joserfc import jws, jwt
         from joserfc.errors import DecodeError, ExceededSizeError, JoseError

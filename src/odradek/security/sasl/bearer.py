@@ -17,7 +17,7 @@ from typing import Final, final
 from odradek.base.errors import Misuse
 from odradek.security.sasl.exchange import Accepted, Challenge, Rejected, Step
 
-# What a token says, once its signature is checked.
+# The claims of a token whose signature has been verified.
 Claims = Mapping[str, object]
 
 _GS2_HEADER: Final = re.compile(r"n,(?:a=([^,]*+))?,")
@@ -41,7 +41,7 @@ class TokenRules:
     checks_audience: bool = False
 
     def complaint(self, claims: Claims, now_ms: int) -> str | None:
-        """Why a token is not taken now."""
+        """Return the reason to reject the token, or None if it is valid."""
         begins, ends = claims.get("nbf", claims.get("iat")), claims.get("exp")
         audience = claims.get("aud")
         audiences = {one for one in (audience if isinstance(audience, list) else [audience]) if isinstance(one, str)}
@@ -65,10 +65,10 @@ class TokenRules:
 
 
 def unsigned_claims(token: str) -> Claims:
-    """The claims of a token without a signature.
+    """Return the claims of an unsigned token.
 
     Raises:
-        Misuse: it is signed, or no token.
+        Misuse: the token is signed or malformed.
     """
     parts = token.split(".")
     if len(parts) != 3 or parts[2]:
@@ -81,7 +81,7 @@ def unsigned_claims(token: str) -> Claims:
 
 @final
 class BearerExchange:
-    """One login. `claims_of` checks the signature, and raises Misuse with what is wrong."""
+    """One authentication. `claims_of` verifies the signature, and raises Misuse with the reason if it is invalid."""
 
     __slots__ = ("_claims_of", "_refusal", "_rules")
 
@@ -92,7 +92,7 @@ class BearerExchange:
 
     def step(self, message: bytes, now_ms: int) -> Step:
         if self._refusal is not None:
-            # The client has heard that its token is invalid; now it may hear why.
+            # The client has acknowledged the error challenge, so the exchange now fails with the reason.
             return self._refusal
         found = _parse_first_message(message.decode("utf-8", "replace"))
         if found is None:

@@ -1,6 +1,6 @@
-"""What SASL mechanisms have in common on the side that checks: a message of the client in, a step out.
+"""The server-side interface of SASL mechanisms: each client message produces a step.
 
-An exchange belongs to one login of one connection. It gets the time, and knows neither Kafka's frames nor sockets.
+An exchange covers one authentication on one connection. It receives the time as an argument, and does not handle frames or sockets.
 """
 
 from __future__ import annotations
@@ -13,14 +13,14 @@ from odradek.base.quick_dataclass import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Challenge:
-    """The client has to say more."""
+    """The client must send another message."""
 
     data: bytes
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Accepted:
-    """It is known who the client is: `user`, a name without `User:`. A credential may end before the connection does."""
+    """Authentication succeeded. `user` has no `User:` prefix. `valid_until_ms` is set if the credential expires."""
 
     user: str
     data: bytes = b""
@@ -30,7 +30,7 @@ class Accepted:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Rejected:
-    """The client is not who it says it is. It is told `reason`; the rest is for the log alone. `user` may be anybody's name."""
+    """Authentication failed. The client receives `reason`; the other fields are only logged. `user` is the unverified name."""
 
     reason: str
     user: str = ""
@@ -41,12 +41,12 @@ Step = Challenge | Accepted | Rejected
 
 
 class Exchange(Protocol):
-    """One login."""
+    """One authentication."""
 
     def step(self, message: bytes, now_ms: int) -> Step:
-        """What follows from the client's next message."""
+        """Process the client's next message."""
         ...
 
 
-# Begins the exchange of one login.
+# Creates the exchange for one authentication.
 Mechanism = Callable[[], Exchange]

@@ -1,7 +1,7 @@
-"""GSSAPI (RFC 4752) with tickets of Kerberos, the side that checks and the side that logs in.
+"""The server and client sides of GSSAPI with Kerberos (RFC 4752).
 
-First the tickets are exchanged, in as many messages as the library wants; then the server offers layers of protection, of which Kafka has
-none, because that is what TLS does. What knows tickets is an argument: `odradek.net.kerberos` has the real one.
+The peers first exchange tokens until the security context is established. The server then offers security layers. Kafka uses none, because
+TLS protects the connection. The caller supplies the context; `odradek.net.kerberos` implements it.
 """
 
 from __future__ import annotations
@@ -15,24 +15,24 @@ from odradek.security.kerberos_names import LocalNames
 from odradek.security.sasl.exchange import Accepted, Challenge, Rejected, Step
 from odradek.security.sasl.proofs import Dialogue
 
-# The bit for no protection; behind it stands the size of protected messages, of which there are none.
+# The bit for "no security layer". The three bytes after it are the maximum size of protected messages, here zero.
 NO_LAYER: Final = 1
 _WITHOUT_PROTECTION: Final = bytes((NO_LAYER, 0, 0, 0))
 
 
 class TicketContext(Protocol):
-    """One side of an exchange of tickets. Every method raises ProtocolViolation where the other side's message is not taken."""
+    """One side of a GSSAPI security context. Every method raises ProtocolViolation if the peer's message is invalid."""
 
     @property
     def is_complete(self) -> bool: ...
 
     @property
     def peer(self) -> str:
-        """The principal of the other side, once it is known."""
+        """The peer's principal, once the context is established."""
         ...
 
     def step(self, token: bytes) -> bytes:
-        """What to send for the message that came; nothing came before the first one."""
+        """Return the reply to the peer's token. The client's first call passes an empty token."""
         ...
 
     def wrap(self, message: bytes) -> bytes: ...
@@ -48,7 +48,7 @@ class _Stage(Enum):
 
 @final
 class KerberosExchange:
-    """One login. `names` make a user of the principal."""
+    """One authentication. `names` maps the Kerberos principal to a user name."""
 
     __slots__ = ("_begin", "_context", "_names", "_stage")
 
@@ -64,7 +64,7 @@ class KerberosExchange:
                 self._context = self._begin()
             return self._next(self._context, message)
         except ProtocolViolation as violation:
-            # Kafka's sentence; why is for the log alone.
+            # The client gets Kafka's message. The cause is only logged.
             reason = "Authentication failed during authentication due to invalid credentials with SASL mechanism GSSAPI"
             return Rejected(reason=reason, detail=str(violation))
 
@@ -101,7 +101,7 @@ class KerberosExchange:
 
 
 def tickets(context: TicketContext) -> Dialogue:
-    """The side that logs in. Raises ProtocolViolation where the other one wants a protection."""
+    """The client side. Raises ProtocolViolation if the server requires a security layer."""
     message = context.step(b"")
     while not context.is_complete:
         message = context.step((yield message))

@@ -1,11 +1,11 @@
-"""A login over Kafka's protocol, frame by frame: which requests may come before it is known who a client is, and the responses to them.
+"""The state machine of SASL authentication over the Kafka protocol (`SaslServerAuthenticator`, KIP-43, KIP-152).
 
-A client may ask for the versions first, names its mechanism with SaslHandshake, and sends that mechanism's messages with SaslAuthenticate,
-or, after version 0 of the handshake, without any header (`SaslServerAuthenticator`, KIP-43, KIP-152). Anything else ends the connection.
-With a session that ends, the same dialogue comes again over an open connection (KIP-368), and has to lead to the same user.
+A client may send ApiVersions first. It selects a mechanism with SaslHandshake, and sends the mechanism's messages in SaslAuthenticate
+requests, or as raw frames after handshake version 0. Any other request closes the connection. Re-authentication (KIP-368) repeats the
+exchange on an open connection, and must yield the same principal.
 
-Invariants: before `LoggedIn` nothing but the versions is given away; no password is in any sentence. Leaves to the driver: sending, the
-pause before a client hears of its failure, and closing.
+Invariants: before `LoggedIn`, the client learns only the API versions and mechanisms, and no message contains a password. The caller sends
+the responses, delays failures and closes the connection.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from odradek.protocol.messages.sasl_handshake import SaslHandshakeRequest, SaslH
 from odradek.security.client_identity import USER_TYPE
 from odradek.security.sasl.exchange import Accepted, Challenge, Exchange, Mechanism, Rejected
 
-# The handshake after which messages come without headers.
+# After this handshake version, SASL messages have no request header.
 BARE_HANDSHAKE_VERSION: Final = 0
 
 RequestType = TypeVar("RequestType", bound=Message)
@@ -33,7 +33,7 @@ RequestType = TypeVar("RequestType", bound=Message)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Session:
-    """What a login leaves: who the client is, by which mechanism, and until when, if not for ever."""
+    """The result of authentication: the principal, the mechanism and the expiry time, if any."""
 
     principal: str
     mechanism: str
@@ -43,19 +43,19 @@ class Session:
 
 @dataclass(frozen=True, slots=True)
 class VersionsAsked:
-    """The frame is an ApiVersions request, which everybody may send: serve it as always."""
+    """The frame is an ApiVersions request, which needs no authentication. Dispatch it normally."""
 
 
 @dataclass(frozen=True, slots=True)
 class Respond:
-    """Send `data`; the dialogue goes on."""
+    """Send `data`. The exchange continues."""
 
     data: bytes
 
 
 @dataclass(frozen=True, slots=True)
 class LoggedIn:
-    """Send `data`; from now on the connection belongs to the session's user."""
+    """Send `data`. The connection is now authenticated as the session's principal."""
 
     data: bytes
     session: Session
@@ -63,7 +63,7 @@ class LoggedIn:
 
 @dataclass(frozen=True, slots=True)
 class Failed:
-    """End the connection for `reason`, behind `data` if the client is told anything."""
+    """Send `data` unless it is empty, then close the connection with `reason`."""
 
     data: bytes
     reason: str
@@ -80,7 +80,7 @@ class _Stage(Enum):
 
 @final
 class Login:
-    """One login of one connection. `session_ms_max` has the longest session by mechanism, where it has an end."""
+    """One authentication on one connection. `session_ms_max` has the session lifetime of each mechanism that limits it."""
 
     __slots__ = ("_exchange", "_mechanism", "_mechanisms", "_previous", "_session_ms_max", "_stage")
 
@@ -93,7 +93,7 @@ class Login:
         self._exchange: Exchange
 
     def on_frame(self, frame: bytes, now_ms: int) -> Outcome:
-        """What follows from the next frame of the client, without its size."""
+        """Process the client's next frame, given without its size prefix."""
         if self._stage is _Stage.BARE_MESSAGES:
             return self._on_message(frame, None, now_ms)
         try:
@@ -147,7 +147,7 @@ class Login:
         return LoggedIn(_answer(step.data, header, lifetime_ms or 0), session)
 
     def _lifetime_ms(self, accepted: Accepted, now_ms: int) -> int | None:
-        """How long the session lasts: as the credential, and as the listener allows."""
+        """Return the session lifetime: the shorter of the credential's lifetime and the listener's limit."""
         ends = [max(0, accepted.valid_until_ms - now_ms)] if accepted.valid_until_ms is not None else []
         allowed_ms = self._session_ms_max.get(self._mechanism, 0)
         if allowed_ms > 0:
@@ -160,7 +160,7 @@ def _rejected(step: Rejected, mechanism: str, header: RequestHeader | None) -> F
     detail = f" ({step.detail})" if step.detail else ""
     log_line = f"login{who} by {mechanism} failed: {step.reason}{detail}"
     if header is None:
-        # Without headers there is no room for an error: the end of the connection says it.
+        # Raw frames cannot carry an error, so the connection is just closed.
         return Failed(b"", log_line)
     return Failed(_framed(SaslAuthenticateResponse(ErrorCode.SASL_AUTHENTICATION_FAILED, step.reason), header), log_line)
 

@@ -1,4 +1,4 @@
-"""PLAIN (RFC 4616): user and password as they are, against those of the listener's settings (`PlainSaslServer`)."""
+"""The server side of PLAIN (RFC 4616, `PlainSaslServer`): checks a clear-text password against the listener's JAAS entry."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ _PARTS: Final = 3
 
 
 def passwords_of(options: Mapping[str, str]) -> dict[str, str]:
-    """The passwords by user, from the options of a login module: `user_anna="secret"`."""
+    """Return the passwords by user from login module options such as `user_anna="secret"`."""
     return {name.removeprefix(USER_PREFIX): password for name, password in options.items() if name.startswith(USER_PREFIX)}
 
 
 @final
 class PlainExchange:
-    """One message decides."""
+    """One authentication, which takes a single message."""
 
     __slots__ = ("_password_by_user",)
 
@@ -36,7 +36,7 @@ class PlainExchange:
         if not password:
             return Rejected(reason="Authentication failed: password not specified", user=user)
         expected = self._password_by_user.get(user)
-        # Compared for a user that does not exist too, in the same time.
+        # Compare for unknown users too, so that timing does not reveal which users exist.
         is_right = hmac.compare_digest((expected or "").encode(), password.encode())
         if expected is None or not is_right:
             return Rejected(reason="Authentication failed: Invalid username or password", user=user)

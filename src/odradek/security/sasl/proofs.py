@@ -1,4 +1,4 @@
-"""How a client proves who it is, as a dialogue of byte strings: PLAIN (RFC 4616) and SCRAM (RFC 5802). Clients and nodes log in by it."""
+"""The client side of PLAIN (RFC 4616) and SCRAM (RFC 5802), used by clients and between nodes."""
 
 from __future__ import annotations
 
@@ -13,24 +13,24 @@ from odradek.base.errors import ProtocolViolation
 from odradek.security.sasl.scram import TOKEN_EXTENSION
 from odradek.security.sasl.scram_credential import DIGEST_BY_MECHANISM
 
-# What RFC 5802 asks for at least, and far more than anybody configures: a server must not keep a client busy.
+# The minimum is from RFC 5802. The maximum is far above any real configuration, and bounds the work that a server can demand.
 ITERATIONS_MIN: Final = 4096
 ITERATIONS_MAX: Final = 10_000_000
 
-# Yields what is sent, and is sent what comes back; it ends when this side is satisfied.
+# Yields the messages to send and receives the replies. It returns when authentication is complete.
 Dialogue = Generator[bytes, bytes, None]
 
 
 def plain(username: str, password: str) -> Dialogue:
-    """User and password as they are: only over TLS, or on one's own machine."""
+    """Send the user name and password in clear text. Use this only over TLS or loopback."""
     yield b"\0" + username.encode() + b"\0" + password.encode()
 
 
 def scram(mechanism: str, username: str, password: str, nonce: str | None = None, *, is_token: bool = False) -> Dialogue:
-    """Both sides show that they know the password, and neither tells it. `is_token` says that they are those of a delegation token.
+    """Authenticate both sides without sending the password. `is_token` marks the credentials as a delegation token.
 
     Raises:
-        ProtocolViolation: the other side does not know it, or does not play by the rules.
+        ProtocolViolation: the server does not know the password, or violates the protocol.
     """
     digest = DIGEST_BY_MECHANISM[mechanism]
     nonce = nonce or secrets.token_urlsafe(24)

@@ -1,8 +1,8 @@
-"""SCRAM (RFC 5802) on the side that checks: the client proves that it knows a password of which only salted hashes are kept here.
+"""The server side of SCRAM (RFC 5802), which stores only salted hashes of passwords.
 
-As `ScramSaslServer` does it, without channel binding. A user that does not exist gets a challenge too, with a salt of its own, and fails
-as with a wrong password: whoever guesses names learns none. With the extension `tokenauth=true` the user is the id of a delegation token
-(KIP-48), and the client is taken for the token's owner.
+Like `ScramSaslServer`, it has no channel binding. An unknown user also gets a challenge with a stable salt, and fails as with a wrong
+password, so clients cannot enumerate users. With the extension `tokenauth=true`, the user name is a delegation token id (KIP-48), and the
+client authenticates as the token's owner.
 """
 
 from __future__ import annotations
@@ -20,21 +20,21 @@ from odradek.base.quick_dataclass import dataclass
 from odradek.security.sasl.exchange import Accepted, Challenge, Rejected, Step
 from odradek.security.sasl.scram_credential import DIGEST_BY_MECHANISM, ITERATIONS_MIN, ScramCredential
 
-# What a client says whose user is the id of a delegation token.
+# The extension that marks the user name as a delegation token id.
 TOKEN_EXTENSION: Final = "tokenauth=true"
 
 _FIRST: Final = re.compile(
     r"(?:n|y),(?:a=(?P<acting_for>[^,]+))?,(?P<bare>n=(?P<user>[^,]+),r=(?P<nonce>[\x21-\x2b\x2d-\x7e]+)(?P<extensions>(?:,.*)?))"
 )
 _LAST: Final = re.compile(r"(?P<unsigned>c=(?P<binding>[^,]+),r=(?P<nonce>[^,]+)(?:,.*)?),p=(?P<proof>[^,]+)")
-# The text before the first message's own part, of a client that does not bind itself to the channel.
+# The GS2 header prefixes of a client that does not use channel binding.
 _BINDINGS: Final = ("n,", "y,")
 
 
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TokenCredential:
-    """What proves a delegation token, the user whom its bearer is taken for (a name without `User:`), and until when."""
+    """A delegation token's credential, its owner (without `User:`) and its expiry time."""
 
     credential: ScramCredential
     owner: str
@@ -48,9 +48,9 @@ class _Stage(Enum):
 
 @final
 class ScramExchange:
-    """One login. `find` has the credential of a user, `find_token` that of a token by its id.
+    """One authentication. `find` looks up a user's credential, and `find_token` looks up a token's.
 
-    `nonce` is random, and `secret` makes salts for users that do not exist.
+    `nonce` must be random. `secret` is used to derive salts for unknown users.
     """
 
     __slots__ = ("_credential", "_digest", "_find", "_find_token", "_first", "_mechanism", "_nonce", "_secret", "_stage", "_token", "_user")
@@ -128,11 +128,11 @@ class ScramExchange:
         return token.credential
 
     def _refused(self) -> Rejected:
-        # Kafka's sentence, whatever was wrong.
+        # Kafka's message, which is the same for every cause.
         reason = f"Authentication failed during authentication due to invalid credentials with SASL mechanism {self._mechanism}"
         return Rejected(reason=reason, user=self._user)
 
     def _of_nobody(self) -> ScramCredential:
-        """The same at each attempt, and with keys that nobody has."""
+        """Return a decoy credential for an unknown user. It is the same on each attempt, and no password matches it."""
         salt = hmac.digest(self._secret, self._user.encode(), self._digest)
         return ScramCredential(salt[:24], hmac.digest(self._secret, salt, self._digest), self._secret, ITERATIONS_MIN)

@@ -1,4 +1,4 @@
-"""Delegation tokens as passwords (KIP-48): the id is the user, and what a secret of the cluster makes of it, in base64, the password."""
+"""Delegation tokens as SCRAM credentials (KIP-48): the user name is the token id, and the password is its HMAC in base64."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ ITERATIONS: Final = ITERATIONS_MIN
 
 
 def token_hmac(secret_key: str, token_id: str) -> bytes:
-    """What only the nodes can make, and whoever was given the token knows."""
+    """Return the token's HMAC, which only the nodes can compute."""
     return hmac.digest(secret_key.encode(), token_id.encode(), "sha512")
 
 
 def token_credential(mechanism: str, secret_key: str, token_id: str, salt: bytes) -> ScramCredential:
-    """What is compared with when a token logs in. Takes milliseconds."""
+    """Derive the SCRAM credential of a token. This takes milliseconds."""
     password = base64.b64encode(token_hmac(secret_key, token_id)).decode()
     return credential_of(mechanism, salted(mechanism, password, salt, ITERATIONS), salt, ITERATIONS)
