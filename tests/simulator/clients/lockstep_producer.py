@@ -79,7 +79,7 @@ class LockstepProducer:
         self._blocking: Any = blocking.Producer(*arguments, **options)
         self._blocking._thread.close()
         self._blocking._thread = thread = _VirtualLoopThread()
-        self._blocking._send = DirectSend(self._blocking._producer, thread, DeliveryFuture).send
+        self._blocking._send = DirectSend(self._blocking._producer, thread, DeliveryFuture, self._blocking._send_when_it_fits).send
 
     async def __aenter__(self) -> LockstepProducer:
         await in_thread(self._blocking.__enter__)
