@@ -15,7 +15,8 @@ from odradek.balancer.moves import Move, ReplicaIds
 def plan_drain(replicas: ReplicaIds, brokers: Brokers, leaving: Collection[int], ongoing: Iterable[Move] = ()) -> list[Move]:
     """The moves after which the brokers `leaving` hold no replica, including the `ongoing` moves that already take replicas off them.
 
-    `replicas` has the target replicas of ongoing moves. The caller has checked `unplaceable`.
+    `replicas` has the target replicas of ongoing moves. The caller has checked `unplaceable`. If an ongoing move copies to a broker
+    that is down, another broker replaces that one where possible.
     """
     origins = {move.partition: move.before for move in ongoing}
     candidates = brokers.targets.difference(leaving)
@@ -26,9 +27,12 @@ def plan_drain(replicas: ReplicaIds, brokers: Brokers, leaving: Collection[int],
         if not any(broker_id in leaving for broker_id in (*before, *target)):
             continue
         after = list(target)
-        for position, broker_id in enumerate(target):
-            if broker_id in leaving:
-                staying = [one for one in after if one not in leaving]
+        replaced = [one for one in target if one in leaving]
+        replaced += [one for one in target if one not in leaving and one not in before and one not in brokers.live]
+        for broker_id in replaced:
+            staying = [one for one in after if one not in replaced]
+            if not candidates.issubset(staying):
+                position = after.index(broker_id)
                 after[position] = brokers.best_target(candidates, staying, replica_counts, has_data=before)
                 replica_counts[after[position]] += 1
         moves.append(Move(partition, before, tuple(after)))

@@ -15,7 +15,7 @@ def cluster(**factors):
 
 def test_single_node_and_full_cluster_have_no_warning():
     assert warnings_for(1, 1, cluster(__consumer_offsets=1, orders=1), {}) == []
-    assert warnings_for(3, 3, cluster(__consumer_offsets=3, orders=2), {DEFAULT: 2, "__consumer_offsets": 2}) == []
+    assert warnings_for(3, 3, cluster(__consumer_offsets=3, orders=2), {DEFAULT: 2, "__consumer_offsets": 2, "orders": 1}) == []
 
 
 @pytest.mark.parametrize(
@@ -25,6 +25,8 @@ def test_single_node_and_full_cluster_have_no_warning():
         (2, 2, {}, {}, "quorum has 2 voters "),
         (3, 3, {"__consumer_offsets": 2, "_schemas": 1}, {}, "topic alter __consumer_offsets _schemas --replication-factor 3"),
         (3, 3, dict.fromkeys("abcde", 1), {}, "single replica: a, b, c and 2 more"),
+        (3, 3, {"connect-offsets": 2}, {}, "topic alter connect-offsets --replication-factor 3"),
+        (3, 3, {"orders": 2}, {"orders": 2}, "reject acks=all writes when one is down: orders;"),
         (3, 3, {}, {DEFAULT: 1}, "min.insync.replicas is 1"),
         (3, 3, {"__transaction_state": 3}, {"__transaction_state": 1}, "topic alter __transaction_state --set min.insync.replicas=2"),
     ],

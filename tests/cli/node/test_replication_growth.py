@@ -6,7 +6,7 @@ import pytest
 
 from odradek.broker.cluster_view.auto_topic_creation import automatic_topic
 from odradek.cli.node.local_cluster import automatic_replication
-from odradek.cli.node.replication_growth import growth_targets
+from odradek.cli.node.replication_growth import growth_targets, raise_replication
 from odradek.client.admin.admin_client import connected
 from odradek.client.admin.core.config_calls import Resource
 from odradek.client.admin.core.topic_calls import NewTopic
@@ -17,6 +17,8 @@ from odradek.config.broker.remote_store import metadata_topic_settings
 from odradek.config.broker.table import BROKER_SETTINGS
 from odradek.config.resource_type import ResourceType
 from odradek.config.settings import Settings
+from odradek.connect.core.worker_settings import CONFIG_TOPIC, OFFSET_TOPIC, STATUS_TOPIC
+from odradek.registry.schemas_topic import TOPIC_DEFAULT
 from odradek.testing.kafka import KafkaCluster
 
 MIN_ISR, OFFSETS, DEFAULT = "min.insync.replicas", "offsets.topic.replication.factor", "default.replication.factor"
@@ -74,3 +76,19 @@ def test_broker_describes_the_replication_factor_that_new_topics_get():
 
     with KafkaCluster(3, {DEFAULT: 1, **automatic_replication({DEFAULT: "2"}, is_alone=True)}) as cluster:
         assert asyncio.run(factors(cluster.bootstrap)) == ("2", 2)
+
+
+def test_growth_expands_the_topics_of_the_registry_and_of_connect(tmp_path):
+    names = [TOPIC_DEFAULT, CONFIG_TOPIC, OFFSET_TOPIC, STATUS_TOPIC, "orders"]
+
+    async def factors(bootstrap):
+        async with connected(parse_addresses(bootstrap), ClientIdentity("test", VERSION), timeout_s=30) as admin:
+            (await admin.create_topics(dict.fromkeys(names, NewTopic(1, 1)))).all()
+            while len((await admin.describe_topics(None)).topics) < len(names):
+                await asyncio.sleep(0.05)
+            await raise_replication(admin, member({"log.dirs": str(tmp_path)}))
+            topics = (await admin.describe_topics(names)).topics
+            return [len(topics[name].partitions[0].replica_ids) for name in names]
+
+    with KafkaCluster(3, automatic_replication({})) as cluster:
+        assert asyncio.run(factors(cluster.bootstrap)) == [3, 3, 3, 3, 1]

@@ -20,7 +20,7 @@ from odradek.cli.common.cluster_command import Report, change
 from odradek.cli.problems import CommandFailed
 from odradek.cli.quorum.voters import node_number
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.admin.replica_layout import ReplicaLayout, replica_layout
+from odradek.client.admin.replica_layout import ReplicaLayout, hidden_topics, replica_layout
 from odradek.client.connection.core.cluster import NO_LEADER, Cluster
 
 # If partitions keep arriving for this many rounds, the broker has to be cordoned.
@@ -38,6 +38,9 @@ def run(options: argparse.Namespace) -> int:
     async def effect(admin: AdminClient) -> Report:
         layout = await replica_layout(admin)
         refuse_unknown(leaving, {*layout.brokers.racks, *(one for broker_ids in layout.replicas.values() for one in broker_ids)})
+        live = layout.brokers.live
+        # Only the other brokers can reveal the topics of one that is down.
+        await refuse_hidden_topics(admin, layout.cluster, leaving if live.issuperset(leaving) else live)
         throttle = CommandThrottle(admin, layout.listing.cluster_id)
         report = await _drain(admin, options, layout, leaving, throttle)
         if options.dry_run:
@@ -105,6 +108,20 @@ def refuse_unknown(broker_ids: Collection[int], known: Collection[int]) -> None:
     for broker_id in broker_ids:
         if broker_id not in known:
             raise CommandFailed(f"there is no broker {broker_id}; there are {', '.join(map(str, sorted(known)))}")
+
+
+async def refuse_hidden_topics(admin: AdminClient, cluster: Cluster, broker_ids: Collection[int]) -> None:
+    """Fail if ACLs hide topics on these brokers, because a broker would then seem empty although it has replicas.
+
+    Raises:
+        CommandFailed: there is such a topic.
+    """
+    if hidden := await hidden_topics(admin, cluster, broker_ids):
+        more = f" and {len(hidden) - 1} more" if len(hidden) > 1 else ""
+        raise CommandFailed(
+            f"the broker can have replicas of topics that this user may not describe: {hidden[0]}{more}",
+            help_line="run the command as a user with the Describe permission on all topics",
+        )
 
 
 def refuse_too_few(leaving: Sequence[int], replicas: ReplicaIds, brokers: Brokers) -> None:

@@ -5,9 +5,10 @@
 from __future__ import annotations
 
 import argparse
+from collections.abc import Sequence
 
 from odradek.base.identifiers import ZERO_UUID
-from odradek.cli.broker.drain import refuse_unknown
+from odradek.cli.broker.drain import refuse_hidden_topics, refuse_unknown
 from odradek.cli.common.cluster_command import Report, add_change_arguments, add_cluster_arguments, change, is_wanted, not_wanted
 from odradek.cli.output.table import lines_of
 from odradek.cli.problems import CommandFailed
@@ -29,10 +30,7 @@ def run(options: argparse.Namespace) -> int:
     broker_ids = sorted(set(options.brokers))
 
     async def effect(admin: AdminClient) -> Report:
-        listing, cluster = await agreeing_view(admin, None)
-        refuse_unknown(broker_ids, listing.brokers)
-        for broker_id in broker_ids:
-            _refuse_needed(listing.brokers[broker_id], cluster)
+        await _check_removable(admin, broker_ids)
         quorum = await _quorum(admin)
         voters = {} if quorum is None else {broker_id: quorum.voters[broker_id] for broker_id in broker_ids if broker_id in quorum.voters}
         fixed = [broker_id for broker_id, voter in voters.items() if voter.directory_id == ZERO_UUID]
@@ -40,6 +38,9 @@ def run(options: argparse.Namespace) -> int:
         if not options.dry_run:
             if not is_wanted(options, f"Have the cluster forget broker {named}, and take its vote away if it has one?"):
                 return not_wanted()
+            if not options.yes:
+                # A broker can return or get replicas while the prompt waits.
+                await _check_removable(admin, broker_ids)
             for broker_id in broker_ids:
                 if broker_id in voters and broker_id not in fixed:
                     # First, because a broker that is forgotten is not found by this command any more.
@@ -55,6 +56,14 @@ def run(options: argparse.Namespace) -> int:
         return Report(lines_of(options.output, tuple(rows[0]), rows), done_count=len(rows), notes=notes)
 
     return change(options, effect)
+
+
+async def _check_removable(admin: AdminClient, broker_ids: Sequence[int]) -> None:
+    listing, cluster = await agreeing_view(admin, None)
+    refuse_unknown(broker_ids, listing.brokers)
+    for broker_id in broker_ids:
+        _refuse_needed(listing.brokers[broker_id], cluster)
+    await refuse_hidden_topics(admin, cluster, [one for one, broker in listing.brokers.items() if not broker.is_fenced])
 
 
 def _refuse_needed(broker: BrokerListing, cluster: Cluster) -> None:

@@ -14,6 +14,8 @@ COPIES: Final = 3
 MIN_ISR: Final = 2
 NAMES_SHOWN_MAX: Final = 3
 _MIN_ISR_NAME: Final = "min.insync.replicas"
+# Repeats `automatic_replication.SERVICE_TOPICS`, whose module loads the broker's settings and would slow down every `cluster status`.
+_UNMARKED_INTERNAL_TOPICS: Final = ("__remote_log_metadata", "_schemas", "connect-configs", "connect-offsets", "connect-status")
 # The key of the cluster-wide default among topic names.
 DEFAULT: Final = ""
 
@@ -26,7 +28,8 @@ async def redundancy_warnings(view: ClusterView, listing: ClusterListing, quorum
         from odradek.client.admin.core.config_calls import Resource
         from odradek.config.resource_type import ResourceType
 
-        resources = [Resource(ResourceType.BROKER, DEFAULT), *(Resource(ResourceType.TOPIC, name) for name in _internal_topics(cluster))]
+        names = {*_internal_topics(cluster), *(name for name, factor in _factors(cluster).items() if factor == MIN_ISR)}
+        resources = [Resource(ResourceType.BROKER, DEFAULT), *(Resource(ResourceType.TOPIC, name) for name in names)]
         for resource, settings in (await view.describe_settings(resources)).done.items():
             if _MIN_ISR_NAME in settings and (value := settings[_MIN_ISR_NAME].value) is not None:
                 min_isr[resource.name] = int(value)
@@ -34,7 +37,7 @@ async def redundancy_warnings(view: ClusterView, listing: ClusterListing, quorum
 
 
 def warnings_for(brokers_count: int, voters_count: int | None, cluster: Cluster, min_isr: Mapping[str, int]) -> list[str]:
-    """One sentence with a remedy for each weakness. `min_isr` is by internal topic, with the cluster-wide default under `DEFAULT`."""
+    """One sentence with a remedy for each weakness. `min_isr` is by topic, with the cluster-wide default under `DEFAULT`."""
     warnings = []
     is_large_enough = brokers_count >= COPIES
     if voters_count is not None and voters_count < COPIES and (is_large_enough or voters_count > 1):
@@ -43,14 +46,17 @@ def warnings_for(brokers_count: int, voters_count: int | None, cluster: Cluster,
         warnings.append(f"the controller quorum has {voters} and stops when one fails; grow it to {COPIES}: {remedy}")
     if not is_large_enough:
         return warnings
-    factors = {
-        name: min(len(one.replica_ids) for one in topic.partitions.values()) for name, topic in cluster.topics.items() if topic.partitions
-    }
+    factors = _factors(cluster)
     internal = _internal_topics(cluster)
     if weak := [name for name in internal if factors.get(name, COPIES) < COPIES]:
         warnings.append(f"internal topics have fewer than {COPIES} replicas: odradek topic alter {' '.join(weak)} --replication-factor 3")
     if single := sorted(name for name, factor in factors.items() if factor == 1 and name not in internal):
         warnings.append(f"topics with a single replica: {_listed(single)}; add replicas: odradek topic alter TOPIC --replication-factor 3")
+    if tight := sorted(name for name, factor in factors.items() if factor == MIN_ISR <= min_isr.get(name, 1) and name not in internal):
+        warnings.append(
+            f"topics with two replicas reject acks=all writes when one is down: {_listed(tight)}; "
+            "add replicas: odradek topic alter TOPIC --replication-factor 3"
+        )
     if min_isr.get(DEFAULT, MIN_ISR) < MIN_ISR:
         warnings.append(
             f"{_MIN_ISR_NAME} is 1, so a single broker can acknowledge acks=all writes: "
@@ -61,9 +67,14 @@ def warnings_for(brokers_count: int, voters_count: int | None, cluster: Cluster,
     return warnings
 
 
+def _factors(cluster: Cluster) -> dict[str, int]:
+    topics = cluster.topics.items()
+    return {name: min(len(one.replica_ids) for one in topic.partitions.values()) for name, topic in topics if topic.partitions}
+
+
 def _internal_topics(cluster: Cluster) -> list[str]:
-    """Kafka does not mark the topics of tiered storage and of the schema registry as internal, but it depends on them as much."""
-    return sorted(name for name, topic in cluster.topics.items() if topic.is_internal or name in ("__remote_log_metadata", "_schemas"))
+    """Kafka does not mark the topics of tiered storage, the schema registry and Connect as internal, but users depend on them as much."""
+    return sorted(name for name, topic in cluster.topics.items() if topic.is_internal or name in _UNMARKED_INTERNAL_TOPICS)
 
 
 def _listed(names: Sequence[str]) -> str:

@@ -26,6 +26,7 @@ from odradek.config.broker.automatic_replication import (
     FULL_REPLICATION_FACTOR,
     INTERNAL_TOPIC_SETTINGS,
     MIN_ISR_NAME,
+    SERVICE_TOPICS,
     automatic_limits,
 )
 from odradek.config.broker.own_settings import AUTOMATIC_REPLICATION_SETTINGS
@@ -38,6 +39,7 @@ CHECK_INTERVAL_S: Final = 0.5
 # The quorum gets new voters at the same time, so single requests can fail.
 ATTEMPTS_MAX: Final = 5
 RETRY_PAUSE_S: Final = 2.0
+_EXPANDED_TOPICS: Final = {**INTERNAL_TOPIC_SETTINGS, **dict.fromkeys(SERVICE_TOPICS, ("default.replication.factor", None))}
 
 
 async def raise_replication(admin: AdminClient, settings: Settings) -> None:
@@ -72,7 +74,7 @@ async def prepare_for_third_node(admin: AdminClient, settings: Settings) -> None
     if len(serving) != FULL_REPLICATION_FACTOR - 1:
         return
     is_small = len((await admin.describe_quorum()).voters) < FULL_REPLICATION_FACTOR
-    if is_small and INTERNAL_TOPIC_SETTINGS.keys().isdisjoint((await admin.describe_topics(None)).topics):
+    if is_small and _EXPANDED_TOPICS.keys().isdisjoint((await admin.describe_topics(None)).topics):
         min_isr = (await _targets(admin, settings))[MIN_ISR_NAME]
         if min_isr <= len(serving):
             await _raise_min_isr(admin, {Resource(ResourceType.BROKER, CLUSTER_DEFAULT): min_isr})
@@ -101,7 +103,7 @@ async def _raise(admin: AdminClient, settings: Settings) -> None:
     targets = await _targets(admin, settings)
     described = (await admin.describe_topics(None)).topics
     min_isr = {Resource(ResourceType.BROKER, CLUSTER_DEFAULT): targets[MIN_ISR_NAME]}
-    for name, (factor_name, min_isr_name) in INTERNAL_TOPIC_SETTINGS.items():
+    for name, (factor_name, min_isr_name) in _EXPANDED_TOPICS.items():
         if name in described:
             await _replicate(admin, described[name], targets[factor_name])
             if min_isr_name is not None:
@@ -143,7 +145,7 @@ async def _replicate(admin: AdminClient, topic: TopicDescription, factor: int) -
             moves.append(Move(partition, before, (*before, *(one for one in placed if one not in before))))
     if not moves:
         return
-    refused = await move_replicas(admin, moves, {}, lambda _: None)
+    refused = await move_replicas(admin, moves, {}, lambda _: None, waits_for_brokers=True)
     if refused:
         # Another node that joined at the same time may have chosen other replicas.
         current = await admin.describe_topics([topic.name])

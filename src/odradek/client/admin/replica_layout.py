@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, final
 
 from odradek.balancer.brokers import Brokers
 from odradek.balancer.moves import Move, ReplicaIds
+from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.consistent_view import agreeing_view
 from odradek.client.admin.core.cluster_calls import ClusterListing
@@ -69,6 +70,18 @@ async def described_brokers(admin: AdminClient, listing: ClusterListing) -> Brok
         if directories and all(one.is_cordoned or one.error is not None for one in directories.values())
     )
     return Brokers({broker_id: broker.rack for broker_id, broker in listing.brokers.items()}, fenced, cordoned)
+
+
+async def hidden_topics(admin: AdminClient, cluster: Cluster, broker_ids: Collection[int]) -> list[str]:
+    """The topics on these brokers that `cluster` lacks because the user may not describe them.
+
+    A listing of all topics silently omits them, but DescribeLogDirs needs only a permission on the cluster.
+    """
+    described = (await admin.log_directories.describe(broker_ids)).done
+    stored = {partition.topic for directories in described.values() for one in directories.values() for partition in one.replicas}
+    unlisted = stored - cluster.topics.keys()
+    topics = (await admin.describe_topics(unlisted)).topics if unlisted else {}
+    return sorted(name for name, topic in topics.items() if topic.error_code == ErrorCode.TOPIC_AUTHORIZATION_FAILED)
 
 
 def ongoing_moves(reassignments: Mapping[TopicPartition, Reassignment]) -> list[Move]:

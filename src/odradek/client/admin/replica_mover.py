@@ -29,6 +29,8 @@ PAUSE_S_MIN: Final = 0.1
 PAUSE_S_MAX: Final = 1.0
 # A broker that hangs must not hold up the figures of the others.
 SIZES_TIMEOUT_S: Final = 2.0
+# Long enough for a broker to restart.
+STALL_MS_MAX: Final = 60_000
 
 
 async def replica_sizes(admin: AdminClient, replicas: Collection[Replica]) -> dict[Replica, int]:
@@ -67,9 +69,18 @@ async def limit_copying(admin: AdminClient, moves: Sequence[Move], broker_ids: C
 
 
 async def move_replicas(
-    admin: AdminClient, moves: Sequence[Move], sizes: Mapping[TopicPartition, int], on_progress: Callable[[MoveProgress], None]
+    admin: AdminClient,
+    moves: Sequence[Move],
+    sizes: Mapping[TopicPartition, int],
+    on_progress: Callable[[MoveProgress], None],
+    *,
+    waits_for_brokers: bool = False,
 ) -> dict[TopicPartition, ClientError]:
-    """Carry the moves out and wait until all are over; those that were refused, with the reason."""
+    """Run the moves and wait until all have finished. Returns those that failed, with the reason.
+
+    Unless the caller `waits_for_brokers`, a move fails when a broker that it needs has been down for `STALL_MS_MAX`. Its reassignment stays
+    in the controller and continues when that broker returns.
+    """
     under_way = MovesUnderWay(moves, sizes)
     began_s = time.monotonic()
     pause_s = PAUSE_S_MIN
@@ -82,7 +93,10 @@ async def move_replicas(
             targets = {partition: move.after for partition, move in begun.items() if partition in under_way.moving}
             under_way.refuse((await admin.reassign_replicas(targets)).refused)
         topics = {partition.topic for partition in under_way.moving}
-        under_way.take_view(await admin.describe_topics(topics), await admin.reassignments())
+        cluster, reassignments = await admin.describe_topics(topics), await admin.reassignments()
+        under_way.take_view(cluster, reassignments)
+        if not waits_for_brokers:
+            under_way.refuse(under_way.stalled(cluster, reassignments, int((time.monotonic() - began_s) * 1_000), STALL_MS_MAX))
         copied = await replica_sizes(
             admin, [Replica(partition, one) for partition, move in under_way.moving.items() for one in move.added_ids]
         )
@@ -96,28 +110,53 @@ async def move_replicas(
 
 
 async def _outdated(admin: AdminClient, moves: Mapping[TopicPartition, Move]) -> dict[TopicPartition, ClientError]:
-    """The moves whose partition has got another replication factor since they were planned. Submitting them would undo that change."""
+    """The moves that would undo a change of the replication factor, or start to copy to a broker that has gone down since the plan."""
     ongoing = ongoing_moves(await admin.reassignments())
-    current = target_replicas(await admin.describe_topics({partition.topic for partition in moves}), ongoing)
-    return {
-        partition: ClientError("its replication factor has changed since the move was planned; repeat the command")
-        for partition, move in moves.items()
-        if partition in current and len(current[partition]) not in (len(move.before), len(move.after))
-    }
+    cluster = await admin.describe_topics({partition.topic for partition in moves})
+    current = target_replicas(cluster, ongoing)
+    outdated = {}
+    for partition in moves.keys() & current.keys():
+        move, replica_ids = moves[partition], current[partition]
+        if len(replica_ids) not in (len(move.before), len(move.after)):
+            outdated[partition] = ClientError("its replication factor has changed since the move was planned; repeat the command")
+        elif down := [one for one in move.added_ids if one not in replica_ids and one not in cluster.brokers]:
+            outdated[partition] = ClientError(f"broker {down[0]} has gone down since the move was planned; repeat the command")
+    return dict(sorted(outdated.items()))
 
 
 async def _cancel_superseded(admin: AdminClient, moves: Mapping[TopicPartition, Move]) -> dict[TopicPartition, ClientError]:
     """Cancel the ongoing reassignments that add a replica which `moves` do not want. Returns those that could not be cancelled.
 
     If a new reassignment adds no replica itself, Kafka's controller keeps the adding replicas of the old one and waits for them forever.
+    Cancelling deletes the adding replicas, so it is avoided where one of them is already in sync. If only they are, it would be an unclean
+    election, which the controller performs for a topic that allows those.
     """
-    superseded = [
-        partition
+    superseded = {
+        partition: ongoing
         for partition, ongoing in (await admin.reassignments()).items()
         if partition in moves and not set(ongoing.adding_ids) <= set(moves[partition].after)
-    ]
-    refused = (await admin.reassign_replicas(dict.fromkeys(superseded))).refused
-    return {
+    }
+    if not superseded:
+        return {}
+    cluster = await admin.describe_topics({partition.topic for partition in superseded})
+    failures = {}
+    cancelled = []
+    for partition, ongoing in superseded.items():
+        found = cluster.partition(partition)
+        in_sync = set(() if found is None else found.in_sync_ids)
+        # An interruption between the cancellation and the new reassignment would undo a higher replication factor.
+        is_valuable = not in_sync.isdisjoint(ongoing.adding_ids) or len(ongoing.adding_ids) > len(ongoing.removing_ids)
+        if is_valuable and not set(moves[partition].after) <= set(ongoing.replica_ids):
+            continue
+        if in_sync <= set(ongoing.adding_ids):
+            failures[partition] = ClientError(
+                "cancelling its ongoing reassignment could lose records, because none of its original replicas is in sync; "
+                "start one of their brokers and repeat the command"
+            )
+        else:
+            cancelled.append(partition)
+    refused = (await admin.reassign_replicas(dict.fromkeys(cancelled))).refused
+    return failures | {
         partition: error
         for partition, error in refused.items()
         if not (isinstance(error, Refused) and error.code == ErrorCode.NO_REASSIGNMENT_IN_PROGRESS)

@@ -23,6 +23,8 @@ INTERNAL_TOPIC_SETTINGS: Final[Mapping[str, tuple[str, str | None]]] = {
     "__share_group_state": ("share.coordinator.state.topic.replication.factor", "share.coordinator.state.topic.min.isr"),
     "__remote_log_metadata": ("rlmm.config.remote.log.metadata.topic.replication.factor", "rlmm.config.remote.log.metadata.topic.min.isr"),
 }
+# The default topics of the schema registry and of Connect, which are created with one replica per broker, up to three.
+SERVICE_TOPICS: Final = ("_schemas", "connect-configs", "connect-offsets", "connect-status")
 AUTOMATIC_NAMES: Final = (
     "default.replication.factor",
     MIN_ISR_NAME,

@@ -9,8 +9,8 @@ from typing import Final, final
 
 from odradek.balancer.moves import Move
 from odradek.base.identifiers import TopicPartition
-from odradek.client.admin.core.replica_calls import Replica
-from odradek.client.connection.core.cluster import Cluster
+from odradek.client.admin.core.replica_calls import Reassignment, Replica
+from odradek.client.connection.core.cluster import NO_LEADER, Cluster
 from odradek.client.errors import ClientError
 
 # More would only compete for the same disks, and an interruption would leave more for later to finish.
@@ -61,6 +61,7 @@ class MovesUnderWay:
         self._bytes_over = 0
         self._bytes_before: int | None = None
         self._looks_unchanged: Counter[TopicPartition] = Counter()
+        self._stalled_since_ms: dict[TopicPartition, int] = {}
 
     @property
     def is_over(self) -> bool:
@@ -92,6 +93,14 @@ class MovesUnderWay:
                 if self._looks_unchanged[partition] >= LOOKS_UNTIL_TAKEN_BACK:
                     self.refuse({partition: ClientError("somebody else has moved it, or has taken the move back")})
 
+    def stalled(
+        self, cluster: Cluster, reassignments: Mapping[TopicPartition, Reassignment], elapsed_ms: int, limit_ms: int
+    ) -> dict[TopicPartition, ClientError]:
+        """The moves that have been unable to finish for `limit_ms` without interruption, with the reason."""
+        reasons = {one: _stall_reason(cluster, one, reassignments[one]) for one in self.moving if one in reassignments}
+        self._stalled_since_ms = {one: self._stalled_since_ms.get(one, elapsed_ms) for one, reason in reasons.items() if reason}
+        return {one: ClientError(reasons[one]) for one, since_ms in self._stalled_since_ms.items() if elapsed_ms - since_ms >= limit_ms}
+
     def progress(self, copied: Mapping[Replica, int], elapsed_ms: int) -> MoveProgress:
         """`copied` is what the new replicas have by now."""
         bytes_done = self._bytes_over + sum(
@@ -118,3 +127,21 @@ class MovesUnderWay:
 
     def _bytes_of(self, move: Move) -> int:
         return self._sizes.get(move.partition, 0) * len(move.added_ids)
+
+
+def _stall_reason(cluster: Cluster, partition: TopicPartition, ongoing: Reassignment) -> str:
+    """Why the controller cannot complete the reassignment; empty if it can."""
+    found = cluster.partition(partition)
+    if found is None:
+        return ""
+    if found.leader_id == NO_LEADER:
+        return "its reassignment has no leader to copy from; start a broker that has the partition and repeat the command"
+    # A reassignment that removes more replicas than it adds waits for all that stay.
+    staying = [one for one in found.replica_ids if one not in ongoing.removing_ids]
+    for one in staying if len(ongoing.adding_ids) < len(ongoing.removing_ids) else ongoing.adding_ids:
+        if one in found.offline_ids or one not in cluster.brokers:
+            return (
+                f"its reassignment waits for broker {one}, which is down or has a failed disk; "
+                f"start that broker or run `odradek broker drain {one}`, then repeat the command"
+            )
+    return ""

@@ -1,0 +1,130 @@
+"""`odradek broker drain` and `broker remove` when brokers fail during a move or topics are hidden by ACLs."""
+
+import asyncio
+import time
+
+import pytest
+
+from odradek.balancer.moves import Move
+from odradek.base.identifiers import TopicPartition
+from odradek.cli.cluster import replica_moves
+from odradek.cli.main import main
+from odradek.cli.problems import ExitCode
+from odradek.client.admin import replica_mover
+from odradek.client.admin.core.replica_calls import Reassignment
+from odradek.client.connection.core.cluster import Cluster, PartitionDescription, TopicDescription
+from odradek.testing import kafka
+from odradek.testing.kafka import KafkaCluster
+from tests.cli.admin.test_drain import Operator
+
+SECURITY = {
+    "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    "super.users": "User:ANONYMOUS",
+    "sasl.enabled.mechanisms": "PLAIN",
+    f"listener.name.{kafka.CLIENT_LISTENER.lower()}.plain.sasl.jaas.config": (
+        'org.apache.kafka.common.security.plain.PlainLoginModule required user_ops="secret";'
+    ),
+}
+pytestmark = pytest.mark.timeout(60)
+
+
+@pytest.fixture(autouse=True)
+def state_folder(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
+
+
+def until(condition):
+    while not condition():
+        time.sleep(0.05)
+
+
+def stop(cluster, node_id):
+    cluster.nodes[node_id].stop()
+    until(lambda: Operator(cluster.nodes[1].inner_address)(lambda admin: admin.describe_cluster()).brokers[node_id].is_fenced)
+
+
+def test_drain_reports_a_target_that_died_and_then_chooses_another(monkeypatch, capsys):
+    monkeypatch.setattr(replica_mover, "STALL_MS_MAX", 200, raising=False)
+    move_replicas = replica_moves.move_replicas
+    with KafkaCluster(3) as cluster:
+        operator = Operator(cluster.bootstrap)
+        operator.create("busy", [1], [1])
+        operator.create("orders", [3], [3])
+
+        async def lose_target(admin, moves, *arguments):
+            """The target dies when the first move has been submitted and the second is still waiting."""
+            assert [move.after for move in moves] == [(2,), (2,)]
+            await asyncio.to_thread(stop, cluster, 2)
+            (await admin.reassign_replicas({moves[0].partition: [2]})).all()
+            while 2 in (await admin.describe_topics([])).brokers:
+                await asyncio.sleep(0.05)
+            return await move_replicas(admin, moves, *arguments)
+
+        with monkeypatch.context() as patch:
+            patch.setattr(replica_moves, "move_replicas", lose_target)
+            assert operator.drain() != ExitCode.DONE
+        assert "orders-0 is not moved: its reassignment waits for broker 2" in capsys.readouterr().err
+        assert operator.replicas("orders") == [{2, 3}, {3}]
+
+        assert operator.drain() == ExitCode.DONE
+        assert operator.replicas("orders") == [{1}, {1}]
+
+
+def test_topic_that_the_user_may_not_describe_fails_drain_and_remove(capsys, monkeypatch, tmp_path):
+    listeners = kafka._listeners
+
+    def with_sasl(*addresses):
+        found, name = listeners(*addresses), "listener.security.protocol.map"
+        return {**found, name: found[name].replace(":PLAINTEXT", ":SASL_PLAINTEXT", 1)}
+
+    monkeypatch.setattr(kafka, "_listeners", with_sasl)
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+    with KafkaCluster(3, SECURITY) as cluster:
+        operator = Operator(cluster.nodes[1].inner_address)
+        allow = ["--add", "--allow-principal", "User:ops", "--operation", "All", "--cluster"]
+        assert main(["kafka-acls", "--bootstrap-server", operator.bootstrap, *allow]) == ExitCode.DONE
+        operator.create("payroll", [1, 3])
+        until(lambda: "payroll" in str(operator(lambda admin: admin.log_directories.describe([1])).done))
+        until(lambda: "payroll" in str(operator(lambda admin: admin.log_directories.describe([3])).done))
+        credentials = ["security.protocol=SASL_PLAINTEXT", "sasl.mechanism=PLAIN", "sasl.username=ops", "sasl.password=secret"]
+        assert main(["context", "add", "ops", "-b", cluster.bootstrap, *(f"--set={one}" for one in credentials)]) == ExitCode.DONE
+
+        assert main(["broker", "drain", "3", "--yes", "--context", "ops"]) != ExitCode.DONE
+        assert "may not describe: payroll" in capsys.readouterr().err
+
+        stop(cluster, 3)
+        assert main(["broker", "remove", "3", "--yes", "--context", "ops"]) != ExitCode.DONE
+        assert "may not describe: payroll" in capsys.readouterr().err
+
+
+class Moving:
+    """An admin client for a cluster in which `orders-0` moves from brokers 1 and 2 to 3 and 4."""
+
+    partition = TopicPartition("orders", 0)
+
+    def __init__(self, in_sync_ids):
+        self.state = PartitionDescription(0, in_sync_ids[0], (3, 4, 1, 2), 0, in_sync_ids)
+        self.cancelled = []
+
+    async def reassignments(self):
+        return {self.partition: Reassignment((3, 4), (1, 2), (3, 4, 1, 2))}
+
+    async def describe_topics(self, _):
+        return Cluster({}, {"orders": TopicDescription("orders", False, 0, {0: self.state})})
+
+    async def reassign_replicas(self, targets):
+        self.cancelled += targets
+        self.refused = {}
+        return self
+
+
+@pytest.mark.parametrize(
+    ("in_sync_ids", "after", "is_cancelled", "is_rejected"),
+    [((1, 2), (3, 5), True, False), ((1, 3), (3, 5), False, False), ((3,), (3, 5), False, False), ((3,), (3, 1), False, True)],
+)
+def test_new_target_does_not_discard_the_only_current_copy(in_sync_ids, after, is_cancelled, is_rejected):
+    admin = Moving(in_sync_ids)
+
+    rejected = asyncio.run(replica_mover._cancel_superseded(admin, {admin.partition: Move(admin.partition, (1, 2), after)}))
+
+    assert (bool(admin.cancelled), bool(rejected)) == (is_cancelled, is_rejected)
