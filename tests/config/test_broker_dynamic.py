@@ -118,3 +118,17 @@ def test_change_that_contradicts_the_file_is_refused() -> None:
 
 def test_listener_may_get_limits_for_all_brokers() -> None:
     check_broker_change(static(), static(), {"listener.name.plaintext.max.connections": "9"}, NOTHING, is_per_broker=False)
+
+
+def test_config_provider_variable_does_not_become_a_literal_password() -> None:
+    name = "listener.name.plaintext.plain.sasl.jaas.config"
+    text = 'PlainLoginModule required user_admin="${file:/etc/secrets:admin}";'
+
+    message = refusal(name, text)
+    assert "config provider" in message
+    assert "/etc/secrets" not in message
+    assert applicable({name: text}, is_per_broker=True) == ({}, [message])
+
+    ordinary = {name: 'PlainLoginModule required user_admin="a${b}:c}";'}
+    check_broker_change(static(), static(), ordinary, NOTHING, is_per_broker=True)
+    assert applicable(ordinary, is_per_broker=True) == (ordinary, [])

@@ -54,3 +54,11 @@ def test_first_rule_that_fits_gives_the_name() -> None:
 def test_rule_that_cannot_be_read_is_refused(rule: str) -> None:
     with pytest.raises(Misuse):
         LocalNames(["DEFAULT", rule], "EXAMPLE.COM")
+
+
+@pytest.mark.parametrize("expression", [r"\w+", r"[a-z]+\d"])
+def test_character_classes_cover_only_ascii_as_in_java(expression: str) -> None:
+    names = LocalNames([f"RULE:[1:$1]({expression})s/.+/admin/"], "EXAMPLE.COM")
+
+    assert names.name_of("kafka1@EXAMPLE.COM") == "admin"
+    assert names.name_of("kafka\N{ARABIC-INDIC DIGIT ONE}@EXAMPLE.COM") is None

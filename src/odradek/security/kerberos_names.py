@@ -89,6 +89,6 @@ def _replaced(match: re.Match[str], replacement: str) -> str:
 
 def _compiled(text: str | None) -> re.Pattern[str] | None:
     try:
-        return None if text is None else re.compile(text)
+        return None if text is None else re.compile(text, re.ASCII)  # as in Java, `\w` and `\d` cover ASCII only
     except re.error as error:
         raise Misuse(f"{text!r} is no regular expression: {error}") from error

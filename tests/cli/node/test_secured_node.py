@@ -163,3 +163,18 @@ def test_open_controller_listener_is_reported() -> None:
     given = {"listeners": "SASL_SSL://:9092,CONTROLLER://:9093", "listener.security.protocol.map": "SASL_SSL:SASL_SSL,CONTROLLER:PLAINTEXT"}
 
     assert "listener CONTROLLER" in str(exposure_notice(Settings.of(BROKER_SETTINGS, given)))
+
+
+def test_node_stays_secured_under_another_path_to_its_data(tmp_path: Path) -> None:
+    data, link = tmp_path / "data", tmp_path / "link"
+    (data / "inner").mkdir(parents=True)
+    link.symlink_to(data)
+    assert security_folder_of(link).directory == tmp_path / "link.security"
+    complete_folder(security_folder_of(data), ["localhost"])
+
+    for path in (link, data / "inner" / ".."):
+        assert is_secured({}, path, is_asked=False)
+        assert security_folder_of(path).directory.samefile(tmp_path / "data.security")
+
+    (tmp_path / "link.security").mkdir()
+    assert security_folder_of(link).directory == tmp_path / "link.security"

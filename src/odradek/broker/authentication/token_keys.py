@@ -10,8 +10,8 @@ import json
 import logging
 import urllib.request
 from collections.abc import Callable
-from http.client import HTTPException
-from typing import TYPE_CHECKING, Final, final
+from http.client import HTTPException, HTTPMessage
+from typing import IO, TYPE_CHECKING, Final, final
 
 from odradek.base.clock import Clock
 from odradek.base.errors import Misuse, SettingError
@@ -98,11 +98,24 @@ class TokenKeys:
             log.warning("keys of tokens cannot be fetched: the old ones hold", extra={"url": self._url, "reason": str(error)})
 
 
+class _NoDowngrade(urllib.request.HTTPRedirectHandler):
+    """Rejects redirects away from HTTPS. Anyone who can replace the keys in transit can sign tokens for any user."""
+
+    def redirect_request(
+        self, req: urllib.request.Request, fp: IO[bytes], code: int, msg: str, headers: HTTPMessage, newurl: str
+    ) -> urllib.request.Request | None:
+        redirected = super().redirect_request(req, fp, code, msg, headers, newurl)
+        if redirected is not None and req.type == "https" and redirected.type != "https":
+            fp.close()
+            raise ValueError("the endpoint redirects to a URL without TLS")
+        return redirected
+
+
 def _fetched(url: str) -> KeySet:
     from joserfc.errors import JoseError
     from joserfc.jwk import KeySet
 
-    with urllib.request.urlopen(url, timeout=FETCH_TIMEOUT_S) as response:
+    with urllib.request.build_opener(_NoDowngrade).open(url, timeout=FETCH_TIMEOUT_S) as response:
         data = response.read(KEYS_SIZE_MAX + 1)
     if len(data) > KEYS_SIZE_MAX:
         raise ValueError(f"more than {KEYS_SIZE_MAX} bytes are no set of keys")

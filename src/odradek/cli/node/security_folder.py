@@ -74,8 +74,9 @@ class SecurityFolder:
 
 
 def security_folder_of(data: Path) -> SecurityFolder:
-    """The folder that belongs to a data directory."""
-    return SecurityFolder(data.with_name(f"{data.name}.security"))
+    """Return the folder of a data directory. A path with a symbolic link or `..` also finds a folder next to the real directory."""
+    given, real = (path.parent / f"{path.name}.security" for path in (data, Path(os.path.realpath(data))))
+    return SecurityFolder(real if not os.path.exists(given) and os.path.exists(real) else given)
 
 
 def complete_folder(folder: SecurityFolder, hosts: Sequence[str]) -> NodeSecrets:

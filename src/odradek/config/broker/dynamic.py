@@ -66,6 +66,8 @@ DYNAMIC_SETTINGS: Mapping[str, Setting[object]] = {
 }
 
 _LISTENER_SETTING = re.compile(r"listener\.name\.[^.]*\.(.*)")
+# `${provider:key}` or `${provider:path:key}` (KIP-421).
+_PROVIDER_VARIABLE = re.compile(r"\$\{[^${}:]++:[^${}]*+\}")
 # Keys and certificates belong to one listener and have no meaning without its prefix.
 _KEY_MATERIAL = frozenset(
     f"ssl.{name}"
@@ -156,9 +158,16 @@ def _complaint(name: str, text: str, *, is_per_broker: bool) -> str | None:
         return f"{name} can be set for one broker only"
     try:
         _parse(name, text)
-        return unsupported_security_setting(name, text, _TABLE)
+        return _unsupported_security_change(name, text)
     except SettingError as error:
         return str(error)
+
+
+def _unsupported_security_change(name: str, text: str) -> str | None:
+    if is_security_name(name) and _PROVIDER_VARIABLE.search(text):
+        # Kafka would substitute a secret. Here the variable itself would become the password, and it is easy to guess.
+        return f"Invalid value for configuration {name}: config provider variables are not supported in this version; set the value itself"
+    return unsupported_security_setting(name, text, _TABLE)
 
 
 def _is_read_only(name: str) -> bool:
@@ -249,7 +258,7 @@ def _refuse_names(names: Iterable[str], sentence: str) -> None:
 
 def _refuse_unsupported(after: Mapping[str, str]) -> None:
     for name, text in after.items():
-        unsupported = unsupported_security_setting(name, text, _TABLE)
+        unsupported = _unsupported_security_change(name, text)
         if unsupported is not None:
             raise SettingError(unsupported)
         base = base_name(name)
