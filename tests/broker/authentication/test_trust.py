@@ -100,3 +100,10 @@ def test_principal_mapping_rules_apply_per_listener():
 @pytest.mark.parametrize("options", [r"username='anna' password='a\\b';", r'username=anna /* password="x" */ password="a\\b"'])
 def test_client_reads_every_form_of_jaas(options):
     assert credentials(client_settings(sasl_jaas_config=f"PlainLoginModule required {options}")) == ("anna", "a\\b")
+
+
+def test_truststore_password_without_a_truststore_does_not_fall_back_to_the_system_cas():
+    with pytest.raises(SettingError, match=r"needs both ssl\.truststore\.location"):
+        of_node(ssl_truststore_password="secret")
+    with pytest.raises(SettingError, match=r"needs both ssl\.truststore\.location"):
+        listener_context(settings(**INLINE, ssl_client_auth="required", ssl_truststore_password="secret"), "SSL")

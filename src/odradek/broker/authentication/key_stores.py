@@ -104,6 +104,9 @@ def trust_store(settings: Settings, listener_name: str) -> KeyStore | None:
         raise SettingError(_both(listener_name, SSL_TRUSTSTORE_LOCATION, SSL_TRUSTSTORE_CERTIFICATES))
     if path:
         return _read(path, SSL_TRUSTSTORE_LOCATION, kind, settings.of_listener(listener_name, SSL_TRUSTSTORE_PASSWORD), None)
+    if text is None and settings.of_listener(listener_name, SSL_TRUSTSTORE_PASSWORD):
+        # As in Kafka. The operator meant to use a truststore, and the system's CAs would admit other certificates.
+        raise SettingError(f"Listener {listener_name} needs both {SSL_TRUSTSTORE_LOCATION.name} and its password, or neither")
     # An empty value is an error: it must not fall back to the system's certificate authorities.
     return None if path is None and text is None else KeyStore(_inline_certificates(text or "", SSL_TRUSTSTORE_CERTIFICATES), "", None, "")
 

@@ -59,7 +59,8 @@ def store_address(settings: Settings) -> StoreAddress | None:
     prefix = settings[REMOTE_LOG_STORAGE_MANAGER_IMPL_PREFIX]
     address = StoreAddress(url, {name[len(prefix) :]: text for name, text in settings.given.items() if name.startswith(prefix)})
     if address.scheme not in SCHEMES or "://" not in url:
-        raise SettingError(f"Invalid value {url} for configuration {REMOTE_STORE_URL.name}: it has the form {EXAMPLES}")
+        shown = "[hidden]" if "@" in url else url
+        raise SettingError(f"Invalid value {shown} for configuration {REMOTE_STORE_URL.name}: it has the form {EXAMPLES}")
     if "@" in address.path.partition("/")[0]:
         raise SettingError(
             f"Invalid value [hidden] for configuration {REMOTE_STORE_URL.name}: credentials in it would be shown; give them as {prefix}NAME"
