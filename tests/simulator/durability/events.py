@@ -2,7 +2,8 @@
 
 The budget is what the documentation guarantees: a record that two replicas have survives the loss of any one node. So only one broker
 may lose data (by a power loss, a failed disk or a wiped disk) between two recoveries. Everything that loses no data is unlimited: any
-number of nodes may be stopped, killed, isolated or started with different settings at the same time.
+number of nodes may be stopped, killed, isolated or started with different settings at the same time. A single node may lose
+power only if it flushes every write, and it never loses a disk.
 """
 
 from __future__ import annotations
@@ -22,6 +23,8 @@ from tests.simulator.machine.links import Link, both_ways
 PAUSES_MS = (0, 20, 100, 100, 600)
 BATCHES_MAX = 4
 START_WAITS_S = (0.05, 3, 3, 3)
+# How long the flush takes that a power loss may interrupt.
+FLUSH_MS = 30
 SLOW_DISK_MS = (0, 30, 150)
 # How often a stop or a kill may choose the dedicated controller. Little else can happen while it is down.
 CONTROLLER_RATIO = 0.1
@@ -110,8 +113,24 @@ class Events:
             await machine.crash(CrashKind.PROCESS)
 
     async def _lose_power(self) -> None:
-        if machine := self._damage(Event.POWER_LOSS, self._cluster.brokers):
+        if self._cluster.plan.flushes_every_write:
+            await self._lose_power_during_write()
+        elif machine := self._damage(Event.POWER_LOSS, self._cluster.brokers):
             await machine.crash(CrashKind.POWER)
+
+    async def _lose_power_during_write(self) -> None:
+        """Cut the power of a single node while a write waits for its disk. Between writes, the node has flushed almost everything."""
+        (machine,) = self._cluster.brokers
+        if not machine.is_up:
+            await machine.start(max(START_WAITS_S))
+        if machine.is_up:
+            machine.node.slow_down_disk(FLUSH_MS)
+        self._writer.disconnect()
+        writing = asyncio.create_task(self._writer.write(self._rng.choice(self._cluster.ledgers)), name="interrupted write")
+        await asyncio.sleep(self._rng.randint(0, 2 * FLUSH_MS) / 1000)
+        self._pick(Event.POWER_LOSS, [machine])
+        await machine.crash(CrashKind.POWER)
+        await writing
 
     async def _wipe_disk(self) -> None:
         if machine := self._damage(Event.WIPE_DISK, self._cluster.brokers):

@@ -121,6 +121,8 @@ class DurabilityPlan:
     has_remote_store: bool
     policies: tuple[Mapping[str, str], ...]
     topics: tuple[TopicPlan, ...]
+    # Whether the topics have `flush.messages=1`. That lets a single node survive a power loss.
+    flushes_every_write: bool
     weights: Mapping[Event, float]
     # The longest pause of a producer that writes all the time. Without one, partitions are idle between `Event.WRITE`s.
     steady_pause_ms: int | None
@@ -139,6 +141,9 @@ def draw_plan(rng: random.Random) -> DurabilityPlan:
         if event not in weights and rng.random() < (theme.favoured_ratio if event in theme.favoured else theme.other_events_ratio):
             weights[event] = rng.choice(OPTIONAL_WEIGHTS)
     names = ("topic-1", "topic-2")[: rng.randint(1, 2)]
+    flushes_every_write = shape.brokers_count == 1 and has_remote_store and Event.POWER_LOSS in weights
+    if flushes_every_write:
+        first_policies = tuple({**policy, "flush.messages": "1"} for policy in first_policies)
     return DurabilityPlan(
         theme=theme,
         shape=shape,
@@ -146,6 +151,7 @@ def draw_plan(rng: random.Random) -> DurabilityPlan:
         has_remote_store=has_remote_store,
         policies=policies,
         topics=tuple(_draw_topic(name, rng.choice(first_policies), shape, theme, rng) for name in names),
+        flushes_every_write=flushes_every_write,
         weights=weights,
         steady_pause_ms=STEADY_PAUSE_MS if rng.random() < theme.steady_writer_ratio else None,
     )

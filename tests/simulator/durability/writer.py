@@ -37,6 +37,10 @@ class Writer:
             await self.write(self._rng.choice(self._cluster.ledgers))
             await asyncio.sleep(self._rng.randint(1, pause_ms_max) / 1000)
 
+    def disconnect(self) -> None:
+        """Close all connections, so that the next write does not fail on one to a node that has restarted."""
+        self._client.close()
+
     async def write(self, ledger: RecordLedger) -> bool:
         """Send one batch to a broker that considers itself the leader, which may be a deposed one; returns whether it was acknowledged."""
         scene = self._cluster.scene
