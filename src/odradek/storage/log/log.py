@@ -258,9 +258,15 @@ class Log(ReadableLog):
         """
         self._prepare_truncation(offset, removes_records=offset < self.staged_end_offset)
         try:
-            return self._truncation.truncate_to(offset)
+            has_shrunk = self._truncation.truncate_to(offset)
+            ends_in_gap = has_shrunk and self.recovery_point < offset and self.segments.active.last_boundary()[0] < offset
         except OSError as error:
             raise self._writer.side_file_failed(error) from error
+        if ends_in_gap:
+            # A roll would now leave a gap between two segments. Past the checkpointed recovery point, that counts as lost records.
+            self.flush()
+            self.location.disk.on_flushed_cut()
+        return has_shrunk
 
     def truncate_fully_and_start_at(self, offset: int, log_start_offset: int | None = None) -> None:
         """Remove all records and restart the log at `offset`.

@@ -1,8 +1,8 @@
 """Records the offset at which a follower has restarted its log, so that recovery does not mistake the missing start for lost segments.
 
 A first segment that starts past the checkpointed recovery point normally means that a power loss took the earlier ones. A log that was
-restarted at its leader's log start offset looks the same until the next checkpoint. The file is not synced: without it, recovery assumes
-the loss. Apache Kafka ignores the file.
+restarted at its leader's log start offset looks the same until the next checkpoint. The file is synced, because without it a replica that
+has flushed all its records would report an empty log. Apache Kafka ignores the file.
 """
 
 from __future__ import annotations
@@ -13,14 +13,14 @@ from odradek.storage.log.location import LogLocation
 
 
 def write_restart_offset(location: LogLocation, offset: int) -> None:
-    """Call this before the segments are removed: the directory sync that follows keeps an earlier offset from coming back."""
+    """Call this before the segments are removed, so that the new first segment never exists without the file."""
     path = f"{location.directory}/{RESTART_OFFSET}"
     if location.topic_partition.topic != METADATA_TOPIC_NAME and (offset > 0 or location.filesystem.exists(path)):
-        location.filesystem.replace(path, f"{offset}\n".encode(), sync=False)
+        location.filesystem.replace(path, f"{offset}\n".encode(), sync=True)
 
 
 def read_restart_offset(location: LogLocation) -> int:
-    """Return 0 if the log was never restarted, or if a power loss has damaged the file."""
+    """Return 0 if the log was never restarted, or if the file is damaged."""
     try:
         content = location.filesystem.read_bytes(f"{location.directory}/{RESTART_OFFSET}")
     except FileNotFoundError:
