@@ -119,3 +119,14 @@ def test_copy_counts_although_compaction_left_the_first_offsets_without_an_epoch
 
     assert copied_offset(remote_log(remote_segment(1, 0, 99, leader_epochs={2: 57})), epochs, 0, 200) == 99
     assert copied_offset(remote_log(remote_segment(1, 50, 99, leader_epochs={2: 57})), epochs, 0, 200) == -1
+
+
+def test_records_that_replace_truncated_ones_do_not_count_as_copied():
+    log = Shelf(TIERED).log
+    for _ in range(3):
+        log.append(batch("value"), 0, START_MS)
+    log.highest_remote_offset = 2
+
+    log.truncate_to(1)
+
+    assert log.highest_remote_offset == 0

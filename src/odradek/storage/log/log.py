@@ -296,6 +296,8 @@ class Log(ReadableLog):
         if self.first_dirty_offset is not None:
             self.first_dirty_offset = min(self.first_dirty_offset, offset)
         if removes_records:
+            # Other records will get these offsets, and local retention must not take them for copied.
+            self.highest_remote_offset = min(self.highest_remote_offset, offset - 1)
             try:
                 self.owner.revoke_all(Revocation.TRUNCATED)
             except OSError as error:
