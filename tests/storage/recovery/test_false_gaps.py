@@ -3,9 +3,10 @@
 import random
 import struct
 
+from odradek.storage.directories.checkpoints import Checkpoint
 from tests.simulator.machine.disk import CrashKind, SimulatedDisk
 from tests.storage.building import START_MS, batch, read_values
-from tests.storage.machine import FIRST, TOPIC_ID, Machine
+from tests.storage.machine import FIRST, TOPIC_ID, Machine, append
 
 
 def fetched(offset):
@@ -42,3 +43,21 @@ def test_flushed_log_that_starts_past_offset_zero_has_no_gap_after_a_power_loss(
         machine.filesystem = crashed.mount()
         log = machine.start().get(FIRST)
         assert (log.hole_offset, read_values(log)) == (None, [(100, b"value")]), seed
+
+
+def test_log_that_has_just_moved_to_another_directory_has_no_gap_and_keeps_its_log_start():
+    machine = Machine(["/data", "/other"])
+    logs = machine.start()
+    log = logs.create(FIRST, TOPIC_ID, machine.configuration)
+    append(log, 8)
+    log.delete_records_before(log.segments.base_offsets[1] + 1)
+    log.flush()
+    log.remove_segments([log.segments.first])
+    for checkpoint in Checkpoint:
+        logs.checkpoints.write(checkpoint)
+    (target,) = (directory for directory in logs.directories if directory is not logs.directory_of(FIRST))
+    logs.go_on_in(target, FIRST, logs.copy_to(target, FIRST))
+
+    recovered = machine.crash_and_start(logs).get(FIRST)
+
+    assert (recovered.hole_offset, recovered.log_start_offset) == (None, log.log_start_offset)

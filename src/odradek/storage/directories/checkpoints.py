@@ -122,6 +122,19 @@ class Checkpoints:
         work.run()
         self.end(work)
 
+    def write_before_move(self, target: LogDirectory, held: Log) -> None:
+        """Add a log to the checkpoints that recovery needs in the directory that it is about to move to. Waits for the disk.
+
+        After a crash without them, deleted records would come back, and gaps from retention or compaction would count as lost records.
+
+        Raises:
+            OSError: the disk failed or is full.
+        """
+        logs = [*self._logs_in(target), held]
+        for checkpoint in (Checkpoint.RECOVERY_POINTS, Checkpoint.LOG_STARTS):
+            self._works_count += 1
+            target.write_checkpoint(checkpoint.value, self._works_count, offsets_for(checkpoint, logs))
+
     def note_gone(self, partition: TopicPartition) -> None:
         """The log is gone; the files name it until they are written anew."""
         for gone in self._gone.values():

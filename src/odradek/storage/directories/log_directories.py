@@ -350,6 +350,7 @@ class LogDirectories:
         held, former = self._logs[partition], self._directory_of[partition]
         flush = held.begin_flush()
         copy.catch_up(held.size_by_segment())
+        self.checkpoints.write_before_move(directory, held)
         path = f"{directory.path}/{log_directory_name(partition)}"
         self._filesystem.rename(copy.target, path)
         self._filesystem.fsync_directory(directory.path)
