@@ -2,8 +2,13 @@
 
 import random
 import struct
+from dataclasses import replace
 
+from odradek.broker.replicas.partition import Partition
+from odradek.metadata.partition_registration import NO_LEADER
 from odradek.storage.directories.checkpoints import Checkpoint
+from odradek.storage.files.names import offset_name
+from tests.broker.small_node import NODE_ID, SmallNode
 from tests.simulator.machine.disk import CrashKind, SimulatedDisk
 from tests.storage.building import START_MS, batch, read_values
 from tests.storage.machine import FIRST, TOPIC_ID, Machine, append
@@ -61,3 +66,27 @@ def test_log_that_has_just_moved_to_another_directory_has_no_gap_and_keeps_its_l
     recovered = machine.crash_and_start(logs).get(FIRST)
 
     assert (recovered.hole_offset, recovered.log_start_offset) == (None, log.log_start_offset)
+
+
+def test_gap_of_an_elected_leader_does_not_hide_later_records_after_another_crash():
+    machine = Machine()
+    logs = machine.start()
+    log = logs.create(FIRST, TOPIC_ID, machine.configuration)
+    for _ in range(3):
+        append(log, 1)
+        log.roll()
+    machine.filesystem.open(f"{log.directory}/{offset_name(1)}.log").truncate(0)
+    logs = machine.crash_and_start(logs)
+    log = logs.get(FIRST)
+    assert log.hole_offset == 1
+    node = SmallNode()
+    node.create_topic("orders", replicas=(NODE_ID, 2), leader_epoch=2)
+    partition = Partition(NODE_ID, "orders", 0, TOPIC_ID, log, node.purgatory)
+    leaderless = replace(node.partition("orders").registration, leader=NO_LEADER)
+    partition.apply(leaderless)
+    partition.apply(replace(leaderless, leader=NODE_ID, leader_epoch=leaderless.leader_epoch + 1))
+    log.append(batch("acknowledged"), partition.leader_epoch, START_MS)
+
+    log = machine.crash_and_start(logs).get(FIRST)
+
+    assert (log.hole_offset, log.log_end_offset) == (None, 4)

@@ -198,6 +198,9 @@ class Partition:
         if not self.is_leader and hole_offset is not None:
             self.log.truncate_to(hole_offset)
         self.log.hole_offset = None
+        if self.is_leader and self.registration is not None and len(self.registration.replicas) > 1:
+            # After another crash, this replica must report the records that it is about to acknowledge.
+            self.log.accept_gaps()
 
     def _watch_followers(self, registration: PartitionRegistration, *, is_new_epoch: bool) -> None:
         if not self.is_leader or len(registration.replicas) == 1 or self._follow_up is None:

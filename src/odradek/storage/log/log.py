@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import final
 
 from odradek.base.clock import Clock
@@ -18,7 +19,7 @@ from odradek.base.errors import StorageFailure
 from odradek.base.identifiers import TopicPartition, Uuid
 from odradek.config.topic.log_configuration import LogConfiguration
 from odradek.records.header import BatchHeader, parse_header
-from odradek.storage.errors import UnexpectedOffset
+from odradek.storage.errors import NoRoom, UnexpectedOffset
 from odradek.storage.files.checkpoint_file import EpochStart
 from odradek.storage.files.delayed_deletions import DelayedDeletions
 from odradek.storage.files.filesystem import FileSystem
@@ -263,10 +264,21 @@ class Log(ReadableLog):
         except OSError as error:
             raise self._writer.side_file_failed(error) from error
         if ends_in_gap:
-            # A roll would now leave a gap between two segments. Past the checkpointed recovery point, that counts as lost records.
+            # A roll would now leave a gap between two segments.
+            self.accept_gaps()
+        return has_shrunk
+
+    def accept_gaps(self) -> None:
+        """Flush the log and checkpoint its recovery point, so that the next recovery does not take its present gaps for lost records.
+
+        Waits for the disk. On a full disk, the regular flush and checkpoint do it later.
+
+        Raises:
+            StorageFailure: the disk failed.
+        """
+        with suppress(NoRoom):
             self.flush()
             self.location.disk.on_flushed_cut()
-        return has_shrunk
 
     def truncate_fully_and_start_at(self, offset: int, log_start_offset: int | None = None) -> None:
         """Remove all records and restart the log at `offset`.
