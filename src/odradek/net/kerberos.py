@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, final
 
 from odradek.base.errors import Misuse, ProtocolViolation
+from odradek.base.install_hint import install_command
 
 if TYPE_CHECKING:
     from gssapi import Credentials, SecurityContext
@@ -18,7 +19,6 @@ KEYTAB_OPTION: Final = "keyTab"
 PRINCIPAL_OPTION: Final = "principal"
 SERVICE_OPTION: Final = "serviceName"
 SERVICE_DEFAULT: Final = "kafka"
-_MISSING: Final = "GSSAPI needs Kerberos (Debian: libkrb5-dev) and its library: pip install 'odradek[kerberos]'"
 
 
 @final
@@ -119,7 +119,7 @@ def _require_library() -> None:
     try:
         import gssapi  # noqa: F401
     except ImportError as error:
-        raise Misuse(_MISSING) from error
+        raise Misuse(f"GSSAPI needs Kerberos (Debian: libkrb5-dev) and its library: {install_command('kerberos')}") from error
 
 
 def _credentials(usage: str, keytab: Keytab) -> Credentials:

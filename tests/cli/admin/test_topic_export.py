@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from odradek.base.error_codes import ErrorCode
+from odradek.base.install_hint import install_command
 from odradek.cli.problems import ExitCode
 from odradek.cli.topic import export as topic_export
 from odradek.records.builder import encode_batch
@@ -202,7 +203,7 @@ def test_missing_library_is_named_with_the_way_to_get_it(shell: Shell, monkeypat
     result = shell("topic", "export", "orders", "--to", "x.parquet")
 
     assert result.code == ExitCode.REFUSED
-    assert result.err == "error: this command needs pyarrow, which is not installed\n  help: pip install 'odradek[tables]'\n"
+    assert result.err == f"error: this command needs pyarrow, which is not installed\n  help: {install_command('tables')}\n"
 
 
 def test_progress_has_rate_and_time_left() -> None:

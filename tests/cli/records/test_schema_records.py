@@ -13,6 +13,7 @@ import msgpack  # type: ignore[import-untyped]
 import pytest
 
 from odradek.base.identifiers import TopicPartition
+from odradek.base.install_hint import install_command
 from odradek.client.blocking import Consumer, Producer
 from odradek.serde.avro_serde import AvroSerde
 from tests.registry.registry_server import RegistryServer
@@ -190,4 +191,4 @@ def test_missing_library_is_named_with_what_installs_it(monkeypatch: pytest.Monk
 
     ran = run_line("odradek produce missing --schema order.avsc", b"{}\n")
 
-    assert (ran.code, ran.err.splitlines()[-1]) == (1, "  help: pip install 'odradek[serde]'")
+    assert (ran.code, ran.err.splitlines()[-1]) == (1, f"  help: {install_command('serde')}")

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from typing import Final, final
 
 from odradek.base.errors import SettingError
+from odradek.base.install_hint import install_command
 from odradek.config.broker.table import (
     SSL_KEY_PASSWORD,
     SSL_KEYSTORE_CERTIFICATE_CHAIN,
@@ -154,7 +155,7 @@ def _from_pkcs12(data: bytes, name: str, path: str, password: str) -> KeyStore:
     try:
         from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, pkcs12
     except ImportError as error:
-        raise SettingError(f"{name} is a PKCS12 file, which needs a library: pip install 'odradek[security]'. PEM needs none") from error
+        raise SettingError(f"{name} is a PKCS12 file, which needs a library (PEM does not): {install_command('security')}") from error
     try:
         store = pkcs12.load_pkcs12(data, password.encode())
     except ValueError as error:

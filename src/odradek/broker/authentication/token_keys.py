@@ -15,6 +15,7 @@ from typing import IO, TYPE_CHECKING, Final, final
 
 from odradek.base.clock import Clock
 from odradek.base.errors import Misuse, SettingError
+from odradek.base.install_hint import install_command
 from odradek.broker.authentication.sasl_gate import CallLater
 from odradek.security.sasl.bearer import Claims
 
@@ -47,7 +48,7 @@ class TokenKeys:
         try:
             self._keys = _fetched(url)
         except ImportError as error:
-            raise SettingError("OAUTHBEARER with signed tokens needs a library: pip install 'odradek[security]'") from error
+            raise SettingError(f"OAUTHBEARER with signed tokens needs a library: {install_command('security')}") from error
         except (OSError, ValueError, HTTPException) as error:
             raise SettingError(f"No keys from sasl.oauthbearer.jwks.endpoint.url={url}: {error}") from error
 

@@ -14,6 +14,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
+from odradek.base.install_hint import install_command
 from odradek.cli.common.durations import span_type
 from odradek.cli.common.password_input import add_password_arguments, given_password
 from odradek.cli.node.security_folder import SecurityFolder
@@ -68,7 +69,7 @@ def run(options: argparse.Namespace) -> int:
     try:
         from odradek.security.self_signed import as_pkcs12, expiry_of, issued, new_authority
     except ImportError as error:
-        raise CommandFailed("certificates need a library", help_line="pip install 'odradek[security]'") from error
+        raise CommandFailed("certificates need a library", help_line=install_command("security")) from error
     hosts = list(dict.fromkeys(host for some in options.host for host in some))
     folder, now = SecurityFolder(options.dir.absolute()), datetime.datetime.now(datetime.UTC)
     file, store = (folder.directory / f"{options.name}.{ending}" for ending in ("pem", "p12"))

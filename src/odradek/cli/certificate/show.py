@@ -7,6 +7,7 @@ import datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from odradek.base.install_hint import install_command
 from odradek.cli.common.password_input import add_password_arguments, given_password, has_password_source
 from odradek.cli.output.report import Report, add_output_argument
 from odradek.cli.output.table import lines_of
@@ -46,7 +47,7 @@ def _certificates(path: Path, options: argparse.Namespace) -> list[x509.Certific
         from cryptography import x509
         from cryptography.hazmat.primitives.serialization import pkcs12
     except ImportError as error:
-        raise CommandFailed("certificates need a library", help_line="pip install 'odradek[security]'") from error
+        raise CommandFailed("certificates need a library", help_line=install_command("security")) from error
     try:
         with path.open("rb") as file:
             data = file.read(FILE_BYTES_MAX)

@@ -114,6 +114,6 @@ def _check_versions(address: Address, spoken: Spoken) -> Finding | None:
         return Finding(
             f"{address} is too new: it knows {request.NAME} from version {announced.min_version} on, "
             f"and this client up to {request.VERSION_MAX}",
-            "update the client: pip install --upgrade odradek",
+            "upgrade Odradek from the checkout or URL that you installed it from",
         )
     return None

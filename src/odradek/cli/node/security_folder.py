@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from odradek.base.errors import Misuse
+from odradek.base.install_hint import install_command
 from odradek.base.quick_dataclass import dataclass
 from odradek.cli.problems import CommandFailed
 from odradek.config.properties import format_properties
@@ -106,7 +107,7 @@ def _renew_certificates(folder: SecurityFolder, hosts: Sequence[str]) -> None:
     try:
         from odradek.security.self_signed import is_good, issued, new_authority
     except ImportError as error:
-        raise CommandFailed("--secure makes a certificate, which needs a library", help_line="pip install 'odradek[security]'") from error
+        raise CommandFailed("--secure makes a certificate, which needs a library", help_line=install_command("security")) from error
     now = datetime.datetime.now(datetime.UTC)
     is_renewed = not folder.authority.exists() or not is_good(folder.authority.read_bytes(), (), now)
     if is_renewed:

@@ -17,7 +17,7 @@ COMMAND: Final = Entry(
             "odradek.cli.quota.set",
             examples=(
                 "odradek quota set --user alice --client-id reporting --fetch 10MB --yes",
-                "odradek quota set --user '*' --processor 50 --dry-run",
+                "odradek quota set --user '*' --request-percentage 50 --dry-run",
             ),
         ),
         "remove": Entry(

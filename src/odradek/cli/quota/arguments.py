@@ -46,7 +46,7 @@ def _limit(text: str) -> float:
 _QUOTAS: Final[Mapping[str, tuple[str, str, Callable[[str], float], str]]] = {
     PRODUCER_BYTE_RATE: ("--produce", "RATE", byte_rate, "bytes a second to each broker, as 10MB or 20MiB"),
     CONSUMER_BYTE_RATE: ("--fetch", "RATE", byte_rate, "bytes a second from each broker"),
-    REQUEST_PERCENTAGE: ("--processor", "PERCENT", _limit, "time of one processor of each broker"),
+    REQUEST_PERCENTAGE: ("--processor", "PERCENT", _limit, "CPU time on each broker, in percent of one core"),
     CONTROLLER_MUTATION_RATE: ("--partitions", "N", _limit, "partitions created and deleted a second"),
     CONNECTION_CREATION_RATE: ("--connections", "N", _limit, "new connections a second, of an address"),
 }

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Final, final
 
+from odradek.base.install_hint import install_command
 from odradek.cli.common.chosen_registry import with_versions
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.cli.records.record_input import InputRecord
@@ -149,4 +150,4 @@ class SchemaEncoder:
 
 
 def _missing_library(error: ImportError) -> CommandFailed:
-    return CommandFailed(f"schemas need more libraries: {error}", help_line="pip install 'odradek[serde]'")
+    return CommandFailed(f"schemas need more libraries: {error}", help_line=install_command("serde"))

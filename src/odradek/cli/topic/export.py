@@ -9,6 +9,7 @@ import argparse
 from importlib.util import find_spec
 from typing import Final
 
+from odradek.base.install_hint import install_command
 from odradek.cli.common.chosen_registry import add_registry_arguments
 from odradek.cli.common.cluster_command import add_cluster_arguments
 from odradek.cli.common.offset_argument import BEGINNING, END, print_zone_notes, utc_offset_argument
@@ -51,7 +52,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(options: argparse.Namespace) -> int:
     if find_spec(LIBRARY) is None:
-        raise CommandFailed(f"this command needs {LIBRARY}, which is not installed", help_line="pip install 'odradek[tables]'")
+        raise CommandFailed(f"this command needs {LIBRARY}, which is not installed", help_line=install_command("tables"))
     from odradek.cli.topic.export_run import export_topic
 
     print_zone_notes(options.begin, options.end)

@@ -1,4 +1,4 @@
-"""S3 and what speaks like it, Google Cloud Storage and Azure Blob, through the library obstore (`pip install 'odradek[tiered]'`).
+"""S3 and compatible stores, Google Cloud Storage and Azure Blob Storage, through obstore (the `tiered` extra).
 
 The library tries again by itself what a store refuses for the moment (503, a connection that was reset); what comes out here has been tried
 for some seconds. Large objects go up in parts. What an upload that ended halfway has left is no object; a lifecycle rule of the bucket
@@ -13,6 +13,7 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, Final, final
 from urllib.request import getproxies
 
+from odradek.base.install_hint import install_command
 from odradek.broker.tiering.stores.bucket import StoredObject
 from odradek.broker.tiering.stores.bucket_store import CHUNK_BYTES
 from odradek.broker.tiering.stores.object_errors import translated
@@ -50,7 +51,7 @@ class ObjectBucket:
             from obstore import exceptions
             from obstore.store import S3Store, from_url
         except ImportError as error:
-            raise StoreRefused(f"{url} needs the library obstore: pip install 'odradek[tiered]'") from error
+            raise StoreRefused(f"{url} needs the library obstore: {install_command('tiered')}") from error
         options = _with_checksum(url, options)
         client_options = {"timeout": REQUEST_TIMEOUT, "connect_timeout": CONNECT_TIMEOUT}
         # The address of a store without TLS may also stand in the key of a service account.
