@@ -4,6 +4,8 @@ import asyncio
 from contextlib import asynccontextmanager
 from types import SimpleNamespace
 
+import pytest
+
 from odradek.connect.plugin.connector import SinkConnector
 from odradek.connect.plugin.errors import RetriableError
 from odradek.connect.tasks import sink_task
@@ -37,7 +39,7 @@ async def running(group, sink, signals, flush_ms=600_000):
     )
     settings = SimpleNamespace(topics_regex=None, topics=[group.name])
     intake = SimpleNamespace(plain=lambda records: [converted(record) for record in records])
-    host = SimpleNamespace(on_running=lambda: None, on_topic=lambda topic: None)
+    host = SimpleNamespace(on_running=lambda: None, on_topic=lambda topic: None, on_records=lambda count: None)
     sink.context = SinkTask(plan, settings, intake, None, host, signals)
     task = asyncio.create_task(sink.context.run(sink))
     try:
@@ -121,7 +123,7 @@ def test_write_that_was_abandoned_in_a_rebalance_is_not_committed(node):
 
         plan = SimpleNamespace(id=SimpleNamespace(connector="c", task=0), config={})
         intake = SimpleNamespace(plain=lambda records: [converted(record) for record in records])
-        task = SinkTask(plan, None, intake, None, SimpleNamespace(on_topic=lambda topic: None), Signals())
+        task = SinkTask(plan, None, intake, None, SimpleNamespace(on_topic=lambda topic: None, on_records=lambda count: None), Signals())
         task._consumer, task._sink = consumer, Retrying()
         await task._write([SimpleNamespace(topic=group.name, partition=index, offset=0) for index in range(2)])
         assert task._written == {other: 1}
@@ -142,3 +144,67 @@ def test_offsets_of_a_deleted_topic_are_not_committed_for_its_successor(node):
 
     run(scenario())
     assert run(group.committed()) in (None, 0)
+
+
+class FailingOnce(Collecting):
+    """Like `fsync`, it reports a lost write only once."""
+
+    has_failed = False
+
+    async def flush(self):
+        if self.offsets and not self.has_failed:
+            self.has_failed = True
+            raise OSError("the disk lost the records")
+
+
+def test_nothing_is_committed_after_a_failed_flush(node):
+    group = Group(node, 5)
+
+    async def scenario():
+        async with running(group, sink := FailingOnce(), Signals(), flush_ms=20):
+            await until(lambda: sink.has_failed)
+
+    with pytest.raises(OSError, match="lost the records"):
+        run(scenario())
+    assert run(group.committed()) in (None, 0)
+
+
+def test_failed_flush_in_a_rebalance_is_not_committed_for_the_partitions_that_stay(node):
+    group = Group(node, 5, partitions=2, protocol="consumer")
+
+    async def scenario():
+        async with group.consumer({"enable.auto.commit": False}) as other, running(group, sink := FailingOnce(), Signals()):
+            await until(lambda: len(sink.offsets) == 10)
+            await other.subscribe(group.name)
+            while not other.assignment:
+                await other.get_many(timeout_s=0.02)
+
+    with pytest.raises(OSError, match="lost the records"):
+        run(scenario())
+    assert run(group.committed()) in (None, 0)
+
+
+def test_batch_is_not_retried_for_a_partition_that_was_lost_and_came_back(node):
+    """The batch would overtake the earlier records that are read again."""
+    group = Group(node, 3)
+
+    class Unavailable(Collecting):
+        attempts = 0
+
+        async def write(self, records):
+            self.attempts += 1
+            if self.attempts == 1:
+                self.context._call = None
+                await self.context._lost([group.first])
+                self.context._consumer.seek(group.first, 0)
+                raise RetriableError("later", retry_s=0)
+            await super().write(records)
+
+    async def scenario():
+        async with running(group, sink := Unavailable(), Signals()):
+            await until(lambda: 2 in sink.offsets)
+            await group.write(1)
+            await until(lambda: 3 in sink.offsets)
+        return sink.offsets
+
+    assert run(scenario()) == [0, 1, 2, 3]

@@ -73,3 +73,24 @@ def test_note_escapes_field_names(node, capsys):
 
     assert main(["consume", group.name, "-e", "--where", "value.amount > 1", "-b", node.bootstrap]) == 0
     assert r"\x1b[2J" in capsys.readouterr().err
+
+
+def test_short_writes_of_unbuffered_output_lose_nothing(node, monkeypatch):
+    group, written = Group(node, 3), bytearray()
+
+    def write(data):
+        written.extend(data[:1])
+        return len(data[:1])
+
+    buffer = SimpleNamespace(write=write, flush=lambda: None)
+    monkeypatch.setattr(sys, "stdout", SimpleNamespace(isatty=lambda: False, flush=lambda: None, buffer=buffer))
+
+    assert main(["consume", group.name, "-g", group.name, "-e", "-b", node.bootstrap]) == 0
+    assert written == b"0\n1\n2\n"
+
+
+def test_member_without_partitions_exits(node, monkeypatch, capsys):
+    monkeypatch.setattr("odradek.cli.records.consume_range.UNASSIGNED_S_MAX", 0.1)
+
+    assert main(["consume", "missing", "-g", "unassigned", "-e", "-b", node.bootstrap]) == 0
+    assert "assigned no partition" in capsys.readouterr().err

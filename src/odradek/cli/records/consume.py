@@ -19,6 +19,7 @@ from odradek.cli.common.chosen_cluster import add_bootstrap_arguments, settings_
 from odradek.cli.common.cluster_registry import add_registry_argument
 from odradek.cli.common.offset_argument import END, offset_argument, print_zone_notes
 from odradek.cli.common.offset_lookup import rewind
+from odradek.cli.output.binary_stdout import write_stdout
 from odradek.cli.output.colours import AUTO, CHOICES
 from odradek.cli.output.status_line import PlainLines, StatusLine, status_line
 from odradek.cli.problems import CommandFailed, ExitCode
@@ -145,7 +146,7 @@ async def _write_values(consumer: Consumer, line: StatusLine | PlainLines) -> in
     if pieces:
         line.clear()
         for piece in pieces:
-            sys.stdout.buffer.write(piece)
+            write_stdout(piece)
         sys.stdout.buffer.flush()
     return count
 
@@ -159,7 +160,7 @@ async def _write_records(
     text = partial(printing.text, records, left)
     printed, count, rest = await asyncio.to_thread(text) if printing.waits else text()
     line.clear()
-    sys.stdout.buffer.write(printed)
+    write_stdout(printed)
     sys.stdout.buffer.flush()
     return count, rest
 

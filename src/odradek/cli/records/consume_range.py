@@ -3,14 +3,19 @@
 from __future__ import annotations
 
 import sys
+import time
 from collections.abc import Collection, Sequence
-from typing import final
+from typing import Final, final
 
 from odradek.base.identifiers import TopicPartition
 from odradek.cli.common.offset_argument import BEGINNING, END, OffsetArgument
 from odradek.cli.common.offset_lookup import offsets_of
 from odradek.client.consumer.consumer import Consumer
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
+
+# A member without partitions waits this long before it finishes. In an incremental rebalance, its first assignment is empty, and
+# partitions follow when their owners have revoked them.
+UNASSIGNED_S_MAX: Final = 15.0
 
 
 @final
@@ -25,6 +30,7 @@ class ConsumeRange:
         # The start of each partition that had not reached it yet.
         self._late_starts: dict[TopicPartition, int] = {}
         self._is_note_printed = False
+        self._assigned_s = time.monotonic()
 
     async def assign(self, partitions: Collection[TopicPartition]) -> None:
         """Read these partitions without a group."""
@@ -62,8 +68,15 @@ class ConsumeRange:
     def is_finished(self) -> bool:
         """Whether every assigned partition is at its end. A partition whose position is not known yet is not."""
         assignment = self._consumer.assignment
-        if self._until is None or not assignment:
+        if self._until is None:
             return False
+        if assignment or self._consumer._is_rebalancing:
+            self._assigned_s = time.monotonic()
+        if not assignment:
+            if time.monotonic() - self._assigned_s < UNASSIGNED_S_MAX:
+                return False
+            print("note: the group assigned no partition to this consumer, so there is nothing to read", file=sys.stderr)
+            return True
         positions = self._consumer.positions()
         return all(
             one in positions and one in self._ends and max(positions[one], self._late_starts.get(one, 0)) >= self._ends[one]

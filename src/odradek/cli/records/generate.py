@@ -14,6 +14,7 @@ from typing import Final
 from odradek.cli.common.chosen_cluster import add_bootstrap_arguments
 from odradek.cli.common.durations import timestamp_ms
 from odradek.cli.common.rate_limiter import Pace
+from odradek.cli.output.binary_stdout import write_stdout
 from odradek.cli.problems import ExitCode
 from odradek.cli.records.sample_data import KINDS, Sample, samples
 
@@ -103,7 +104,7 @@ def _print(made: Iterator[Sample], rate: float | None) -> int:
                 # Whoever reads along sees each at its time.
                 sys.stdout.buffer.flush()
                 time.sleep(pause_s)
-        sys.stdout.buffer.write(_line(sample) + b"\n")
+        write_stdout(_line(sample) + b"\n")
         pace.count()
     sys.stdout.buffer.flush()
     return ExitCode.DONE

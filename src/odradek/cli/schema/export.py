@@ -12,6 +12,7 @@ from typing import Final
 
 from odradek.base.json_value import JsonObject
 from odradek.cli.common.chosen_registry import NOT_FOUND, add_registry_arguments, chosen_registry
+from odradek.cli.output.binary_stdout import write_stdout
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.cli.schema.saved_formats import HEX_BACKUP, version_in_rest
 from odradek.registry.core.schema_version import AVRO
@@ -51,7 +52,7 @@ def run(options: argparse.Namespace) -> int:
         print(f"left out: {one}", file=sys.stderr)
     if options.file == STDOUT:
         sys.stdout.flush()
-        sys.stdout.buffer.write(data)
+        write_stdout(data)
         return ExitCode.DONE
     try:
         Path(options.file).write_bytes(data)

@@ -72,6 +72,15 @@ class ClassicMember(GroupMember):
     def _is_member(self) -> bool:
         return self._generation != NO_GENERATION
 
+    @property
+    def is_rebalancing(self) -> bool:
+        return not self._is_member or self._joining is not None or self._assignment is not None or self._join_reason is not None
+
+    def on_commit_rejected(self, sent_as: GroupMembership, code: int) -> None:
+        # Until the next heartbeat, the member would deliver records of partitions that have new owners.
+        if code in _EVICTED and self._is_member and self._joining is None and self._identity == sent_as:
+            self._take_error(code)
+
     def subscribe(self, topics: frozenset[str]) -> None:
         """Rejoin if the topics have changed."""
         if topics != self.topics:
@@ -287,7 +296,9 @@ class ClassicMember(GroupMember):
         request = HeartbeatRequest(
             group_id=sent_as.group_id, generation_id=sent_as.generation, member_id=sent_as.member_id, group_instance_id=sent_as.instance_id
         )
-        response = await self._coordinator.ask(request, HeartbeatResponse)
+        # If the coordinator does not respond, half of the session is left to find its successor.
+        timeout_ms = min(self._settings.request_timeout_ms, self._settings.session_timeout_ms / 2)
+        response = await self._coordinator.ask(request, HeartbeatResponse, timeout_ms / 1_000)
         # A join that has started meanwhile supersedes the response.
         if response.error_code != ErrorCode.NONE and self._joining is None and self._identity == sent_as:
             self._take_error(response.error_code)

@@ -139,9 +139,12 @@ class OffsetCommitter:
                 member = self._member()
                 if member is not None:
                     self._check_ownership(member, offsets, states)
-                error = await self._send(CommitOffsets(offsets, None if member is None else member.membership, topic_ids), deadline)
+                sent_as = None if member is None else member.membership
+                error = await self._send(CommitOffsets(offsets, sent_as, topic_ids), deadline)
                 if error is None:
                     return
+                if member is not None and sent_as is not None:
+                    member.on_commit_rejected(sent_as, error.code)
                 if error.code != ErrorCode.STALE_MEMBER_EPOCH or deadline.remaining_s() <= STALE_EPOCH_RETRY_S:
                     raise CommitFailed(error.code) if member is not None and error.code in _REBALANCED else error
                 # A heartbeat response with the new epoch is on its way.

@@ -36,6 +36,9 @@ LEAVING: Final = -1
 LEAVING_FOR_A_WHILE: Final = -2
 # The interval between heartbeats until the coordinator has set one.
 FIRST_HEARTBEAT_S: Final = 0.1
+# How long a static member waits for its instance id before a poll raises. The session of a crashed predecessor ends within this time,
+# unless `group.consumer.max.session.timeout.ms` was raised.
+UNRELEASED_S_MAX: Final = 65.0
 _FENCED: Final = frozenset({ErrorCode.UNKNOWN_MEMBER_ID, ErrorCode.FENCED_MEMBER_EPOCH})
 
 
@@ -67,6 +70,7 @@ class ConsumerMember(GroupMember):
         # The owned partitions that the coordinator last received.
         self._told: frozenset[TopicPartition] | None = None
         self._hurry = Signal()
+        self._unreleased_since_s: float | None = None
 
     @property
     def _identity(self) -> GroupMembership:
@@ -75,6 +79,15 @@ class ConsumerMember(GroupMember):
     @property
     def _is_member(self) -> bool:
         return self._epoch > JOINING
+
+    @property
+    def is_rebalancing(self) -> bool:
+        return not self._is_member or self._target is not None
+
+    def on_commit_rejected(self, sent_as: GroupMembership, code: int) -> None:
+        # Only a heartbeat can establish that the member was fenced.
+        if code in _FENCED:
+            self._hurry.set()
 
     def subscribe(self, topics: frozenset[str], pattern: re.Pattern[str] | None = None) -> None:
         """Send a changed subscription to the coordinator immediately."""
@@ -160,21 +173,28 @@ class ConsumerMember(GroupMember):
         self._is_news = False
         self._may_be_member = True
         try:
-            response = await self._coordinator.ask(request, ConsumerGroupHeartbeatResponse)
+            response = await self._coordinator.ask(request, ConsumerGroupHeartbeatResponse, self._settings.request_timeout_ms / 1_000)
         except ClientError:
             self._is_news = True
             raise
         # A heartbeat can take effect despite an error. The next coordinator then repeats the target only in reply to a full heartbeat.
         self._is_news = self._is_news or response.error_code != ErrorCode.NONE
         if response.error_code == ErrorCode.NONE:
-            self._told = told
+            self._told, self._unreleased_since_s = told, None
             self._take_response(response)
         elif response.error_code in ELSEWHERE:
             self._coordinator.lost()
         elif response.error_code in _FENCED or (response.error_code == ErrorCode.GROUP_ID_NOT_FOUND and request.member_epoch != JOINING):
             # A group that has lost all members may have been deleted, or hold only offsets. Joining recreates it.
             self._forget_membership(error_entry(response.error_code).name)
-        elif not error_entry(response.error_code).retriable and response.error_code != ErrorCode.UNRELEASED_INSTANCE_ID:
+        elif response.error_code == ErrorCode.UNRELEASED_INSTANCE_ID:
+            now_s = asyncio.get_running_loop().time()
+            if self._unreleased_since_s is None:
+                self._unreleased_since_s = now_s
+                log.info("waiting for another member to release the group.instance.id", extra=self._described())
+            if now_s - self._unreleased_since_s >= UNRELEASED_S_MAX:
+                raise Refused(response.error_code, "another running consumer has the same group.instance.id")
+        elif not error_entry(response.error_code).retriable:
             error = Refused(response.error_code, response.error_message)
             if response.error_code == ErrorCode.FENCED_INSTANCE_ID:
                 self._forget_membership("another consumer has the same group.instance.id")

@@ -40,6 +40,7 @@ class MemberSettings:
     instance_id: str | None = None
     rack: str = ""
     server_assignor: str | None = None
+    request_timeout_ms: int = 30_000
 
 
 class GroupMember(ABC):
@@ -75,6 +76,15 @@ class GroupMember(ABC):
     @abstractmethod
     def _is_member(self) -> bool:
         """Whether the coordinator has admitted this member, as far as is known."""
+
+    @property
+    @abstractmethod
+    def is_rebalancing(self) -> bool:
+        """Whether the member is joining, or has an assignment that it has not applied yet."""
+
+    @abstractmethod
+    def on_commit_rejected(self, sent_as: GroupMembership, code: int) -> None:
+        """The coordinator has rejected a commit that carried this identity."""
 
     @abstractmethod
     def on_topics(self) -> None:

@@ -14,6 +14,7 @@ from odradek.client.connection.requester import Deadline, Requester
 from odradek.client.consumer.committing import OffsetCommitter
 from odradek.client.consumer.core.offsets import OffsetAndMetadata, as_offset
 from odradek.client.consumer.core.positions import NO_EPOCH, PartitionState, Positions
+from odradek.client.consumer.errors import CommitFailed
 from odradek.client.consumer.fetcher import Fetcher
 from odradek.client.consumer.position_finder import RETRY_S, PositionFinder
 from odradek.client.consumer.record_delivery import RecordDelivery
@@ -235,7 +236,12 @@ class ReadingPositions(ABC):
         else:
             given = {partition: self._with_epoch(partition, as_offset(offset)) for partition, offset in offsets.items()}
         if given:
-            await self._request(self._committer.commit(given))
+            try:
+                await self._request(self._committer.commit(given))
+            except CommitFailed:
+                # The next call for records has to be a full poll, which drops the partitions that were lost.
+                self._delivery.window.fresh_until_s = 0.0
+                raise
 
     def _with_epoch(self, partition: TopicPartition, offset: OffsetAndMetadata) -> OffsetAndMetadata:
         state = self._positions.get(partition)

@@ -27,6 +27,7 @@ from odradek.client.consumer.group_topics import WatchedTopics
 from odradek.client.consumer.rebalancing import ConsumerRebalancing
 from odradek.client.runtime.client_tasks import ClientTasks
 from odradek.config.client import consumer_settings as setting
+from odradek.config.client.common_settings import REQUEST_TIMEOUT_MS
 from odradek.config.settings import Settings
 
 # The time for the request that leaves the group, even if commits and callbacks have used up the time for closing.
@@ -88,6 +89,8 @@ class PartitionSharing(ABC):
             raise Misuse("subscribe needs the setting group.id; use `assign` to read without a group")
         if self._is_leaving:
             await self._wait_for_rebalance("subscribe")
+        if self._member is None and self._positions:
+            raise Misuse("this consumer has manually assigned partitions, which other members may own; `unsubscribe` first")
         names = frozenset([topics] if isinstance(topics, str) else () if isinstance(topics, re.Pattern) else topics)
         self._topics.subscribe(Subscription(names, topics if isinstance(topics, re.Pattern) else None))
         callbacks = self._rebalancing
@@ -160,6 +163,10 @@ class PartitionSharing(ABC):
         member = self._member
         return member.membership if member is not None else GroupMembership(self._group_id)
 
+    @property
+    def _is_rebalancing(self) -> bool:
+        return self._member is not None and (self._member.is_rebalancing or self._rebalancing.is_running)
+
     def _new_member(self, group_id: str) -> ClassicMember | ConsumerMember:
         coordinator = GroupCoordinator(self._group_requester, group_id, self._timeout_s)
         settings = MemberSettings(
@@ -170,6 +177,7 @@ class PartitionSharing(ABC):
             instance_id=self._settings[setting.GROUP_INSTANCE_ID],
             rack=self._settings[setting.CLIENT_RACK],
             server_assignor=self._settings[setting.GROUP_REMOTE_ASSIGNOR],
+            request_timeout_ms=self._settings[REQUEST_TIMEOUT_MS],
         )
         if self._settings[setting.GROUP_PROTOCOL].lower() == "consumer":
             return ConsumerMember(coordinator, settings, self._rebalancing, self._leaders.name_of)

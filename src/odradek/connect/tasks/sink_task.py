@@ -77,6 +77,9 @@ class SinkTask:
         self._call: asyncio.Future[None] | None = None
         # Where partitions go on if the write in progress succeeds.
         self._being_written: dict[TopicPartition, int] = {}
+        # The partitions that were revoked or lost since the current batch was received, even if they have come back.
+        self._released: set[TopicPartition] = set()
+        self._flush_failure: Exception | None = None
 
     async def run(self, sink: SinkConnector[Any]) -> None:
         """Until told to stop; raises what the task fails with."""
@@ -112,6 +115,7 @@ class SinkTask:
             self._apply_rewind()
             wait_s = max(min(flushed_s + interval_s - loop.time(), IDLE_S), 0.0)
             records = await self._consumer.get_many(timeout_s=wait_s)
+            self._check_flushed()
             if records:
                 await self._write(records)
             else:
@@ -136,11 +140,13 @@ class SinkTask:
         finally:
             self._is_holding = False
         assert not records, "all partitions are paused"
+        self._check_flushed()
 
     # Writing
 
     async def _write(self, records: Sequence[ConsumerRecord]) -> None:
         positions = self._consumer.positions()
+        self._released.clear()
         ready, failure = await self._read(records, positions)
         self._originals, self._original_at = records, {}
         attempt = 0
@@ -157,14 +163,14 @@ class SinkTask:
                 await self._busy(self._signals.pause_s(pause_s))
                 attempt += 1
                 # The next owner writes the records of revoked partitions. If one comes back, they are read again.
-                assigned = self._consumer.assignment
+                assigned = self._consumer.assignment - self._released
                 positions = {partition: offset for partition, offset in positions.items() if partition in assigned}
                 ready = [one for one in ready if TopicPartition(one.original_topic, one.original_partition or 0) in positions]
         else:
             if ready:
                 return
         self._being_written = {}
-        assigned = self._consumer.assignment
+        assigned = self._consumer.assignment - self._released
         self._written |= {partition: offset for partition, offset in positions.items() if partition in assigned}
         self._apply_rewind()
         if failure is not None:
@@ -249,10 +255,26 @@ class SinkTask:
 
     # Committing
 
+    async def _flush(self) -> None:
+        """A failed flush may have dropped records of any partition. A later one that succeeds proves nothing, as with `fsync`."""
+        self._check_flushed()
+        try:
+            await self._sink.flush()
+        except RetriableError:
+            raise
+        except Exception as error:
+            self._flush_failure = error
+            raise
+
+    def _check_flushed(self) -> None:
+        """Fail the task if a flush has failed, also one in a rebalance callback."""
+        if self._flush_failure is not None:
+            raise self._flush_failure
+
     async def _commit(self) -> None:
         """Have everything made safe, and the group told."""
         try:
-            await self._busy(self._sink.flush())
+            await self._busy(self._flush())
         except RetriableError as error:
             log.warning(
                 "a connector could not make its records safe; it is asked again", extra={"task": str(self._plan.id), "reason": str(error)}
@@ -291,15 +313,16 @@ class SinkTask:
         await self._let_go(partitions, is_committed=False)
 
     async def _let_go(self, partitions: Collection[TopicPartition], *, is_committed: bool) -> None:
+        self._released.update(partitions)
         written = {one: self._written.pop(one) for one in partitions if one in self._written}
         if self._call is not None:
             # Never two calls at once; what that one raises is told to whoever waits for it.
             await asyncio.wait([self._call])
             if not self._call.cancelled() and self._call.exception() is None:
                 written |= {one: self._being_written[one] for one in partitions if one in self._being_written}
-        if is_committed and written:
+        if is_committed and written and self._flush_failure is None:
             try:
-                await self._sink.flush()
+                await self._flush()
                 await self._commit_safe(written)
             except Exception as error:  # the connector's; whoever has the partitions next writes the records again
                 log.warning("records were not made safe in time", extra={"task": str(self._plan.id), "reason": str(error)})

@@ -15,6 +15,7 @@ from odradek.cli.kafka_scripts.common.client_properties import pairs, renamed
 from odradek.cli.kafka_scripts.common.cluster_access import BOOTSTRAP, known_settings, properties_in
 from odradek.cli.kafka_scripts.common.script_options import OptionMistake, Options, OptionTable
 from odradek.cli.kafka_scripts.script import FAILED, Script
+from odradek.cli.output.binary_stdout import write_stdout
 
 if TYPE_CHECKING:
     from odradek.client.consumer.consumer import Consumer
@@ -217,7 +218,7 @@ class _Printing:
         """Print a record, or say why not; whether it goes on."""
         self.count += 1
         try:
-            sys.stdout.buffer.write(self._formatter.line(record))
+            write_stdout(self._formatter.line(record))
         except ValueError as error:
             print(f"error: the record at {record.offset} of {record.topic}-{record.partition}: {error}", file=sys.stderr)
             return self._is_skipping

@@ -1,0 +1,81 @@
+"""A consumer does not keep reading partitions that other members may own, and does not wait silently for an instance id."""
+
+import asyncio
+
+import pytest
+
+from odradek.base.error_codes import ErrorCode
+from odradek.base.errors import Misuse
+from odradek.client.consumer import consumer_member
+from odradek.client.consumer.errors import CommitFailed
+from odradek.client.errors import Refused
+from odradek.protocol.messages.heartbeat import HeartbeatResponse
+from odradek.protocol.messages.leave_group import MemberIdentity
+from tests.client.consumer.groups import Group, poll_until, run
+
+
+def test_subscribe_after_assign_is_rejected(node):
+    group = Group(node, 1)
+
+    async def scenario():
+        async with group.consumer() as consumer:
+            await consumer.assign([group.first])
+            with pytest.raises(Misuse, match="unsubscribe"):
+                await consumer.subscribe(group.name)
+            await consumer.unsubscribe()
+            await consumer.subscribe(group.name)
+
+    run(scenario())
+
+
+def test_rejected_commit_evicts_before_the_next_heartbeat(node):
+    group, lost = Group(node, 3), []
+
+    async def scenario():
+        async with group.consumer({"heartbeat.interval.ms": 20_000, "enable.auto.commit": False}) as consumer:
+            await consumer.subscribe(group.name, on_lost=lost.extend)
+            await consumer.get()
+            await consumer._member._coordinator.leave([MemberIdentity(member_id=consumer.membership.member_id)])
+            with pytest.raises(CommitFailed):
+                await consumer.commit()
+            assert ((await consumer.get()).offset, lost) == (0, [group.first])
+
+    run(scenario())
+
+
+@pytest.mark.parametrize(
+    ("protocol", "settings"), [("classic", {"session.timeout.ms": 10_000}), ("consumer", {"request.timeout.ms": 5_000})]
+)
+def test_heartbeat_times_out_before_the_session(node, protocol, settings):
+    group = Group(node, protocol=protocol)
+
+    async def scenario():
+        async with group.consumer(settings) as consumer:
+            await consumer.subscribe(group.name)
+            await poll_until(lambda: consumer.assignment, consumer)
+            coordinator, timeouts = consumer._member._coordinator, asyncio.Queue()
+
+            async def ask(request, response_type, timeout_s=None):
+                del coordinator.ask
+                timeouts.put_nowait(timeout_s)
+                return HeartbeatResponse(error_code=ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
+
+            coordinator.ask = ask
+            return await timeouts.get()
+
+    assert run(scenario()) == 5
+
+
+def test_instance_id_that_stays_in_use_is_reported(node, monkeypatch):
+    monkeypatch.setattr(consumer_member, "UNRELEASED_S_MAX", 0.2)
+    group, settings = Group(node, protocol="consumer"), {"group.instance.id": "one"}
+
+    async def scenario():
+        async with group.consumer(settings) as first, group.consumer(settings) as second:
+            await first.subscribe(group.name)
+            await poll_until(lambda: first.assignment, first)
+            await second.subscribe(group.name)
+            with pytest.raises(Refused, match="UNRELEASED_INSTANCE_ID"):
+                await second.get(timeout_s=10)
+
+    run(scenario())
