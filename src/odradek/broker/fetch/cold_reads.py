@@ -1,11 +1,11 @@
-"""Fetches of records that are on the disk and not in memory: brought there by the pool, before they are looked for and sent.
+"""Loads records into the page cache on the thread pool before a fetch searches and sends them.
 
-`sendfile` waits for the disk when a page is not in the page cache, and so does the search for the batches where a fetch begins and ends.
-Everybody on the loop would wait with them: a consumer that catches up from yesterday would show in the latency of every producer. So a
-fetch reads only what is in memory (`page_cache`); what it misses is waited for in a thread, and then the fetch is looked at again.
+`sendfile` blocks when a page is not cached, and so does the search for a fetch's first and last batch. That would block the event loop: a
+consumer that catches up on old data would raise the latency of every producer. A fetch therefore reads only cached pages (`page_cache`). A
+thread loads the missing pages, and then the fetch is retried.
 
-At most `WARMING_MAX` fetches are read for at a time, so that flushes find a thread; the others wait in order. A read that fails says
-nothing: the sending fails in the same way, and ends the connection.
+At most `WARMING_MAX` fetches load pages concurrently, so that flushes find a free thread; the others are queued. Read errors are ignored
+here, because sending fails in the same way and closes the connection.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ WARMING_MAX: Final = 2
 
 @final
 class Warming:
-    """One fetch that waits for its pages. `cancel` when its connection is gone."""
+    """A fetch that waits for its pages. Call `cancel` when its connection closes."""
 
     __slots__ = ("done", "is_over", "missing")
 
@@ -35,11 +35,11 @@ class Warming:
         self.is_over = False
 
     def cancel(self) -> None:
-        """Nobody waits any more. What is being read is read to the end."""
+        """Drop the callback. A read in progress runs to completion."""
         self.is_over = True
 
     def hurry(self) -> None:
-        """Nothing to do: it waits for the disk, and for nothing else."""
+        """Do nothing: this fetch waits only for the disk."""
 
 
 @final
@@ -55,7 +55,7 @@ class ColdReads:
         self._warming_count = 0
 
     def warm(self, missing: Sequence[ColdPages], done: Callable[[], None]) -> Warming:
-        """Bring what is `missing` into memory and then call `done`, on the loop and never before this returns."""
+        """Load the `missing` pages, then call `done` on the event loop, never before this method returns."""
         warming = Warming(missing, done)
         self._waiting.append(warming)
         self._begin()
@@ -81,7 +81,7 @@ class ColdReads:
 
 
 def _read(missing: Sequence[ColdPages]) -> None:
-    """Wait for the disk, in a thread of the pool."""
+    """Load the pages. Runs on a pool thread."""
     for pages in missing:
         try:
             pages.bring_in()

@@ -1,6 +1,6 @@
-"""Who has a say in which partitions a client reads here, before any is read. Most nodes have nobody, and ask nobody.
+"""The interface for filtering the partitions of a fetch before they are read. Most nodes have no such filter.
 
-mypyc compiles this module; it also runs as it stands.
+mypyc compiles this module.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 class FetchGate(ABC):
-    """Sorts out what is not read for a request."""
+    """Removes the partitions that must not be read for a request."""
 
     __slots__ = ()
 
@@ -24,7 +24,7 @@ class FetchGate(ABC):
     def sort_out(
         self, known: list[PartitionFetch], unknown: list[PartitionResult], request: FetchFrame, context: RequestContext
     ) -> tuple[list[PartitionFetch], list[PartitionResult], bool]:
-        """The partitions to read, the results of all others, and whether the client has to hear of these at once.
+        """Return the partitions to read, the results for all others, and whether the response must be sent immediately.
 
-        `unknown` are the results of partitions that do not exist.
+        `unknown` holds the results for partitions that do not exist.
         """

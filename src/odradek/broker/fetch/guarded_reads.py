@@ -1,8 +1,8 @@
-"""Fetch on a node with an authorizer: consumers read the topics that they may read, and followers, who are nodes of the cluster, all.
+"""Fetch authorization: consumers need READ on each topic, and followers need CLUSTER_ACTION on the cluster.
 
-What does not exist looks like what may not be read, or a client could find out what there is.
+A denied topic gets the same error whether or not it exists, so that clients cannot probe for topic names.
 
-mypyc compiles this module; it also runs as it stands.
+mypyc compiles this module.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 @final
 class GuardedReads(FetchGate):
-    """Lets nobody read what he may not; `next_gate` has a say in the rest."""
+    """Rejects unauthorized partitions and passes the rest to `next_gate`."""
 
     __slots__ = ("_access", "_next")
 
@@ -33,7 +33,6 @@ class GuardedReads(FetchGate):
     def sort_out(
         self, known: list[PartitionFetch], unknown: list[PartitionResult], request: FetchFrame, context: RequestContext
     ) -> tuple[list[PartitionFetch], list[PartitionResult], bool]:
-        """As `FetchGate`."""
         if request.replica_id >= 0:
             if not self._access.may(context, AclOperation.CLUSTER_ACTION, ResourceKind.CLUSTER):
                 return [], [_refused(fetch) for fetch in known] + [_refused(result.fetch) for result in unknown], False
@@ -49,7 +48,7 @@ class GuardedReads(FetchGate):
                 others.append(_refused(fetch))
         for result in unknown:
             name = self._name_of(result.fetch)
-            # An id says nothing about names, so nobody learns anything from its error.
+            # The error for an unknown topic id reveals no topic name.
             others.append(result if not name or rights.may_read(name, client_id) else _refused(result.fetch))
         if self._next is None:
             return reading, others, False

@@ -1,8 +1,9 @@
-"""ListOffsets of consumers who ask where partitions begin or end, as every monitor of lag does: read in place and written in bytes.
+"""Fast path for consumers' ListOffsets requests for the earliest or latest offset, which every lag monitor sends.
 
-`handlers.list_offsets` says what the request means, and has all that is more: a time, another name, a follower, any error.
+The request is parsed in place and the response is written directly as bytes. `handlers.list_offsets` defines the semantics and handles
+everything else: timestamp lookups, other special timestamps, followers and errors.
 
-mypyc compiles this module; it also runs as it stands.
+mypyc compiles this module.
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ from odradek.wire.frame_writing import finished_frame, write_length, write_strin
 
 @final
 class ListOffsetsPath(FramePath):
-    """Serves the plain ListOffsets requests of one node."""
+    """Serves the simple ListOffsets requests of one node."""
 
     __slots__ = ("_partitions",)
 
@@ -41,10 +42,10 @@ class ListOffsetsPath(FramePath):
         self._partitions = partitions
 
     def handle(self, connection: FrameConnection, data: bytes, start: i64, end: i64) -> bool:
-        """Respond to the frame `data[start:end]`; False, and nothing is done, where that is for the handler.
+        """Respond to the frame `data[start:end]`. Returns False, without side effects, if the general handler must serve it.
 
         Raises:
-            ProtocolViolation: the frame cannot be read.
+            ProtocolViolation: the frame is malformed.
         """
         response = self.response_to(data, start, end)
         if response is None:
@@ -53,7 +54,7 @@ class ListOffsetsPath(FramePath):
         return True
 
     def response_to(self, data: bytes, start: i64, end: i64) -> bytes | None:
-        """The frame of the response, which is written while the request is read; otherwise as `handle`."""
+        """Build the response frame while parsing the request. Returns None if the general handler must serve it."""
         cursor = FrameCursor(data, start, end)
         # The API key.
         cursor.take(2)
@@ -82,14 +83,14 @@ class ListOffsetsPath(FramePath):
         return finished_frame(out)
 
     def _write_topic(self, cursor: FrameCursor, out: BytesWriter, version: i64, is_read_committed: bool, asked: set[Partition]) -> bool:
-        """False if one of its partitions is for the handler, as is one that was `asked` for before."""
+        """Return False if a partition needs the general handler, which includes duplicates (those already in `asked`)."""
         is_flexible = version >= LIST_OFFSETS_FLEXIBLE_SINCE
         size = cursor.string_size(is_flexible)
         position = cursor.take(size)
         name = cursor.data[position : position + size]
         count = cursor.array_length(is_flexible)
         if count == 0:
-            # Only a partition that is found shows that the name is text.
+            # Only a successful partition lookup proves that the name is valid UTF-8.
             return False
         write_string_size(out, size, is_flexible)
         out.write(name)
@@ -125,7 +126,7 @@ def _write_partition(out: BytesWriter, version: i64, partition: Partition, offse
 
 
 def _pass_tags(cursor: FrameCursor, out: BytesWriter, is_flexible: bool) -> None:
-    """Where the request has tagged fields, the response has its own: none."""
+    """Skip the request's tagged fields and write an empty set to the response."""
     if is_flexible:
         cursor.skip_tagged_fields()
         out.append(0)

@@ -1,6 +1,6 @@
-"""A fetch that waits in the purgatory until its partitions have `min_bytes` for it (`DelayedFetch`).
+"""A fetch that waits in the purgatory until its partitions have `min_bytes` available (Kafka's `DelayedFetch`).
 
-mypyc compiles this module; it also runs as it stands.
+mypyc compiles this module.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ BYTES_ALL: Final = 2**31 - 1
 
 @final
 class AwaitedPartition:
-    """What is asked of one partition, and how many bytes it had for that at the last look."""
+    """The fetch of one partition, and the number of bytes available at the last check."""
 
     __slots__ = ("fetch", "size")
 
@@ -28,7 +28,7 @@ class AwaitedPartition:
 
 @final
 class ParkedFetch:
-    """A fetch that waits. `cancel` when its connection is gone."""
+    """A delayed fetch. Call `cancel` when its connection closes."""
 
     __slots__ = ("_awaited", "_finish", "_is_over", "_parameters", "_parking", "_size")
 
@@ -42,11 +42,11 @@ class ParkedFetch:
 
     @property
     def is_over(self) -> bool:
-        """Whether the response was sent, or is not wanted any more."""
+        """Whether the fetch has completed or was cancelled."""
         return self._is_over
 
     def park(self, purgatory: Purgatory, deadline_ms: int) -> None:
-        """Begin to wait; finishes at once when too many wait already."""
+        """Start waiting. Completes immediately if the purgatory is full."""
         self._parking = purgatory.park(self, self._awaited, deadline_ms)
 
     def include(self, partition: Partition, fetch: PartitionFetch) -> None:
@@ -56,22 +56,22 @@ class ParkedFetch:
             self._parking.add_key(partition)
 
     def cancel(self) -> None:
-        """Nobody waits for the response any more."""
+        """Stop waiting without sending a response."""
         if not self._is_over and self._parking is not None:
             self._is_over = True
             self._parking.cancel()
 
     def hurry(self) -> None:
-        """Finish now, with what there is."""
+        """Complete now with the available data."""
         if not self._is_over and self._parking is not None:
             self._parking.cancel()
             self.expire()
 
     def try_complete(self, key: Hashable) -> bool:
-        """`key`, one of the partitions, has changed: count what it has now."""
+        """Recount the available bytes of the partition `key`, which has changed."""
         assert isinstance(key, Partition)
-        # What a follower asks for says how far it is. That may move a high watermark, which wakes whoever waits: this fetch too, in the
-        # middle of being looked at or of having its response made.
+        # Reading for a follower records its fetch offset. That can advance the high watermark and wake all waiters, so this method can be
+        # re-entered while it runs or while the response is being built.
         if self._is_over:
             return True
         awaited = self._awaited[key]
@@ -79,7 +79,7 @@ class ParkedFetch:
         result = read_one(key, fetch, self._parameters, BYTES_ALL, True)
         if self._is_over:
             return True
-        # Who deletes records waits until every follower knows it.
+        # DeleteRecords waits until every follower has the new log start offset.
         is_to_delete = 0 <= fetch.log_start_offset < result.log_start_offset
         if result.error == 0 and result.diverging_epoch < 0 and not is_to_delete:
             size = min(result.size, fetch.bytes_max)
@@ -92,6 +92,6 @@ class ParkedFetch:
         return True
 
     def expire(self) -> None:
-        """The deadline has come: respond with what there is."""
+        """Respond with the available data, because the deadline has passed."""
         self._is_over = True
         self._finish()

@@ -10,14 +10,14 @@ The event loop never waits for the disk: pages that are not in memory are loaded
 Records that exist only in remote storage are read by `remote_fetch`.
 
 Version 5: the response has the log start offset.
-Version 6: an offline log is KAFKA_STORAGE_ERROR; before, it is NOT_LEADER_OR_FOLLOWER, on which clients look for another leader.
+Version 6: an offline log returns KAFKA_STORAGE_ERROR; older versions get NOT_LEADER_OR_FOLLOWER, so that clients refresh their metadata.
 Version 7: fetch sessions (KIP-227).
-Version 9: the request can have the leader epoch that the client knows (KIP-320).
-Version 11: a follower serves consumers too (KIP-392).
-Version 12: the request can have the epoch of the last record, and the response says where the log diverges (KIP-595); flexible (KIP-482).
+Version 9: the request can carry the client's current leader epoch (KIP-320).
+Version 11: consumers can fetch from followers (KIP-392).
+Version 12: the request can carry the last fetched epoch, and the response the diverging epoch (KIP-595); flexible (KIP-482).
 Version 13: topics have ids instead of names (KIP-516).
 Version 15: followers identify themselves in a tagged field (KIP-903).
-Version 16: the response names the leader to a client that came to the wrong node (KIP-951).
+Version 16: the response includes the current leader's endpoint if the client contacted the wrong broker (KIP-951).
 """
 
 from __future__ import annotations
@@ -63,17 +63,17 @@ from odradek.storage.files.page_cache import ColdPages
 from odradek.wire.frame_cursor import FrameCursor
 
 if TYPE_CHECKING:
-    # A node without a remote store does not load what reads from it.
+    # A node without remote storage never imports this module.
     from odradek.broker.fetch.remote_fetch import RemoteFetch, RemoteFetches
 
 log = logging.getLogger("odradek.broker.fetch_path")
 
-# Takes the pieces of the response; none where making it failed.
+# Receives the pieces of the response, or an empty list if building it failed.
 Reply = Callable[[list[bytes | FileRange]], None]
 
-# Before version 6 no client knew KAFKA_STORAGE_ERROR; they get the error that makes them look for another leader.
+# Older clients do not know KAFKA_STORAGE_ERROR and get NOT_LEADER_OR_FOLLOWER instead.
 STORAGE_ERROR_VERSION_MIN: Final = 6
-# Where memory is so short that pages go before they can be sent, a fetch waits for the disk itself in the end.
+# Under memory pressure, pages can be evicted before they are sent. After this many attempts the fetch blocks on the disk.
 WARMINGS_MAX: Final = 5
 
 
@@ -83,10 +83,10 @@ def _do_nothing() -> None:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FetchParts:
-    """What fetches need of their node. No response is larger than `response_bytes_max` unless its first batch is.
+    """The dependencies of the fetch path. A response exceeds `response_bytes_max` only if its first batch does.
 
-    Without `gate` consumers read all that they ask for, from leaders; without `throttle` followers copy as fast as they can.
-    `remote_fetches` is there if the node has a remote store.
+    Without `gate`, consumers read every requested partition from its leader. Without `throttle`, replication is not throttled.
+    `remote_fetches` is set if the node has remote storage.
     """
 
     sessions: FetchSessionCache
@@ -104,9 +104,10 @@ class FetchParts:
 
 @final
 class _LaterResponse:
-    """The response to a fetch that has to wait: for records, for pages, for the remote store.
+    """The response to a fetch that waits for records, for pages or for remote storage.
 
-    What it waits for holds it, and not the other way round for longer than it takes: both go with the response, without a collection.
+    The awaited operation references this object. References in the other direction are temporary, so both are freed with the response and
+    need no garbage collection.
     """
 
     __slots__ = ("_encode", "_fetches", "_found_now", "_parameters", "_parts", "_remote", "_reply", "_warming", "_warmings_left")
@@ -141,21 +142,21 @@ class _LaterResponse:
         return self._parts.cold_reads.warm(missing, self.finish)
 
     def after_remote(self, remote_fetches: RemoteFetches, results: list[PartitionResult]) -> Warming | RemoteFetch | None:
-        """Finish when the store has given what `results` lack; returns what waits, if anything does."""
+        """Finish when the remote reads for `results` complete. Returns the pending operation, if any."""
         remote = self._remote = remote_fetches.make(self._parameters, self.finish)
-        # What was read ahead is here at once, and then nothing has changed since the others were looked at.
+        # Prefetched data completes synchronously, in which case the other partitions' results are still current.
         self._found_now = results
         remote.begin(results, self._parts.purgatory)
         self._found_now = None
         return self.take_warming() if remote.is_over else remote
 
     def take_warming(self) -> Warming | None:
-        """What `finish` has begun to wait for, if it was called at once and found pages missing."""
+        """Return the page load that a synchronous call of `finish` started, if any."""
         warming, self._warming = self._warming, None
         return warming
 
     def finish(self) -> None:
-        """After a wait: what was found before it may be deleted, cut off or another node's by now."""
+        """Read again and respond. During the wait, records may have been deleted or truncated, or leadership may have moved."""
         pieces: list[bytes | FileRange] = []
         try:
             self._parameters.never_waits = self._warmings_left > 0
@@ -177,7 +178,7 @@ class _LaterResponse:
 
 @final
 class FetchPath(FramePath):
-    """Decides the Fetch requests of one node."""
+    """Serves the Fetch requests of one node."""
 
     __slots__ = ("_parts",)
 
@@ -185,14 +186,14 @@ class FetchPath(FramePath):
         self._parts = parts
 
     def take_back(self, session_id: int, is_new_session: bool) -> None:
-        """A response did not leave, because its client has to wait first."""
+        """Roll the session back after a response was discarded because the client is throttled."""
         self._parts.sessions.take_back(session_id, is_new_session)
 
     def handle(self, connection: FrameConnection, data: bytes, start: i64, end: i64) -> bool:
-        """Decide the frame `data[start:end]`; a fetch that waits holds up its connection, and nobody else.
+        """Serve the frame `data[start:end]`. A delayed fetch blocks only its own connection.
 
         Raises:
-            ProtocolViolation: the frame is no fetch request of its version.
+            ProtocolViolation: the frame is not a valid Fetch request of its version.
         """
         frame = data[start:end]
         cursor = FrameCursor(frame, 0, end - start)
@@ -222,10 +223,10 @@ class FetchPath(FramePath):
         return True
 
     def fetch(self, context: RequestContext, frame: bytes, body_position: int, reply: Reply) -> ParkedFetch | Warming | RemoteFetch | None:
-        """Give the response to the request in `frame` to `reply`, called once, now or later; returns what waits, if it does.
+        """Call `reply` exactly once, now or later, with the response to `frame`. Returns the pending operation, if any.
 
         Raises:
-            ProtocolViolation: the frame is no fetch request of its version.
+            ProtocolViolation: the frame is not a valid Fetch request of its version.
         """
         parts = self._parts
         version = context.api_version
@@ -266,7 +267,7 @@ class FetchPath(FramePath):
         )
         if remote_fetches is not None and is_remote:
             if cold:
-                # In the meantime, so that the response finds them.
+                # Load the local pages during the remote read, so that they are ready for the response.
                 parts.cold_reads.warm(cold, _do_nothing)
             return later.after_remote(remote_fetches, results)
         if is_enough:
@@ -281,7 +282,7 @@ class FetchPath(FramePath):
     def _park(
         self, finish: Callable[[], None], parameters: FetchParameters, fetches: list[PartitionFetch], results: list[PartitionResult]
     ) -> ParkedFetch | None:
-        """Wait for the partitions to grow; None if too many wait already, and the response was sent."""
+        """Wait for more data. Returns None if the purgatory is full and the fetch completed immediately."""
         awaited: dict[Partition, AwaitedPartition] = {}
         for fetch, result in zip(fetches, results, strict=True):
             partition = locate(fetch, self._parts.partitions)
@@ -315,7 +316,7 @@ class FetchPath(FramePath):
         return ResponseWriter(version).write(context.correlation_id, error, session_id, selected, list(endpoints.values()))
 
     def _name_leader(self, context: RequestContext, result: PartitionResult, endpoints: dict[int, NodeEndpoint]) -> None:
-        """Name the leader to a client that came to the wrong node, which saves it a Metadata request (KIP-951)."""
+        """Add the current leader to the result, which saves the client a Metadata request (KIP-951)."""
         image = self._parts.metadata.image
         fetch = result.fetch
         topic = image.topics.by_id.get(fetch.topic_id) if fetch.topic_id != ZERO_UUID else image.topics.by_name.get(fetch.topic)
@@ -330,7 +331,6 @@ class FetchPath(FramePath):
 
 
 def _parameters(request: FetchFrame, version: i64, response_bytes_max: int) -> FetchParameters:
-    """What holds for all partitions of the request."""
     bytes_max = min(request.bytes_max, response_bytes_max)
     return FetchParameters(
         replica_id=request.replica_id,
@@ -339,13 +339,13 @@ def _parameters(request: FetchFrame, version: i64, response_bytes_max: int) -> F
         bytes_min=min(request.bytes_min, bytes_max),
         bytes_max=bytes_max,
         isolation_level=request.isolation_level,
-        # A client that can be sent to a follower is served by one (KIP-392).
+        # Followers serve clients that support a preferred read replica (KIP-392).
         is_leader_required=request.replica_id >= 0 or version < FETCH_PREFERRED_READ_REPLICA_SINCE,
     )
 
 
 def _read_conditions(request: FetchFrame, context: RequestContext, image: MetadataImage) -> object:
-    """What the result for a partition depends on besides that partition: who reads and how, the ACLs, and the brokers with their racks."""
+    """Everything besides the partition that a result depends on: the client, its request options, the ACLs, and the brokers' racks."""
     identity = context.identity
     return (
         request.replica_id,
@@ -362,7 +362,7 @@ def _read_conditions(request: FetchFrame, context: RequestContext, image: Metada
 
 
 def _is_enough(results: Sequence[PartitionResult], bytes_min: int) -> bool:
-    """Whether to respond now: there is enough, or something the client has to know at once."""
+    """Whether to respond now: there is enough data, or a partition has an error, a diverging epoch or pages to load."""
     size = 0
     for result in results:
         if result.error != 0 or result.diverging_epoch >= 0 or result.cold is not None:

@@ -1,13 +1,12 @@
-"""Which bytes a fetch returns: each partition is looked at in the order of the request, within the limits of the request.
+"""Selects the bytes that a fetch returns, partition by partition in request order and within the request's size limits.
 
-Nothing is read here: a result holds a range of a file. The first partition that has anything gives at least one batch, however
-large; after that `max_bytes` of the request and of the partition hold (KIP-74). What is visible depends on who asks: a follower
-sees the log end, a consumer the high watermark, and one that reads committed records the last stable offset, together with the
-transactions it has to skip.
+No records are read here: a result holds a file range. The first non-empty partition returns at least one batch, however large; after that,
+the `max_bytes` of the request and of each partition apply (KIP-74). A follower reads up to the log end offset, a consumer up to the high
+watermark, and a read_committed consumer up to the last stable offset, together with the aborted transactions to skip.
 
-Records that only the remote store has are not looked for here: their result says what to read there (`remote_fetch`).
+For records that exist only in remote storage, the result describes the range to read there (`remote_fetch`).
 
-An error belongs to one partition and leaves the others alone.
+An error affects only its own partition.
 """
 
 from __future__ import annotations
@@ -36,7 +35,7 @@ UNKNOWN_OFFSET: Final = -1
 
 @final
 class PartitionFetch:
-    """What a client wants of one partition, and in a session also what was sent to it last."""
+    """The fetch parameters of one partition and, in a session, the offsets last sent for it."""
 
     __slots__ = (
         "bytes_max",
@@ -65,13 +64,13 @@ class PartitionFetch:
         last_fetched_epoch: int = -1,
         log_start_offset: int = UNKNOWN_OFFSET,
     ) -> None:
-        """`log_start_offset` is that of a follower's own log; a consumer has none."""
+        """`log_start_offset` is the follower's own log start offset; consumers have none."""
         self.topic = topic
         self.topic_id = topic_id
-        # Of a topic that is asked for by id: what it was called when it was there last, which a session may outlive.
+        # The last known name of a topic that is fetched by id. A session can outlive the topic.
         self.name_seen = ""
         self.index = index
-        # By id where the request has ids, else by name: a session uses one of the two from its beginning to its end.
+        # A session uses either topic ids or topic names for its whole lifetime.
         self.key: PartitionKey = (topic, index) if topic else (topic_id, index)
         self.offset = offset
         self.bytes_max = bytes_max
@@ -84,7 +83,7 @@ class PartitionFetch:
         self.position = 0
 
     def take_over(self, newer: PartitionFetch) -> None:
-        """The client names the partition again: what it requests is replaced, what was sent to it stays."""
+        """Replace the fetch parameters with those of a newer request, and keep the offsets last sent."""
         self.offset = newer.offset
         self.bytes_max = newer.bytes_max
         self.current_leader_epoch = newer.current_leader_epoch
@@ -92,7 +91,7 @@ class PartitionFetch:
         self.log_start_offset = newer.log_start_offset
 
     def is_news(self, result: PartitionResult) -> bool:
-        """Whether `result` has anything that was not sent before; remembers it as sent."""
+        """Return whether `result` has anything that the client has not received, and record it as sent."""
         is_news = result.size > 0 or result.error != 0 or result.diverging_epoch >= 0
         if self.sent_high_watermark != result.high_watermark:
             self.sent_high_watermark = result.high_watermark
@@ -101,14 +100,14 @@ class PartitionFetch:
             self.sent_log_start_offset = result.log_start_offset
             is_news = True
         if result.error != 0:
-            # When the error goes away, a response has to say so.
+            # Ensure that the partition is included in a response once the error clears.
             self.sent_high_watermark = UNKNOWN_OFFSET
         return is_news
 
 
 @final
 class RemoteRange:
-    """What to read of a partition from the remote store, as `Log.read` would be asked for it."""
+    """A range to read from remote storage, with the same arguments as `Log.read`."""
 
     __slots__ = ("at_least_one", "bytes_max", "offset", "upper_bound")
 
@@ -121,7 +120,7 @@ class RemoteRange:
 
 @final
 class PartitionResult:
-    """The result for one partition. `aborted` is null on the wire where it is None, which is not the same as none."""
+    """The result for one partition. An `aborted` of None is encoded as null, which differs from an empty list."""
 
     __slots__ = (
         "aborted",
@@ -150,16 +149,16 @@ class PartitionResult:
         self.last_stable_offset = UNKNOWN_OFFSET
         self.log_start_offset = UNKNOWN_OFFSET
         self.aborted: AbortedTransactions | None = None
-        # A range of the log, or of what the remote store gave.
+        # A range of a local segment or of data fetched from remote storage.
         self.records: FileRange | None = None
-        # Where the records are that are not on the disk any more; until they have come, there are none.
+        # Set if the records are only in remote storage. `records` is None until they arrive.
         self.remote: RemoteRange | None = None
-        # What has to be brought into memory before the records can be found and sent; until then, there are none.
+        # Pages to load before the records can be located and sent. `records` is None until then.
         self.cold: ColdPages | None = None
         self.size = 0
         self.diverging_epoch = -1
         self.diverging_end_offset = UNKNOWN_OFFSET
-        # The replica that a consumer had better ask, -1 for none.
+        # The preferred read replica, or -1.
         self.preferred_replica = -1
         self.current_leader_id = -1
         self.current_leader_epoch = -1
@@ -167,7 +166,7 @@ class PartitionResult:
 
 @final
 class FetchParameters:
-    """What holds for all partitions of one request."""
+    """The parameters that apply to all partitions of a request."""
 
     __slots__ = (
         "bytes_max",
@@ -191,7 +190,7 @@ class FetchParameters:
         isolation_level: int,
         is_leader_required: bool,
     ) -> None:
-        """`replica_id` is -1 for a consumer; `replica_epoch` is the epoch of the follower's registration, -1 where it does not say."""
+        """`replica_id` is -1 for a consumer. `replica_epoch` is the follower's broker epoch, or -1 if it sent none."""
         self.replica_id = replica_id
         self.replica_epoch = replica_epoch
         self.wait_max_ms = wait_max_ms
@@ -199,16 +198,16 @@ class FetchParameters:
         self.bytes_max = bytes_max
         self.isolation_level = isolation_level
         self.is_leader_required = is_leader_required
-        # What is not in memory is brought there first, unless it goes again and again.
+        # Uncached pages are loaded on a thread first. Set to False if they keep being evicted.
         self.never_waits = True
 
 
 def find(
     fetches: Sequence[PartitionFetch], partitions: PartitionRegistry, image: MetadataImage
 ) -> tuple[list[PartitionFetch], list[PartitionResult]]:
-    """Sort out what the cluster does not know: (fetches to read, results for partitions that do not exist).
+    """Return the fetches of existing partitions, and error results for the others.
 
-    What does not exist has an error in the response, but does not end the wait for the rest.
+    An unknown partition gets an error in the response, but does not end the wait for the rest.
     """
     known = []
     unknown = []
@@ -233,7 +232,7 @@ def find(
 
 
 def locate(fetch: PartitionFetch, partitions: PartitionRegistry) -> Partition | None:
-    """The partition on this node."""
+    """Return the local replica, if there is one."""
     if fetch.topic:
         return partitions.get(fetch.topic, fetch.index)
     return partitions.by_id(fetch.topic_id, fetch.index)
@@ -242,7 +241,7 @@ def locate(fetch: PartitionFetch, partitions: PartitionRegistry) -> Partition | 
 def read_all(
     fetches: Sequence[PartitionFetch], parameters: FetchParameters, partitions: PartitionRegistry, image: MetadataImage
 ) -> list[PartitionResult]:
-    """Look at every partition in turn, within the limits of the request."""
+    """Read the partitions in order, within the request's size limits."""
     bytes_left = parameters.bytes_max
     at_least_one = True
     results = []
@@ -259,7 +258,7 @@ def read_all(
                 if bytes_left < 0:
                     bytes_left = 0
             elif result.remote is not None:
-                # Nobody knows yet how much it will be: as much as it may, so that the response is not larger than it may.
+                # The size of a remote read is not known yet. Reserve its maximum, so that the response stays within the limit.
                 bytes_left = max(0, bytes_left - result.remote.bytes_max)
         results.append(result)
     return results
@@ -276,7 +275,7 @@ def has_remote(results: Sequence[PartitionResult]) -> bool:
 def read_one(
     partition: Partition, fetch: PartitionFetch, parameters: FetchParameters, bytes_max: int, at_least_one: bool
 ) -> PartitionResult:
-    """Look at one partition: an error, nothing, or a range of its log."""
+    """Read one partition. The result is an error, empty, or a range of the log."""
     error = partition.refusal(fetch.current_leader_epoch, is_leader_required=parameters.is_leader_required)
     if error == NO_ERROR and parameters.replica_id >= 0:
         error = _follower_refusal(partition, fetch, parameters.replica_id)
@@ -311,7 +310,7 @@ def read_one(
         return result
     if offset < log.segments.first.base_offset:
         if parameters.replica_id >= 0:
-            # A follower does not copy what the store has: it begins where the local log of its leader does.
+            # A follower does not replicate tiered records; it starts at the leader's local log start offset.
             result.error = ErrorCode.OFFSET_MOVED_TO_TIERED_STORAGE
         else:
             result.remote = RemoteRange(offset, bytes_max, upper_bound, at_least_one)
@@ -320,14 +319,14 @@ def read_one(
     aborted: list[AbortedTransaction] = []
     try:
         found = log.read(offset, bytes_max, upper_bound=upper_bound, at_least_one=at_least_one, never_waits=never_waits)
-        # What was never waited for on its way to the disk is nearly always in memory; the search has come by some of it.
+        # Records past the recovery point are nearly always cached. For older ones, the search touched only some of the pages.
         if never_waits and found.size > 0 and offset < log.recovery_point and found.is_cold():
             raise NotInMemory(ColdPages(found.file, found.position, found.size))
         if found.size > 0 and result.aborted is not None:
             aborted = log.aborted_transactions(offset, found.next_offset, never_waits=never_waits)
     except NotInMemory as missing:
         result.cold = missing.pages
-        # About as much as it will be.
+        # An estimate.
         result.size = max(1, min(bytes_max, missing.pages.size))
         return result
     except OffsetOutOfRange:
@@ -346,7 +345,7 @@ def _follower_refusal(partition: Partition, fetch: PartitionFetch, replica_id: i
     registration = partition.registration
     if registration is not None and replica_id in registration.replicas:
         return NO_ERROR
-    # The epoch is right and the replica is none of ours: the news of a reassignment has reached it first.
+    # The leader epoch matches but the replica is not assigned: it learned of a reassignment before this broker did.
     return ErrorCode.UNKNOWN_LEADER_EPOCH if fetch.current_leader_epoch >= 0 else ErrorCode.NOT_LEADER_OR_FOLLOWER
 
 
@@ -362,7 +361,7 @@ def _lacks_log_start(partition: Partition, fetch: PartitionFetch, replica_id: in
 
 
 def _agrees_on_epoch(partition: Partition, fetch: PartitionFetch, result: PartitionResult) -> bool:
-    """Whether the log of the client can be a prefix of ours; else `result` says where it parts (KIP-595)."""
+    """Whether the client's log can be a prefix of ours. If not, `result` gets the diverging epoch (KIP-595) or an error."""
     epoch, end_offset = partition.end_of_epoch(fetch.last_fetched_epoch)
     if epoch < 0 or end_offset < 0 or fetch.offset < partition.log.log_start_offset:
         result.error = ErrorCode.OFFSET_OUT_OF_RANGE
@@ -383,6 +382,6 @@ def _why_absent(fetch: PartitionFetch, partitions: PartitionRegistry, image: Met
         return partitions.why_absent(fetch.topic, fetch.index, image)
     topic = image.topics.by_id.get(fetch.topic_id)
     if topic is None and fetch.name_seen in image.topics.by_name:
-        # The topic was deleted and made again, and the session still has the id of the first.
+        # The topic was deleted and recreated, and the session still has the old id.
         return ErrorCode.INCONSISTENT_TOPIC_ID
     return partitions.why_absent("" if topic is None else topic.name, fetch.index, image)

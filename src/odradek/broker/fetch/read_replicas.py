@@ -1,9 +1,9 @@
-"""Sends consumers to the replica in their own rack (KIP-392, `RackAwareReplicaSelector`).
+"""Redirects consumers to a replica in their own rack (KIP-392, `RackAwareReplicaSelector`).
 
-Only a node with `replica.selector.class` has this: the leader names a follower that is in sync and has the offset, and the consumer goes
-there with its next fetch. Whoever is in the rack of the leader stays with the leader, and so does who has none.
+Enabled by `replica.selector.class`. The leader returns an in-sync follower that has the fetch offset, and the consumer sends its next fetch
+there. Consumers in the leader's rack, and those without a rack, stay on the leader.
 
-mypyc compiles this module; it also runs as it stands.
+mypyc compiles this module.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ RACK_AWARE: Final = "org.apache.kafka.common.replica.RackAwareReplicaSelector"
 
 @final
 class ReadReplicas(FetchGate):
-    """Knows which replica is the nearest to a consumer."""
+    """Selects the preferred read replica for a consumer."""
 
     __slots__ = ("_endpoints", "_metadata", "_partitions")
 
@@ -43,7 +43,7 @@ class ReadReplicas(FetchGate):
     def sort_out(
         self, known: list[PartitionFetch], unknown: list[PartitionResult], request: FetchFrame, context: RequestContext
     ) -> tuple[list[PartitionFetch], list[PartitionResult], bool]:
-        """As `FetchGate`: a consumer that says where it is may have a replica nearby."""
+        """Redirect a consumer that sent its rack to a replica in that rack, if there is one."""
         if not request.rack or request.replica_id >= 0:
             return known, unknown, False
         staying, redirected = self._redirect(known, request.rack, context)
@@ -52,7 +52,7 @@ class ReadReplicas(FetchGate):
     def _redirect(
         self, fetches: Sequence[PartitionFetch], rack: str, context: RequestContext
     ) -> tuple[list[PartitionFetch], list[PartitionResult]]:
-        """Sort out who had better ask elsewhere: (fetches to read here, results that name another replica)."""
+        """Return the fetches to serve here, and results with a preferred read replica for the others."""
         staying, redirected = [], []
         for fetch in fetches:
             partition = locate(fetch, self._partitions)
@@ -65,13 +65,13 @@ class ReadReplicas(FetchGate):
             result.high_watermark = partition.high_watermark
             result.last_stable_offset = partition.log.last_stable_offset
             result.log_start_offset = partition.log.log_start_offset
-            # The client has to learn of it, whatever else its session has told it already.
+            # Force the partition into the response, even if its offsets have not changed in this session.
             fetch.sent_high_watermark = UNKNOWN_OFFSET
             redirected.append(result)
         return staying, redirected
 
     def _nearest(self, partition: Partition, fetch: PartitionFetch, rack: str, context: RequestContext) -> int | None:
-        """The follower to ask; None to stay with the leader, or with whoever else this node is."""
+        """Return the follower to fetch from, or None if the consumer should stay on this broker."""
         if partition.followers is None or partition.refusal(fetch.current_leader_epoch, is_leader_required=True) != NO_ERROR:
             return None
         brokers = self._metadata.image.cluster.brokers
@@ -92,7 +92,7 @@ class ReadReplicas(FetchGate):
 def read_replicas(
     selector_class: str | None, partitions: PartitionRegistry, metadata: MetadataPublisher, endpoints: ClientEndpoints
 ) -> ReadReplicas | None:
-    """What `replica.selector.class` asks for; None where consumers read from leaders."""
+    """Create the selector that `replica.selector.class` specifies. Returns None if consumers read from leaders."""
     if selector_class == RACK_AWARE:
         return ReadReplicas(partitions, metadata, endpoints)
     if selector_class is not None:

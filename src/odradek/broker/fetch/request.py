@@ -1,7 +1,7 @@
-"""A fetch request, read in place: what the sessions and the plan need of it, and nothing else of it becomes an object.
+"""Parses a Fetch request in place, and creates objects only for what `sessions` and `plan` need.
 
-The generated class says the same in five objects more; a test holds the two together for every version. What only a follower of the
-metadata log sends (cluster id, directory ids, its high watermark) is passed over here.
+The generated class allocates five more objects; a test compares the two for every version. Fields that only KRaft followers send (cluster
+id, directory ids, high watermark) are skipped.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ UUID_SIZE: Final[i64] = 16
 
 @final
 class FetchFrame:
-    """One request. Before version 7 it belongs to no session."""
+    """A parsed Fetch request. Versions before 7 have no session."""
 
     __slots__ = (
         "bytes_max",
@@ -62,10 +62,10 @@ class FetchFrame:
 
 
 def read_fetch(data: bytes, start: i64, end: i64, version: i64) -> FetchFrame:
-    """The body of a fetch request of version 4 to 18 in `data[start:end]`.
+    """Parse the body of a Fetch request of version 4 to 18 in `data[start:end]`.
 
     Raises:
-        ProtocolViolation: it is truncated, over-long or malformed.
+        ProtocolViolation: the request is truncated, too long or malformed.
     """
     frame = FetchFrame()
     cursor = FrameCursor(data, start, end)
@@ -92,7 +92,7 @@ def read_fetch(data: bytes, start: i64, end: i64, version: i64) -> FetchFrame:
             frame.rack = text_of(data[position : position + size])
     if is_flexible:
         _read_tags(frame, cursor, version)
-    # Bytes behind the last field are ignored, as in Kafka.
+    # Trailing bytes are ignored, as in Kafka.
     return frame
 
 

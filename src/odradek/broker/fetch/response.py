@@ -1,7 +1,7 @@
-"""A fetch response as pieces: bytes of our own between ranges of the log that go out as they lie in the file.
+"""Encodes a Fetch response as pieces: encoded fields, interleaved with file ranges that are sent unchanged.
 
-Hand-written, because the generated response would hold the records as bytes and the records of a plaintext consumer never come
-into Python. A test builds both from the same results, for every version, and compares them byte by byte.
+This encoder is hand-written because the generated one needs the records as bytes, and records for a plaintext consumer never enter Python.
+A test compares the two encoders byte for byte, for every version.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from odradek.wire.frame_writing import write_length, write_unsigned_varint
 
 
 class NodeEndpoint(NamedTuple):
-    """Where a leader named in the response listens."""
+    """The endpoint of a leader that the response refers to."""
 
     node_id: int
     host: str
@@ -36,7 +36,7 @@ class NodeEndpoint(NamedTuple):
 
 @final
 class ResponseWriter:
-    """Gathers the pieces of one response. The size in front counts the ranges too, although their bytes never come by."""
+    """Collects the pieces of one response. The size prefix includes the file ranges."""
 
     __slots__ = ("_is_flexible", "_out", "_pieces", "_size", "_version")
 
@@ -45,15 +45,15 @@ class ResponseWriter:
         self._is_flexible = version >= FETCH_FLEXIBLE_SINCE
         self._out = BytesWriter()
         self._pieces: list[bytes | FileRange] = []
-        # Of all that is in `_pieces`.
+        # The total size of `_pieces`.
         self._size: i64 = 0
 
     def write(
         self, correlation_id: i64, error: i64, session_id: i64, results: Sequence[PartitionResult], endpoints: Sequence[NodeEndpoint]
     ) -> list[bytes | FileRange]:
-        """The whole response, from its size on. Call once."""
+        """Return the whole response, including the size prefix. Call only once."""
         out = self._out
-        # The size, which is known at the end.
+        # Placeholder for the size.
         write_i32_be(out, 0)
         write_i32_be(out, i32(correlation_id))
         if self._is_flexible:
@@ -133,7 +133,7 @@ class ResponseWriter:
         has_leader = result.current_leader_id != -1 or result.current_leader_epoch != -1
         out.append((1 if has_divergence else 0) + (1 if has_leader else 0))
         if has_divergence:
-            # Tag and size, as in what follows.
+            # The tag and size of the field, here and below.
             out.write(b"\x00\x0d")
             write_i32_be(out, i32(result.diverging_epoch))
             write_i64_be(out, i64(result.diverging_end_offset))
@@ -185,7 +185,7 @@ class ResponseWriter:
 
 
 def _by_topic(results: Sequence[PartitionResult]) -> list[list[PartitionResult]]:
-    """Neighbours of one topic share an entry; the order of the partitions is kept, so a topic may have several."""
+    """Group adjacent results by topic. The partition order is preserved, so a topic can appear more than once."""
     topics: list[list[PartitionResult]] = []
     topic_key: str | bytes | None = None
     for result in results:

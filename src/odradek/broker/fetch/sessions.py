@@ -34,7 +34,7 @@ from odradek.controller.topic_names import NAME_LENGTH_MAX
 from odradek.replication.session_epochs import EPOCH_MAX, FINAL_EPOCH, INITIAL_EPOCH, NO_SESSION, next_epoch
 
 SESSIONS_MAX_DEFAULT: Final = 1000
-# A session that nobody used for this long may be evicted by anybody; a younger one is safe from its equals.
+# Any new session can evict a session that has been idle this long. Only a follower can evict a session younger than this.
 EVICTION_MS: Final = 120_000
 # The most denied or unknown partitions that a session keeps.
 UNREADABLE_MAX: Final = 200
@@ -64,7 +64,7 @@ class FetchSession:
 
 
 class Refused:
-    """The session cannot go on; the client has to begin a new one."""
+    """A session error; the client must open a new session."""
 
     __slots__ = ("error",)
 
@@ -79,12 +79,12 @@ class Refused:
 
 
 class Sessionless:
-    """One response to one request."""
+    """A fetch without a session."""
 
     __slots__ = ("_fetches",)
 
     def __init__(self, fetches: Sequence[PartitionFetch]) -> None:
-        """Of a partition that is named twice the last counts, in the place of the first."""
+        """For a duplicate partition, the last entry's values are used at the first entry's position."""
         self._fetches = fetches if len(fetches) < 2 else list({fetch.key: fetch for fetch in fetches}.values())
 
     def fetches(self) -> Sequence[PartitionFetch]:
@@ -95,7 +95,7 @@ class Sessionless:
 
 
 class Full:
-    """The first request of a client that would like a session."""
+    """A full fetch that asks for a new session."""
 
     __slots__ = ("_cache", "_fetches", "_is_privileged", "_uses_topic_ids")
 
@@ -111,7 +111,7 @@ class Full:
         return list(self._fetches.values())
 
     def select(self, results: list[PartitionResult]) -> tuple[ErrorCode, int, list[PartitionResult]]:
-        """The session begins with its first response, so that a client that went away while it waited leaves none."""
+        """Create the session only now, so that a client that disconnects while its fetch is parked leaves none."""
         if _has_too_many_unreadable(results, self._is_privileged):
             return NO_ERROR, NO_SESSION, results
         session = self._cache.create(len(results), is_privileged=self._is_privileged, uses_topic_ids=self._uses_topic_ids)
@@ -186,7 +186,7 @@ class FetchSessionCache:
         self._clock = clock
         self._rng = rng
         self._sessions_max = sessions_max if callable(sessions_max) else lambda: sessions_max
-        # In the order of their last use, the longest idle first.
+        # In LRU order, least recently used first.
         self._sessions: OrderedDict[int, FetchSession] = OrderedDict()
         self._evicted_count = 0
 
@@ -229,7 +229,7 @@ class FetchSessionCache:
         session.read_conditions = read_conditions
         partitions.update(fetches, forgotten)
         if len(partitions) == 0:
-            # Nothing is left to follow: the session ends with this response.
+            # The session has no partitions left, so it ends with this response.
             self.remove(session_id)
             return Sessionless(fetches)
         session.epoch = next_epoch(session.epoch)
@@ -262,7 +262,7 @@ class FetchSessionCache:
             fetch.sent_high_watermark = UNKNOWN_OFFSET
 
     def statistics(self) -> dict[str, int]:
-        """Counts of now (`sessions`, `partitions`) and since the start (`evicted`)."""
+        """Return the gauges `sessions` and `partitions` and the counter `evicted`."""
         return {
             "sessions": len(self._sessions),
             "partitions": sum(len(session.partitions) for session in self._sessions.values()),
@@ -282,7 +282,7 @@ class FetchSessionCache:
         if now_ms - oldest.partitions.last_fetch_ms > EVICTION_MS:
             victim = oldest
         else:
-            # Only when the cache is full and busy is it searched, and then by whoever wants to get in.
+            # This linear search runs only when a session is created and the cache is full of recently used sessions.
             evictable = [session for session in self._sessions.values() if _may_be_evicted(session, is_privileged, now_ms)]
             if not evictable:
                 return False

@@ -1,4 +1,4 @@
-"""Leaves out what followers may not have yet, because its replication is throttled (KIP-73)."""
+"""Withholds records from followers whose replication is throttled (KIP-73)."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ from odradek.broker.replicas.replication_throttle import ReplicationThrottle
 def hold_back(
     throttle: ReplicationThrottle, fetches: Sequence[PartitionFetch], parameters: FetchParameters, partitions: PartitionRegistry
 ) -> tuple[list[PartitionFetch], list[PartitionResult]]:
-    """Sort out who has to wait: (fetches to read, results without records).
+    """Return the fetches to read, and empty results for the throttled partitions.
 
-    How far the follower has come is noted all the same, so that it does not seem to be dead.
+    The follower's fetch offset is still recorded, so that it does not appear dead.
     """
     reading, held_back = [], []
     for fetch in fetches:

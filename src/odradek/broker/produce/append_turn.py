@@ -1,18 +1,16 @@
-"""The end of a turn, as the logs see it: what was staged is written once per log, what became visible is shown, and responses that
-must wait for more than that are taken back until it has come.
+"""Writes staged batches at the end of each event loop turn, once per log, and delays the responses that need more than that write.
 
-While the disk is busy, a large write is left to a thread (`large_writes`). What is staged in that log until it is over is written next, and
-what is written is shown in the turn that hears of it. Logs of coordinators are written here whatever their size: a coordinator looks behind
-the writes of its turn whether they have failed. A segment cannot end before all of it is written, so a request that would begin the next
-one waits for that (`would_wait`), and the loop does not.
+While the disk is busy, large writes run on a thread (`large_writes`). Batches staged in that log meanwhile are written next, and written
+records become visible in the turn that learns of the write. Coordinator logs are always written on the event loop, whatever the size,
+because a coordinator checks for failed writes at the end of the same turn. A segment cannot roll until it is fully written, so a request
+that would roll it waits (`would_wait`) instead of blocking the event loop.
 
-Whatever rests on records is looked at here, behind the writes of the turn in which it was decided, and goes on if they are safe. If not, it
-waits in the purgatory for the partition to move: after an fsync that serves all who want one (`group_commit`), with the replicas, or with
-the end of the leadership. A response to Produce is a `QueuedResponse`; coordinators and the writer of markers are followers.
+Anything that depends on appended records is checked after the writes of its turn, and proceeds if the records are safe. Otherwise it waits
+in the purgatory for a shared fsync (`group_commit`), for replication, or for the loss of leadership. Produce responses do this as a
+`QueuedResponse`; coordinators and the transaction marker writer register a callback with `add_follower`.
 
-A write that failed can have done so in the middle of the turn, where a segment was full. What was staged before and got into the log is
-acknowledged, and the log takes nothing more until the turn is over, so that no offset that a response of this turn names is given to
-anybody else.
+A write can also fail in the middle of a turn, when a segment rolls. Batches that reached the log earlier are acknowledged. The log then
+rejects appends until the turn ends, so that no offset in one of this turn's responses is assigned twice.
 """
 
 from __future__ import annotations
@@ -42,7 +40,7 @@ log = logging.getLogger("odradek.broker.append_turn")
 
 @final
 class AppendTurn:
-    """Gathers the appends of a turn; a hook of `Turn`."""
+    """Collects the appends of one turn. Runs as a hook of `Turn`."""
 
     __slots__ = (
         "_clock",
@@ -61,30 +59,30 @@ class AppendTurn:
     def __init__(
         self, turn: Turn, purgatory: Purgatory, clock: Clock, group_commit: GroupCommit, large_writes: LargeWrites | None = None
     ) -> None:
-        """Without `large_writes` the loop waits for every write."""
+        """Without `large_writes`, every write runs on the event loop."""
         self._turn = turn
         self._purgatory = purgatory
         self._clock = clock
         self._group_commit = group_commit
         self._large_writes = large_writes
-        # Until the turn that sees their end.
+        # Background writes, kept until a turn observes their completion.
         self._under_way: dict[Partition, LargeWrite] = {}
         self._dirty: dict[Partition, None] = {}
-        # As they are queued, with the requests they belong to.
+        # The queued responses and their requests.
         self._responses: list[tuple[FrameConnection, ProduceFrame, bytes]] = []
-        # Lets logs for which there was no room take batches again.
+        # Callbacks that re-enable appends to logs that ran out of disk space.
         self._refusing: list[Callable[[], None]] = []
         self._followers: list[Callable[[], None]] = []
-        # Whether the followers have to be called once more although nothing was staged.
+        # Whether to call the post-write callbacks again although nothing was staged.
         self._is_look_due = False
         turn.add_hook(self.write)
 
     def add_follower(self, follower: Callable[[], None]) -> None:
-        """Call `follower` after the writes of every turn. What it stages is written in that turn too, and all are called again after it."""
+        """Call `follower` after each turn's writes. Batches that it stages are written in the same turn, and all callbacks run again."""
         self._followers.append(follower)
 
     def after_responses(self, work: Callable[[], None]) -> None:
-        """Do `work` behind the responses of this turn and before the next request; what it stages is written at once."""
+        """Run `work` after this turn's responses and before the next request. Batches that it stages are written immediately."""
         self._turn.after_sending(work)
 
     def expect_request(self) -> None:
@@ -93,19 +91,19 @@ class AppendTurn:
 
     @property
     def turns_count(self) -> int:
-        """The number of the turn that is under way."""
+        """The number of the current turn."""
         return self._turn.turns_count
 
     def add_partition(self, partition: Partition) -> None:
-        """Something was staged in the log of `partition`."""
+        """Record that a batch was staged in the log of `partition`."""
         self._dirty[partition] = None
 
     def add_response(self, connection: FrameConnection, frame: ProduceFrame, response: bytes) -> None:
-        """`response` is queued in `connection` and depends on this turn's writes. It is empty, and not queued, with acks=0."""
+        """Register a queued response that depends on this turn's writes. With acks=0, `response` is empty and not queued."""
         self._responses.append((connection, frame, response))
 
     def would_wait(self, partition: Partition, header: BatchHeader, now_ms: i64) -> bool:
-        """Whether to stage this batch would have the loop wait for a busy disk: it begins a segment, behind what is a thread's to write."""
+        """Whether staging this batch would block the event loop, because it rolls a segment that a thread has yet to write."""
         tail = partition.log.tail
         if not tail.has_unwritten:
             return False
@@ -113,24 +111,24 @@ class AppendTurn:
         return is_of_thread and partition.is_leader and tail.is_roll_due(header, now_ms)
 
     def when_written(self, partition: Partition, then: Callable[[], None]) -> None:
-        """Call `then` between two turns, when all that is staged in the log of `partition` is written or never will be."""
+        """Call `then` between turns, once everything staged in the log of `partition` has been written or has failed."""
         deadline_ms = self._clock.monotonic_ms() + DISK_WAIT_MS
-        # A connection has one request in process, and one that expired at once would only come again.
+        # Exempt from the purgatory's limit: each connection has one request in progress, and an expired one would only park again.
         self._purgatory.park(_WaitForWrites(partition, partial(self.after_responses, then)), (partition,), deadline_ms, is_limited=False)
 
     def request_end(self) -> None:
-        """There is something to write though nobody waits for a response, or something for a follower to look at."""
+        """Request an end-of-turn pass for a write that has no response, or for a post-write callback that has work."""
         self._is_look_due = True
         self._turn.request_end()
 
     def refuse_until_end(self, accept_again: Callable[[], None]) -> bool:
-        """A write did not fit into a log (`LogDirectories.on_shortage`): it takes nothing more until this turn is over."""
+        """Keep a log that ran out of disk space (`LogDirectories.on_shortage`) from accepting appends until this turn ends."""
         self._refusing.append(accept_again)
         self._turn.request_end()
         return True
 
     def write(self) -> None:
-        """Write every log that something was staged in, and show what has become visible."""
+        """Write every log that has staged batches, and make the new records visible."""
         try:
             try:
                 self._write_all()
@@ -144,22 +142,22 @@ class AppendTurn:
                     accept_again()
 
     def _tell_of_losses(self) -> None:
-        """Whoever waits for a write that did not fit has to hear of it before the log gives his offsets to others."""
+        """Fail the requests waiting on a write that ran out of disk space, before the log reuses their offsets."""
         for partition in self._under_way:
             self._purgatory.complete(partition.log)
             self._purgatory.complete(partition)
 
     def _on_written(self, partition: Partition) -> None:
-        """A thread has written to its log: show that, and go on with what was staged behind it."""
+        """After a background write, schedule a pass that publishes it and writes the batches staged since."""
         self._dirty[partition] = None
         self._turn.request_end()
 
     def _follow_up(self) -> None:
-        """Let the coordinators see what was written, and write what they do upon that.
+        """Run the post-write callbacks, and write what they stage.
 
-        The end of a transaction is three writes, each of which rests on the one before: the decision, its markers, the completion. The last
-        two follow the response in the same turn (`after_responses`): in turns of their own, the producer's next transaction would find the
-        last one still ending, get CONCURRENT_TRANSACTIONS, and wait before it tries again.
+        Ending a transaction takes three dependent writes: the prepare record, the markers and the complete record. The last two follow the
+        response in the same turn (`after_responses`). In separate turns, the producer's next transaction would find the previous one still
+        completing, get CONCURRENT_TRANSACTIONS, and back off.
         """
         is_over = False
         while not is_over:
@@ -167,28 +165,28 @@ class AppendTurn:
             self._is_look_due = False
             for follower in self._followers:
                 if self._dirty:
-                    # Those before this one have not seen it.
+                    # The earlier callbacks have not seen this write.
                     is_over = False
                     self._write_all()
                 try:
                     follower()
                 except Exception:
-                    # One coordinator's mistake must neither stop the responses of this turn nor the others.
+                    # A bug in one coordinator must not stop this turn's responses or the other coordinators.
                     log.exception("post-write callback failed")
             is_over = is_over and not self._dirty and not self._is_look_due
-        # What was decided meanwhile without anything being staged was refused.
+        # Responses that were queued meanwhile without staging anything are all errors.
         self._responses.clear()
 
     def _write_all(self) -> None:
         if not self._dirty:
-            # Nothing was staged, and no batch came again: every response is a refusal.
+            # Nothing was staged and no batch was a duplicate, so every response is an error.
             self._responses.clear()
             return
         dirty, self._dirty = self._dirty, {}
         responses, self._responses = self._responses, []
         # Whether a response may have to change or to wait.
         is_waiting = False
-        # In the order of their appends, which a set would not keep: the waits of a turn come in the same order every time.
+        # A dict keeps the append order, unlike a set, so the waits of a turn complete in a deterministic order.
         to_flush: dict[Partition, None] = {}
         due = list(dirty)
         for partition in due:
@@ -206,9 +204,9 @@ class AppendTurn:
             self._group_commit.commit(to_flush, _flushed(list(to_flush)))
 
     def _write(self, partition: Partition, due: list[Partition]) -> bool:
-        """Write what is staged in one log, and show what is in it; False if some of this turn could not be written.
+        """Write the staged batches of one log and make them visible. Returns False if any batch of this turn could not be written.
 
-        What is left to a thread is `due` once more behind the others: as a rule it is written by then.
+        A partition whose write moves to a thread is appended to `due` again; the write has usually finished by then.
         """
         under_way = self._under_way.get(partition)
         if under_way is not None:
@@ -221,16 +219,16 @@ class AppendTurn:
                 due.append(partition)
                 is_whole = True
             else:
-                # Where nothing is staged any more, it may have failed to be written in the middle of the turn.
+                # If nothing is staged, the write may have failed earlier in the turn.
                 is_whole = written.write_staged() or not (written.is_refusing or written.is_offline)
         except NoRoom:
-            # Said once for the whole directory, when it began.
+            # Logged once per log directory, when it ran out of space.
             is_whole = False
         except StorageFailure as error:
             log.error("append failed", extra={"partition": str(partition.topic_partition), "reason": str(error)})
             is_whole = False
         except Exception:
-            # Whatever went wrong: what may not have been written must not be acknowledged.
+            # Whatever the error, records that may not have been written must not be acknowledged.
             log.exception("append failed", extra={"partition": str(partition.topic_partition)})
             is_whole = False
         if not written.is_offline:
@@ -240,7 +238,7 @@ class AppendTurn:
         return is_whole
 
     def _has_left(self, partition: Partition) -> bool:
-        """Leave to a thread what is staged, if there is much of it. Readers see what the last one has written.
+        """Hand a large write to a thread, and return whether that happened. The previous background write becomes visible to readers.
 
         Raises:
             StorageFailure: as `LogTail.write_staged`.
@@ -254,18 +252,18 @@ class AppendTurn:
         return True
 
     def _is_for_thread(self, partition: Partition) -> bool:
-        """Whether the loop does not write what is staged now."""
+        """Whether the staged batches should be written by a thread."""
         large_writes = self._large_writes
         if large_writes is None or partition.log.tail.staged_bytes < large_writes.bytes_min:
             return False
         return not partition.is_internal and large_writes.is_disk_busy()
 
     def _show(self, partition: Partition) -> None:
-        """Let everybody who waits for the partition see how far it has come."""
+        """Notify the requests that wait on the partition."""
         try:
             partition.after_append()
         except Exception:
-            # The records are in the log; a waiting request that failed is no reason to deny it.
+            # The records are in the log, so a failure in a waiting request must not fail the append.
             log.exception("waiting requests could not be completed", extra={"partition": str(partition.topic_partition)})
 
 
@@ -290,7 +288,7 @@ class _WaitForWrites:
 
 
 def _flushed(partitions: list[Partition]) -> Callable[[Outcome], None]:
-    """What is called when the disk has had its say; a log that it could not take now is tried again by `timed_flush`."""
+    """Return the callback for a completed fsync. `timed_flush` retries the logs that could not be flushed."""
 
     def done(failures: Outcome) -> None:
         for partition in partitions:

@@ -1,14 +1,14 @@
-"""Batches whose records are looked into before they are staged, or compressed as the topic wants it: in threads, unless it is soon done.
+"""Validates records and recompresses batches before they are staged. Slow work runs on threads.
 
-A topic with a codec of its own has every batch of its producers decompressed and compressed anew. That can take a second at a high level,
-and nobody else on the loop may feel it. The codecs let other threads run meanwhile, and the look at the records pauses now and then.
+A topic with its own `compression.type` needs its producers' batches decompressed and recompressed. At a high level that can take a second,
+which must not delay the event loop. The codecs release the GIL, and record validation pauses periodically.
 
-The usual batch of a producer takes a twentieth of a millisecond, and the way to a thread and back several times as long. So the loop itself
-converts some of those in each turn; what else comes in that turn goes to the threads.
+A typical batch takes 0.05 ms, and a round trip to a thread takes several times that. The event loop therefore converts a few small batches
+itself in each turn and sends the rest to the threads.
 
-Nothing of a request is staged before all of its batches are ready (`held_request`).
+No batch of a request is staged until all of them are ready (`held_request`).
 
-The pool's threads are few, so that the loop keeps a core: work that finds none free waits in order.
+The pool is small, so that the event loop keeps a core. Work is queued while all threads are busy.
 """
 
 from __future__ import annotations
@@ -31,33 +31,33 @@ from odradek.records.header import BatchHeader
 from odradek.records.produce_rules import KEEPS_CODEC, ProduceRules
 from odradek.records.validation import OPENED_BYTES_MAX, RECORD_OVERHEAD_BYTES, ValidationResult, do_not_pause, validate_batch
 
-# More would only take the cores from whoever else works on the machine.
+# More threads would take cores from other processes.
 THREADS_MAX: Final = 4
-# Uncompressed records of so many bytes are looked through in less time than a thread takes to hear of them.
+# Validating this many uncompressed bytes is faster than handing them to a thread.
 PROMPT_SIZE_MAX: Final = 64 << 10
-# Compressed batches that the loop converts itself in one turn: a millisecond of work, where they have the size that producers give them.
+# The most compressed batches that the event loop converts per turn: about 1 ms of work at typical batch sizes.
 QUICK_BATCHES_MAX: Final = 16
-# Their records, uncompressed, and the highest level of zstd that is quick with so many.
+# The uncompressed size limit for those batches, and the highest zstd level that is fast at that size.
 QUICK_OPENED_MAX: Final = 64 << 10
 QUICK_ZSTD_LEVEL_MAX: Final = 3
-# Long enough that a loop that waits for Python's lock gets it.
+# Long enough for a waiting event loop to acquire the GIL.
 PAUSE_S: Final = 0.000_05
 
 
 def conversion_threads() -> Executor:
-    """A pool that makes its threads when there is something to convert, which on most nodes is never."""
+    """Create the pool. Its threads start on first use, which on most nodes never happens."""
     count = max(1, min(THREADS_MAX, (os.cpu_count() or 1) - 1))
     return ThreadPoolExecutor(count, thread_name_prefix="odradek-conversion")
 
 
 def pause() -> None:
-    """Let the loop run."""
+    """Yield the GIL to the event loop."""
     time.sleep(PAUSE_S)
 
 
 @final
 class Conversions:
-    """The requests of one node whose batches are being looked into."""
+    """Runs the batch validation and conversion of one node."""
 
     __slots__ = ("_loop", "_opened_bytes_max", "_pause", "_quick_count", "_quick_max", "_quick_ms", "_threads")
 
@@ -69,7 +69,7 @@ class Conversions:
         opened_bytes_max: int = OPENED_BYTES_MAX,
         quick_max: int = QUICK_BATCHES_MAX,
     ) -> None:
-        """The records of a batch may take `opened_bytes_max` in memory. The loop converts `quick_max` batches itself in a turn."""
+        """`opened_bytes_max` limits the decompressed size of a batch. The event loop converts up to `quick_max` batches per turn."""
         self._opened_bytes_max = opened_bytes_max
         self._quick_max = quick_max
         self._quick_count = 0
@@ -79,9 +79,9 @@ class Conversions:
         self._pause = pause
 
     def finish(self, connection: FrameConnection, frame: ProduceFrame, data: bytes, now_ms: int, produce: ProduceStages) -> bool:
-        """Look into the batches of `frame` that `is_to_look_into` names, and note the outcome of each.
+        """Validate and convert the batches marked `is_to_look_into`, and store the outcome of each.
 
-        If that takes a while, this returns False, and `produce` gets the frame back later.
+        Returns False if work moved to a thread; the frame is then passed back to `produce` later.
         """
         works: list[Work] = []
         for part in frame.parts:
@@ -101,7 +101,7 @@ class Conversions:
         return False
 
     def _is_quickly_done(self, work: Work, header: BatchHeader, rules: ProduceRules, now_ms: int) -> bool:
-        """Do `work` here if that holds nobody up; `now_ms` stands still in a turn."""
+        """Run `work` on the event loop if it is cheap enough. `now_ms` is constant within a turn."""
         if now_ms != self._quick_ms:
             self._quick_ms = now_ms
             self._quick_count = 0
@@ -110,18 +110,18 @@ class Conversions:
         self._quick_count += 1
         if work.is_done_within(QUICK_OPENED_MAX + RECORD_OVERHEAD_BYTES * header.record_count):
             return True
-        # To find that out was work enough for one turn.
+        # The failed attempt used up this turn's budget.
         self._quick_count = self._quick_max
         return False
 
 
 def is_prompt(header: BatchHeader, rules: ProduceRules) -> bool:
-    """Whether the batch can be looked into between two requests. What is compressed can hold any amount."""
+    """Whether the batch can always be validated inline. A compressed batch cannot, because it may expand to any size."""
     return header.codec() == 0 and rules.target_codec in (KEEPS_CODEC, 0) and header.size <= PROMPT_SIZE_MAX
 
 
 def is_quick(header: BatchHeader, rules: ProduceRules) -> bool:
-    """Whether the batch is converted in a fraction of a millisecond, if no more comes out of it than `QUICK_OPENED_MAX`."""
+    """Whether the batch converts in well under a millisecond, provided it decompresses to at most `QUICK_OPENED_MAX` bytes."""
     if header.size > QUICK_OPENED_MAX:
         return False
     codec, level = rules.target_codec, rules.target_level
@@ -134,7 +134,7 @@ def is_quick(header: BatchHeader, rules: ProduceRules) -> bool:
 
 @final
 class Work:
-    """The look into the batch of one partition."""
+    """The validation and conversion of one partition's batch."""
 
     __slots__ = ("_data", "_now_ms", "_opened_bytes_max", "_part", "_rules")
 
@@ -146,11 +146,11 @@ class Work:
         self._now_ms = now_ms
 
     def run(self, pause: Callable[[], None]) -> None:
-        """Note the outcome. Nobody else touches the part meanwhile."""
+        """Store the outcome in the part, which nothing else accesses meanwhile."""
         self._part.outcome = self._outcome(self._opened_bytes_max, pause)
 
     def is_done_within(self, opened_bytes_max: int) -> bool:
-        """As `run`, if the records take no more memory than that; else nothing is noted."""
+        """Like `run`, but return False and store nothing if the records decompress to more than `opened_bytes_max`."""
         outcome = self._outcome(min(opened_bytes_max, self._opened_bytes_max), do_not_pause)
         if outcome.error_code is ErrorCode.MESSAGE_TOO_LARGE:
             return False
@@ -173,5 +173,5 @@ def _go_on(request: HeldRequest, finished: asyncio.Future[None]) -> None:
     if error is None:
         request.go_on()
     else:
-        # A mistake of ours, or a codec that is not installed.
+        # A bug, or a codec that is not installed.
         request.give_up("a produce request could not be converted", error)

@@ -1,8 +1,8 @@
-"""Produce on a node with an authorizer: what a client may not write is refused, and the rest goes the usual way (`path`).
+"""Produce authorization: rejects the partitions that the client may not write, and passes the request on to `path`.
 
-The rights to topics are kept by client and topic, so a request costs one lookup for each of its topics.
+Decisions are cached by client and topic, so a request costs one lookup per topic.
 
-mypyc compiles this module; it also runs as it stands.
+mypyc compiles this module.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from odradek.security.acl import AclOperation, ResourceKind
 
 @final
 class GuardedProducePath(FramePath):
-    """Stands before `path`."""
+    """Wraps `path` with ACL checks."""
 
     __slots__ = ("_access", "_path")
 
@@ -56,12 +56,12 @@ class GuardedProducePath(FramePath):
         if frame.refusal_code != 0:
             for part in frame.parts:
                 if part.error_code != 0:
-                    # Without records: nobody has to know in which transaction they would be.
+                    # Drop the records, so that a rejected partition is not added to a transaction.
                     part.end = part.start
         self._path.take(connection, frame, data)
 
     def _may_write_transaction(self, connection: FrameConnection, frame: ProduceFrame, data: bytes) -> bool:
-        """Whether the client may write in its transaction; what is in none needs no right to it, whatever the request names."""
+        """Check WRITE on the transactional id. A request without transactional batches needs no such ACL, even if it has an id."""
         name = frame.transactional_id
         if name is None or not has_transactional_batch(frame, data):
             return True

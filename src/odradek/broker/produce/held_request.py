@@ -1,8 +1,8 @@
-"""A Produce request of which nothing is staged yet, and which goes on later as if it had come then.
+"""A Produce request that is suspended before anything is staged, and later resumes as if it had just arrived.
 
-Its connection waits for it, as in Kafka, so the batches of a producer keep their order; other connections do not wait. What holds for a
-partition when it goes on decides: who leads it, which sequence the producer has reached, whether its transaction is still open. A request
-whose connection or node ends meanwhile was never acknowledged, and is forgotten.
+As in Kafka, its connection is blocked meanwhile, so a producer's batches stay in order; other connections are not affected. The state at
+the time it resumes applies: the partition leader, the producer's sequence number, and whether its transaction is still open. If the
+connection closes or the node stops first, the request was never acknowledged and is dropped.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ log = logging.getLogger("odradek.broker.produce")
 
 @final
 class HeldRequest:
-    """One request. Who holds it ends that with `go_on` or `give_up`."""
+    """A suspended request. Its holder must call `go_on` or `give_up`."""
 
     __slots__ = ("_connection", "_data", "_frame", "_held", "_is_over", "_produce")
 
@@ -30,20 +30,20 @@ class HeldRequest:
         self._data = data
         self._produce = produce
         self._is_over = False
-        # Keeps the connection open for the response, and a node that stops from leaving before it.
+        # Keeps the connection open for the response, and makes a graceful shutdown wait for it.
         self._held: HeldResponse = connection.hold()
         connection.is_blocked = True
         connection.waiting_request = self
 
     def cancel(self) -> None:
-        """The connection is gone."""
+        """Drop the request because its connection has closed."""
         self._is_over = True
 
     def hurry(self) -> None:
-        """Nothing to do: it waits for this node, and not for more to come."""
+        """Do nothing: the request waits for this node's own work, not for more data."""
 
     def go_on(self) -> None:
-        """Have it decided, or held again."""
+        """Resume the request. It may be suspended again."""
         if self._is_over:
             return
         connection = self._connection
@@ -51,11 +51,11 @@ class HeldRequest:
         connection.is_blocked = False
         try:
             self._produce.take_converted(connection, self._frame, self._data)
-        except Exception as error:  # a mistake of ours: it costs this connection, and nobody else anything
+        except Exception as error:  # a bug: close only this connection
             self._fail("a produce request could not be decided", error)
 
     def give_up(self, reason: str, error: BaseException) -> None:
-        """What it waited for has failed, which costs it its connection."""
+        """Close the connection, because the awaited operation failed."""
         if not self._is_over:
             self._release()
             self._fail(reason, error)

@@ -1,8 +1,9 @@
-"""Produce while clients have quotas: as `access.metered_path`, but the response has the wait in it from the beginning.
+"""Produce with client quotas. Unlike `access.metered_path`, it sets the throttle time before the response is encoded.
 
-It is queued before the records are written, and what waits for the disk or for replicas knows it by its bytes: nobody may change them.
+The response is queued before the records are written. Waits for the disk or for replicas identify it by its bytes object, so it must not be
+changed afterwards.
 
-mypyc compiles this module; it also runs as it stands.
+mypyc compiles this module.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ from odradek.security.quota_keys import PRODUCER_BYTE_RATE, REQUEST_PERCENTAGE
 
 @final
 class MeteredProducePath(FramePath):
-    """Stands before `path`."""
+    """Wraps `path` with quota accounting."""
 
     __slots__ = ("_path", "_quotas", "_silence")
 
@@ -34,13 +35,13 @@ class MeteredProducePath(FramePath):
         self._silence = silence
 
     def handle(self, connection: FrameConnection, data: bytes, start: i64, end: i64) -> bool:
-        """Have the records appended, and their producer wait if they were too many."""
+        """Append the records, and throttle the producer if it has exceeded a quota."""
         began_ns = time.perf_counter_ns()
         frame = read_frame(data, start, end)
         identity, client_id = connection.identity, frame.client_id(data)
         wait_ms = max(
             self._quotas.record(PRODUCER_BYTE_RATE, identity, client_id, float(end - start)),
-            # What earlier requests took: the time of this one is known only when its response is there.
+            # Covers earlier requests only: this request's time is not known until its response is built.
             self._quotas.record(REQUEST_PERCENTAGE, identity, client_id, 0),
         )
         frame.throttle_ms = wait_ms

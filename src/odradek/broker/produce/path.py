@@ -1,23 +1,24 @@
-"""Produce (key 0), from the frame to the log: parsed in place, checked, staged; no message objects on the way.
+"""Produce (key 0), from the frame to the log: parsed in place, validated and staged without message objects.
 
-The whole frame is read before anything is appended, so that a malformed one changes nothing. Each partition's batch goes, as the bytes
-the producer made, to its log's staging area, which gives it offsets; the response is built at once and waits in the connection until the
-turn of the loop ends and the logs have been written (`append_turn`). Only a response that says more than a code (which record was refused
-and why, who leads instead) is made with the generated codec.
+The whole frame is parsed before anything is appended, so a malformed request has no effect. Each partition's batch is copied as received to
+its log's staging area, which assigns offsets. The response is built immediately and stays queued on the connection until the logs are
+written at the end of the event loop turn (`append_turn`). Only responses with more than an error code (record errors, the current leader)
+use the generated codec.
 
-Where the records of a batch have to be looked into or compressed anew, that comes first (`conversions`), for all partitions of the request
-together: what is staged in one turn is written or refused in that turn, and no response may rest on more than one. A request
-whose batch begins a segment waits in the same way while threads write the end of the one before.
+Record validation and recompression (`conversions`) come first, for all partitions of the request together: batches staged in a turn are
+written or rejected in that turn, and a response must not depend on more than one turn. A request whose batch rolls a segment waits in the
+same way while a thread finishes writing the previous segment.
 
 Version 5: the response has the log start offset.
-Version 8: the response says which record of a batch was refused, and why.
+Version 8: the response has per-record errors.
 Version 9: flexible (KIP-482).
-Version 10: the response names the leader to a client that came to the wrong node (KIP-951).
-Version 12: a transactional producer need not announce its partitions; this node asks the coordinator to add them (KIP-890).
+Version 10: the response includes the current leader if the client contacted the wrong broker (KIP-951).
+Version 12: the broker, not the producer, adds partitions to the transaction (KIP-890).
 Version 13: topics have ids instead of names.
 
-mypyc compiles this module; it also runs as it stands.
-Order of refusals: `KafkaApis.handleProduceRequest`, `ReplicaManager.appendRecordsToLeader`, `UnifiedLog.append`.
+mypyc compiles this module.
+
+Errors are checked in the order of `KafkaApis.handleProduceRequest`, `ReplicaManager.appendRecordsToLeader` and `UnifiedLog.append`.
 """
 
 from __future__ import annotations
@@ -57,13 +58,13 @@ if TYPE_CHECKING:
     from odradek.broker.produce.slow_path import ProduceSlowPath
 
 
-# Kafka's own tools may write to internal topics; they say so by their client id (`AdminUtils.ADMIN_CLIENT_ID`).
+# Kafka's own tools may write to internal topics, and identify themselves by this client id (`AdminUtils.ADMIN_CLIENT_ID`).
 ADMIN_CLIENT_ID: Final = "__admin_client"
 
 
 @final
 class ProducePath(ProduceStages):
-    """Decides Produce requests for one node."""
+    """Serves the Produce requests of one node."""
 
     __slots__ = ("_appends", "_clock", "_conversions", "_now_ms", "_now_turn", "_out", "_registry", "_slow_path", "_transactions")
 
@@ -76,7 +77,6 @@ class ProducePath(ProduceStages):
         transactions: TransactionGate,
         conversions: Conversions,
     ) -> None:
-        """`registry` finds partitions, `appends` writes at the end of the turn, `conversions` looks into batches."""
         self._registry = registry
         self._appends = appends
         self._clock = clock
@@ -88,16 +88,16 @@ class ProducePath(ProduceStages):
         self._out = BytesWriter()
 
     def handle(self, connection: FrameConnection, data: bytes, start: i64, end: i64) -> bool:
-        """Decide the frame `data[start:end]`, which came over `connection`; the response leaves when the logs are written.
+        """Serve the frame `data[start:end]`. The response is sent once the logs are written.
 
         Raises:
-            ProtocolViolation: the frame cannot be read; nothing was appended.
+            ProtocolViolation: the frame is malformed; nothing was appended.
         """
         self.take(connection, read_frame(data, start, end), data)
         return True
 
     def take(self, connection: FrameConnection, frame: ProduceFrame, data: bytes) -> None:
-        """As `handle`, for a frame that was read. Parts with an error have been refused."""
+        """Like `handle`, for a parsed frame. Parts that already have an error code are skipped."""
         now_ms = self._time_of_turn()
         is_to_look_into = False
         for part in frame.parts:
@@ -109,23 +109,23 @@ class ProducePath(ProduceStages):
             self.take_converted(connection, frame, data)
 
     def take_converted(self, connection: FrameConnection, frame: ProduceFrame, data: bytes) -> None:
-        """As `take`, for a frame whose batches were looked into where that was necessary."""
+        """Continue with a request whose batches have been validated and converted."""
         for part in frame.parts:
             header = part.header
             if header is not None and self._appends.would_wait(part.partition, header, self._time_of_turn()):
                 self._appends.when_written(part.partition, HeldRequest(connection, frame, data, self).go_on)
                 return
         if frame.transactional_id is None:
-            # Who writes to a transaction has to say to which, or the whole request is refused (`KafkaApis.handleProduceRequest`).
+            # A transactional batch without a transactional id fails the whole request (`KafkaApis.handleProduceRequest`).
             if has_transactional_batch(frame, data):
                 frame.refusal_code = TRANSACTIONAL_ID_AUTHORIZATION_FAILED
         elif self._transactions.joins(connection, frame, data, self):
-            # The producer's coordinator has to know of the partitions before anything is written.
+            # The transaction coordinator must know the partitions before anything is written.
             return
         self.decide(connection, frame, data)
 
     def decide(self, connection: FrameConnection, frame: ProduceFrame, data: bytes) -> None:
-        """Append what the request brings, and queue its response."""
+        """Append the request's batches and queue its response."""
         now_ms = self._time_of_turn()
         is_plain = True
         is_appended = False
@@ -147,7 +147,7 @@ class ProducePath(ProduceStages):
             self._appends.add_response(connection, frame, response)
 
     def _refuse(self, frame: ProduceFrame, part: ProducedPart, data: bytes, now_ms: i64) -> None:
-        """The request is refused, or some of its parts were, and the others are not."""
+        """Apply the request's error to `part`, or append the part if only other parts were rejected."""
         if part.error_code != 0:
             return
         if frame.refusal_code == SOME_PARTS:
@@ -156,7 +156,7 @@ class ProducePath(ProduceStages):
             part.error_code = frame.refusal_code
 
     def _time_of_turn(self) -> i64:
-        """The clock is read once for all requests of a turn: for each of them it would be a twentieth of a small request."""
+        """Read the clock once per turn. Reading it per request would add 5% to the cost of a small request."""
         turn: i64 = self._appends.turns_count
         if turn != self._now_turn:
             self._now_turn = turn
@@ -164,7 +164,7 @@ class ProducePath(ProduceStages):
         return self._now_ms
 
     def _finish_unacknowledged(self, connection: FrameConnection, frame: ProduceFrame, is_appended: bool) -> None:
-        """acks=0: a client that gets no response learns of a refusal from the end of its connection, and looks for the leader anew."""
+        """With acks=0 there is no response, so an error closes the connection, which makes the client refresh its metadata."""
         for part in frame.parts:
             if part.error_code != 0:
                 connection.close(f"a produce request with acks=0 was refused with error {part.error_code}")
@@ -174,13 +174,13 @@ class ProducePath(ProduceStages):
         self._appends.request_end()
 
     def _check(self, frame: ProduceFrame, part: ProducedPart, data: bytes, now_ms: i64) -> None:
-        """Find the partition and check the batch by its header and checksum, which say whether its records have to be looked into."""
+        """Look up the partition, check the batch's header and CRC, and decide whether its records need validation or conversion."""
         if frame.version >= PRODUCE_TOPIC_ID_SINCE:
             partition = self._registry.by_id(part.topic, part.index)
         else:
             partition = self._registry.by_encoded_name(part.topic, part.index)
             if partition is None:
-                # A request with a name that is none is refused whole, before anything is appended.
+                # A topic name that is not valid UTF-8 fails the whole request, before anything is appended.
                 text_of(part.topic)
         part.partition = partition
         if partition is None or not partition.is_leader:
@@ -197,7 +197,7 @@ class ProducePath(ProduceStages):
         )
 
     def _append(self, frame: ProduceFrame, part: ProducedPart, data: bytes, now_ms: i64) -> None:
-        """Stage what `part` brings, or set its error code."""
+        """Stage the batch of `part`, or set its error code."""
         if frame.acks < -1 or frame.acks > 1:
             part.error_code = INVALID_REQUIRED_ACKS
             return

@@ -1,15 +1,15 @@
-"""A response to Produce between the staging of its batches and its leaving: what it waits for, and what it says in the end.
+"""Tracks a Produce response from the staging of its batches until it is sent.
 
-It is queued in its connection as soon as the batches are staged, in the hope that the turn's writes are all that was promised. Where they
-are not, it is taken back, keeps its position there, and waits under the logs of its partitions until each of them has come as far
-as it must or never will:
+The response is queued on its connection as soon as the batches are staged, on the assumption that this turn's writes will satisfy it. If
+they do not, a placeholder takes its position in the queue, and the response waits in the purgatory, keyed by its partitions' logs, until
+each batch has failed or is:
 
-- written, or refused with KAFKA_STORAGE_ERROR. Records that a thread has not written yet are in memory, so they count as bytes that the
-  connection owes: above a limit it is not read (`net.frame_connection`);
-- on the disk, where the topic wants that before anybody hears of a record (`flush.messages`);
-- at the replicas in sync, for `acks=all` (`DelayedProduce.scala`).
+- written (a failure is KAFKA_STORAGE_ERROR). Records that a thread has yet to write occupy memory, so they count towards the connection's
+  outgoing bytes; above a limit, the connection is not read (`net.frame_connection`);
+- flushed, if the topic requires an fsync before a record is acknowledged (`flush.messages`);
+- replicated to the ISR, for `acks=all` (`DelayedProduce.scala`).
 
-mypyc compiles this module; it also runs as it stands.
+mypyc compiles this module.
 """
 
 from __future__ import annotations
@@ -29,13 +29,13 @@ from odradek.protocol.messages.produce import ProduceResponse
 
 ACKS_ALL: Final = -1
 NO_ACKS: Final = 0
-# How long a response waits for the disk at the least, whatever the request says: in Kafka that wait is no part of the request's time.
+# The minimum wait for the disk, regardless of the request's timeout. In Kafka, that timeout does not cover the local write.
 DISK_WAIT_MS: Final = 30_000
 
 
 def leave_or_wait(queued: list[tuple[FrameConnection, ProduceFrame, bytes]], purgatory: Purgatory, now_ms: int) -> None:
-    """The writes of a turn are done, and nothing has been sent: let each of its responses leave or wait."""
-    # Most are about one partition, and wait for the same: they are looked at together, and parked once.
+    """Release or delay each response of a turn. Called after the turn's writes and before anything is sent."""
+    # Most responses cover one partition and wait for the same log, so they are parked and checked as a group.
     together: dict[Hashable, WaitingResponses] = {}
     for connection, frame, encoded in queued:
         response = QueuedResponse(connection, frame, encoded)
@@ -61,7 +61,7 @@ def leave_or_wait(queued: list[tuple[FrameConnection, ProduceFrame, bytes]], pur
 
 @final
 class WaitingResponses:
-    """Responses of one turn that wait for the same logs, and equally long."""
+    """Responses of one turn that wait for the same logs with the same timeout."""
 
     __slots__ = ("responses", "wait_ms")
 
@@ -80,23 +80,23 @@ class WaitingResponses:
 
 @final
 class QueuedResponse:
-    """One response, where it is queued, and the request it belongs to."""
+    """A queued response with its connection and request."""
 
     __slots__ = ("_code_by_part", "_held", "_unwritten_bytes", "connection", "frame", "response")
 
     def __init__(self, connection: FrameConnection, frame: ProduceFrame, response: bytes) -> None:
-        """With acks=0 the response is empty and not queued, and the only sign of a failure is the end of the connection."""
+        """With acks=0 the response is empty and not queued, and a failure closes the connection."""
         self.connection = connection
         self.frame = frame
         self.response = response
         self._held: HeldResponse | None = None
-        # Of the connection's `outgoing_size`, for records that are in memory.
+        # The bytes added to the connection's `outgoing_size` for records that are still in memory.
         self._unwritten_bytes = 0
-        # What has gone wrong since the response was written, by the position of the part.
+        # Errors that occurred after the response was encoded, by part position.
         self._code_by_part: dict[int, ErrorCode] | None = None
 
     def wait_ms(self) -> int:
-        """The turn's writes are done: stay queued as it is, change, or be taken back and wait at most so long; -1 if it need not."""
+        """Check the response after the turn's writes. Returns how long it may wait, or -1 if it is ready, possibly with new errors."""
         is_waiting = self._refuse_failed()
         if not is_waiting and self._code_by_part is None:
             return -1
@@ -117,21 +117,21 @@ class QueuedResponse:
         return limit_ms
 
     def try_to_leave(self) -> bool:
-        """Leave if there is nothing to wait for any more."""
+        """Release the response if it has nothing left to wait for."""
         if self._refuse_failed():
             return False
         self._leave()
         return True
 
     def expire(self) -> None:
-        """Leave with what has been reached."""
+        """Release the response, with REQUEST_TIMED_OUT for the partitions that are still pending."""
         for position, part in enumerate(self.frame.parts):
             if part.error_code == 0 and self._outcome_of(part) is None:
                 self._refuse(position, ErrorCode.REQUEST_TIMED_OUT)
         self._leave()
 
     def _refuse_failed(self) -> bool:
-        """Note what has failed; whether anything has to be waited for."""
+        """Record the errors of failed parts, and return whether any part is still pending."""
         is_waiting = False
         for position, part in enumerate(self.frame.parts):
             if part.error_code != 0:
@@ -144,7 +144,7 @@ class QueuedResponse:
         return is_waiting
 
     def _outcome_of(self, part: ProducedPart) -> ErrorCode | None:
-        """NONE if the records of `part` are as safe as was asked for, None while that may still come."""
+        """Return NONE if the records of `part` are as durable as requested, an error if they failed, or None while they are pending."""
         partition: Partition = part.partition
         log = partition.log
         if log.is_offline:
@@ -162,14 +162,14 @@ class QueuedResponse:
         return ErrorCode.NOT_ENOUGH_REPLICAS_AFTER_APPEND if is_for_all and not partition.has_enough_in_sync else NO_ERROR
 
     def _refuse(self, position: int, code: ErrorCode) -> None:
-        """For good: a log that goes on after a failure has other records at these offsets."""
+        """Fail a part permanently: a log that recovers from a failure has other records at these offsets."""
         self.frame.parts[position].error_code = int(code)
         if self._code_by_part is None:
             self._code_by_part = {}
         self._code_by_part[position] = code
 
     def _take_back(self) -> None:
-        """Put a held response where this one is queued. Nothing can have sent it: that is done at the end of a turn, behind this."""
+        """Replace the queued response with a placeholder. It has not been sent, because sending is the last step of a turn."""
         connection = self.connection
         if self.frame.acks == NO_ACKS:
             self._held = connection.hold()
@@ -190,7 +190,7 @@ class QueuedResponse:
         self._held.fulfil([])
 
     def _with_errors(self, code_by_part: dict[int, ErrorCode]) -> bytes:
-        """The response again, with other outcomes for the parts at some positions."""
+        """Re-encode the response with errors for the parts at the given positions."""
         version = self.frame.version
         # The header of every Produce response is the size, the correlation id and, in flexible versions, an empty set of tags.
         header_size = 8 + apis.response_header_version(PRODUCE, version)

@@ -1,7 +1,6 @@
-"""A Produce request as it lies in its frame: who, how, and for each partition where its records begin and end. Compiled by mypyc.
+"""Parses a Produce request in place: its header fields and the position of each partition's records. Compiled by mypyc.
 
-The whole frame is read before anything is done with it. The names of the topics are kept as the bytes that they are, because the response
-repeats them.
+The whole frame is parsed before it is processed. Topic names stay as bytes, because the response echoes them.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ UUID_SIZE: Final[i64] = 16
 # The flag is in the second byte of the attributes.
 TRANSACTIONAL_POSITION: Final[i64] = ATTRIBUTES_POSITION + 1
 
-# No error code of Kafka.
+# Sentinels that are not Kafka error codes.
 SOME_PARTS: Final[i64] = -2
 
 NOT_CHECKED: Final[i64] = -3
@@ -31,7 +30,7 @@ NO_TIMESTAMP: Final[i64] = -1
 
 @final
 class ProducedPart:
-    """What one request brings for one partition, and what became of it."""
+    """One partition's data in a request, and its result."""
 
     __slots__ = (
         "append_time_ms",
@@ -54,7 +53,7 @@ class ProducedPart:
     )
 
     def __init__(self, topic: bytes, topic_number: i64, index: i64, start: i64, end: i64) -> None:
-        # The topic's name in UTF-8, or its id from version 13 on, and how many stand before it in the request.
+        # The topic's UTF-8 name (its id from version 13), and the topic's position in the request.
         self.topic = topic
         self.topic_number = topic_number
         self.index = index
@@ -68,22 +67,22 @@ class ProducedPart:
         self.error_message: str | None = None
         self.record_errors: Any = None
         self.partition: Any = None
-        # What its header and checksum say: the error code, and the header if there is none.
+        # The result of the header and CRC check. `header` is set only if the check passed.
         self.batch_code: i64 = NOT_CHECKED
         self.header: BatchHeader | None = None
-        # Whether its records have to be looked into, and what they say then (`records.validation.ValidationResult`).
+        # Whether the records need validation or conversion, and its result (`records.validation.ValidationResult`).
         self.is_to_look_into = False
         self.outcome: Any = None
 
 
-# Most requests have none, and share these.
+# Empty defaults that most requests share.
 _NO_VERDICTS: Final[dict[tuple[str, int], int]] = {}
 _NO_TOPICS: Final[dict[int, bytes]] = {}
 
 
 @final
 class ProduceFrame:
-    """A Produce request, read but not decided."""
+    """A parsed Produce request."""
 
     __slots__ = (
         "acks",
@@ -101,47 +100,46 @@ class ProduceFrame:
     )
 
     def __init__(self, start: i64, version: i64, correlation_id: i64) -> None:
-        # Where it begins in the bytes that were received.
+        # The frame's position in the receive buffer.
         self.start = start
         self.version = version
         self.correlation_id = correlation_id
         self.transactional_id: str | None = None
-        # By partition: what the transaction's coordinator on another broker says of it, an error code.
+        # The error code that a remote transaction coordinator returned for each partition.
         self.verdicts: dict[tuple[str, int], int] = _NO_VERDICTS
-        # Why the whole request is refused, 0 if it is not; `SOME_PARTS` where some of its parts have errors already.
+        # The error for the whole request, or 0. `SOME_PARTS` means that only some parts have errors.
         self.refusal_code: i64 = 0
-        # How long the client has to wait with its next request.
         self.throttle_ms: i64 = 0
         self.acks: i64 = 0
         self.timeout_ms: i64 = 0
         self.topics_count: i64 = 0
-        # Those of which no partition is named, by their number. The response repeats them too.
+        # Topics without partitions, by position. The response echoes them too.
         self.empty_topics: dict[int, bytes] = _NO_TOPICS
         self.parts: list[ProducedPart] = []
 
     def parts_end(self, topic_number: i64, start: i64) -> i64:
-        """Where the parts of a topic end among all, which begin at `start`; a topic may have none."""
+        """Return the end index in `parts` of the topic whose parts start at `start`. A topic may have no parts."""
         end = start
         while end < len(self.parts) and self.parts[end].topic_number == topic_number:
             end += 1
         return end
 
     def topic(self, number: i64, position: i64) -> bytes:
-        """The name or id of the topic at `number`, whose parts begin at `position`."""
+        """Return the name or id of topic `number`, whose parts start at `position`."""
         if position < len(self.parts) and self.parts[position].topic_number == number:
             return self.parts[position].topic
         return self.empty_topics[number]
 
     def client_id(self, data: bytes) -> str | None:
-        """Who the client says it is. Read out of the bytes that the frame came in by the few who ask."""
+        """Parse the client id from the receive buffer. This is lazy because few callers need it."""
         return FrameCursor(data, self.start + CLIENT_ID_POSITION, len(data)).client_id()
 
 
 def read_frame(data: bytes, start: i64, end: i64) -> ProduceFrame:
-    """The Produce request in `data[start:end]`, of version 3 to 13.
+    """Parse the Produce request of version 3 to 13 in `data[start:end]`.
 
     Raises:
-        ProtocolViolation: it is truncated, over-long or malformed.
+        ProtocolViolation: the request is truncated, too long or malformed.
     """
     version = i64(read_i16_be(data, start + 2))
     frame = ProduceFrame(start, version, i64(read_i32_be(data, start + 4)))
@@ -158,7 +156,7 @@ def read_frame(data: bytes, start: i64, end: i64) -> ProduceFrame:
     while number < frame.topics_count:
         read_topic(frame, number, cursor, is_flexible)
         number += 1
-    # Bytes behind the last field are ignored, as in Kafka.
+    # Trailing bytes are ignored, as in Kafka.
     if is_flexible:
         cursor.skip_tagged_fields()
     return frame
@@ -178,7 +176,7 @@ def read_topic(frame: ProduceFrame, number: i64, cursor: FrameCursor, is_flexibl
         index = cursor.i32()
         records_size = cursor.unsigned_varint() - 1 if is_flexible else cursor.i32()
         if records_size < 0:
-            # Null records are an empty set: refused later, with a code.
+            # Null records are treated as empty, and rejected later with an error code.
             records_size = 0
         records_start = cursor.take(records_size)
         frame.parts.append(ProducedPart(topic, number, index, records_start, records_start + records_size))
@@ -190,7 +188,7 @@ def read_topic(frame: ProduceFrame, number: i64, cursor: FrameCursor, is_flexibl
 
 
 def has_transactional_batch(frame: ProduceFrame, data: bytes) -> bool:
-    """Whether any batch of the request says that it belongs to a transaction."""
+    """Whether any batch of the request has the transactional flag."""
     for part in frame.parts:
         if part.end - part.start >= HEADER_SIZE and data[part.start + TRANSACTIONAL_POSITION] & TRANSACTIONAL_FLAG != 0:
             return True

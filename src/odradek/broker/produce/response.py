@@ -1,6 +1,6 @@
-"""The response to Produce where no partition has more to say than a code, written straight into bytes. Compiled by mypyc.
+"""Encodes Produce responses that carry only offsets and error codes directly as bytes. Compiled by mypyc.
 
-A test holds it to the bytes of the generated `ProduceResponse`; responses with messages or leaders go through that (`produce_slow_path`).
+A test compares the output with the generated `ProduceResponse`, which `slow_path` uses for responses with messages or leader hints.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from odradek.wire.frame_writing import finished_frame, write_length, write_strin
 
 
 def encode_response_frame(frame: ProduceFrame, out: BytesWriter) -> bytes:
-    """The response frame, where no partition has more to say than a code. `out` is to write it in, and is there for the next one."""
+    """Encode the response frame. `out` is a scratch buffer that is reused between calls."""
     version = frame.version
     is_flexible = version >= PRODUCE_FLEXIBLE_SINCE
     out.truncate(0)
@@ -50,7 +50,7 @@ def encode_response_frame(frame: ProduceFrame, out: BytesWriter) -> bytes:
 
 
 def write_part(out: BytesWriter, part: ProducedPart, version: i64, is_flexible: bool) -> None:
-    """One partition of the response, without record errors, message and tagged fields."""
+    """Write one partition, without record errors, error message or tagged fields."""
     write_i32_be(out, i32(part.index))
     write_i16_be(out, i16(part.error_code))
     write_i64_be(out, part.base_offset)

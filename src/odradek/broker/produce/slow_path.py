@@ -1,6 +1,6 @@
-"""What Produce does seldom: say more than a code, name the leader that a client should have asked.
+"""The rare cases of Produce: responses with error messages, record errors or the current leader.
 
-The hot path (`path`) calls in here and gets bytes back. Such responses go through the generated codec.
+The fast path (`path`) calls this module, which encodes such responses with the generated codec.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ def _is_one_batch_of_magic_2(data: bytes, part: ProducedPart, size: int) -> bool
 
 
 class ProduceSlowPath:
-    """The rare ways of one node's Produce requests."""
+    """Handles the rare cases of one node's Produce requests."""
 
     __slots__ = ("_endpoints", "_metadata", "_partitions")
 
@@ -60,10 +60,10 @@ class ProduceSlowPath:
         return self._partitions.why_absent(topic.name, part.index, image)
 
     def explain(self, partition: Partition, data: bytes, part: ProducedPart) -> None:
-        """Say of a batch that its header or checksum has condemned what Kafka says.
+        """Add the details that Kafka returns for a batch that failed the header or CRC check.
 
-        The log start is in the response only where the batch was whole, so that the log had a look at it; a size or magic that no batch
-        can have is called by its name.
+        The log start offset is included only for a complete batch, which in Kafka reaches the log. An invalid size or magic gets an error
+        message.
         """
         size = int(batch_size_at(data, part.start, part.end))
         if size < 0:
@@ -72,7 +72,7 @@ class ProduceSlowPath:
             part.log_start_offset = partition.log.log_start_offset
 
     def looked_into(self, part: ProducedPart) -> bytes | None:
-        """The batch to append instead of that of `part`; None to append it as it is. Sets the part's error if it is refused."""
+        """Copy the validation result to `part`. Returns the converted batch, or None to append the original."""
         outcome: ValidationResult = part.outcome
         part.error_code = outcome.error_code
         part.error_message = outcome.message
@@ -80,7 +80,7 @@ class ProduceSlowPath:
         return outcome.replacement
 
     def encode_response_frame(self, frame: ProduceFrame, connection: FrameConnection) -> bytes:
-        """The response frame with everything that there is to say."""
+        """Encode the response frame with all optional fields."""
         response = ProduceResponse(throttle_time_ms=frame.throttle_ms)
         position = 0
         endpoints: dict[int, NodeEndpoint] = {}

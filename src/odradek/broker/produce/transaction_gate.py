@@ -1,6 +1,8 @@
-"""What Produce asks of transactions, which are built on it: their records and markers are written at the end of the same turns.
+"""The interface through which Produce verifies transactions.
 
-mypyc compiles this module; it also runs as it stands.
+The transactions package builds on Produce: its records and markers are written at the end of the same turns.
+
+mypyc compiles this module.
 """
 
 from __future__ import annotations
@@ -16,19 +18,19 @@ from odradek.broker.replicas.partition import Partition
 from odradek.net.frame_connection import FrameConnection
 from odradek.records.header import BatchHeader
 
-# From this version on a transactional producer does not announce its partitions (KIP-890).
+# From this version on, a transactional producer does not send AddPartitionsToTxn (KIP-890).
 IMPLICIT_JOIN_VERSION_MIN: Final[i64] = 12
 
 
 class TransactionGate(ABC):
-    """Lets batches of transactions through to the partitions that their transactions know of."""
+    """Admits a transactional batch only to a partition that is part of its transaction."""
 
     __slots__ = ()
 
     @abstractmethod
     def joins(self, connection: FrameConnection, frame: ProduceFrame, data: bytes, produce: ProduceStages) -> bool:
-        """Whether partitions of the request join the producer's transaction first; `produce` decides the request when they have."""
+        """Whether partitions must first be added to the producer's transaction. If so, `produce.decide` is called afterwards."""
 
     @abstractmethod
     def refusal(self, frame: ProduceFrame, partition: Partition, header: BatchHeader, part: ProducedPart) -> int:
-        """Why a transactional batch may not be written, 0 if it may; with a sentence in `part` where the code needs one."""
+        """Return the error code for a transactional batch, or 0 if it may be written. May set an error message in `part`."""

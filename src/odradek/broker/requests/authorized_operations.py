@@ -1,4 +1,4 @@
-"""The operations that responses allow a client, as bits by Kafka's operation codes. Without an authorizer that is all of them."""
+"""The `authorized_operations` bit fields of responses, by Kafka's ACL operation codes. Without an authorizer, all are allowed."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ DESCRIBE_CONFIGS = 10
 ALTER_CONFIGS = 11
 IDEMPOTENT_WRITE = 12
 
-# The field's default: nobody asked.
+# The field's default, used when the client did not request it.
 NOT_ASKED = -(2**31)
 
 

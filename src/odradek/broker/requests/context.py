@@ -1,6 +1,6 @@
-"""Who asks, over which connection, and in which version: what a handler may know of a request beside its body.
+"""The request context: the client's identity, its connection, and the fields of the request header.
 
-mypyc compiles this module; it also runs as it stands.
+mypyc compiles this module.
 """
 
 from __future__ import annotations
@@ -13,11 +13,12 @@ from odradek.security.client_identity import ClientIdentity, anonymous_client
 
 @final
 class RequestContext:
-    """One request's envelope, which nobody changes. `dialled_host` and `dialled_port` are the address of ours that the client reached.
+    """The context of one request; treat it as immutable. `dialled_host` and `dialled_port` are the local address of the connection.
 
-    `identity` says who asks. On a controller that is the client itself, not the broker that forwards its request.
+    For a request forwarded to a controller, `identity` is the original client, not the forwarding broker.
 
-    Not a frozen dataclass: that sets each of its fields through `object`, which is slow, and every request has one of these.
+    This is not a frozen dataclass because those set each field through `object`, which is too slow for an object that every request
+    creates.
     """
 
     __slots__ = (
@@ -63,12 +64,12 @@ class RequestContext:
 
     @property
     def principal(self) -> str:
-        """Who asks, as `User:anna`."""
+        """The client's principal, such as `User:anna`."""
         return self.identity.principal
 
 
 def context_of(connection: FrameConnection, api_key: int, api_version: int, correlation_id: int, client_id: str | None) -> RequestContext:
-    """The envelope of a request that came over `connection`."""
+    """Create the context of a request received on `connection`."""
     return RequestContext(
         api_key=api_key,
         api_version=api_version,

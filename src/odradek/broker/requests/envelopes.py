@@ -1,7 +1,7 @@
-"""Requests of clients on their way from a broker to the active controller, and the responses on their way back (KIP-590).
+"""Envelope requests and responses, with which a broker forwards client requests to the active controller (KIP-590).
 
-The controller gets the request as the client sent it, with who that was, and decides in the version that the client speaks. A response that
-comes back whole says nothing about who is active: that stands on the envelope alone.
+The controller receives the original request with the client's principal, and handles it in the client's API version. Only the envelope's
+error code, not the inner response, shows whether the receiver is the active controller.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ FRAME_SIZE_BYTES: Final = 4
 
 
 def seal(message: Message, context: RequestContext, api_version: int) -> EnvelopeRequest:
-    """`message` in an envelope; `context` is that of the client it comes from."""
+    """Wrap `message` in an envelope. `context` is that of the original client."""
     data = bytearray()
     encode_request_header(data, RequestHeader(message.API_KEY, api_version, context.correlation_id, context.client_id))
     message.encode(data, api_version)
@@ -39,10 +39,10 @@ def seal(message: Message, context: RequestContext, api_version: int) -> Envelop
 
 
 def opened(envelope: EnvelopeRequest, context: RequestContext) -> tuple[Message, RequestContext]:
-    """The request in an envelope that came with `context`, and the context that it would have if the client had sent it here.
+    """Unwrap an envelope received with `context`. Returns the inner request and a context for the original client.
 
     Raises:
-        RequestRefused: nobody forwards such a request, or it cannot be read.
+        RequestRefused: the inner request is malformed, or its API cannot be forwarded.
     """
     if len(envelope.client_host_address) not in ADDRESS_SIZES:
         raise RequestRefused(ErrorCode.INVALID_REQUEST, "Failed to parse client address from envelope")
@@ -77,16 +77,16 @@ def opened(envelope: EnvelopeRequest, context: RequestContext) -> tuple[Message,
 
 
 def seal_response(response: Message, context: RequestContext) -> EnvelopeResponse:
-    """The response to the request that `context` belongs to, in an envelope."""
+    """Wrap the response to the request of `context` in an envelope."""
     return EnvelopeResponse(response_data=encode_response(context, response)[FRAME_SIZE_BYTES:])
 
 
 def opened_response(envelope: EnvelopeResponse, api_key: int, api_version: int) -> Message:
-    """The response in an envelope.
+    """Unwrap the response in an envelope.
 
     Raises:
-        RequestRefused: the receiver is not the active controller, or could not open the envelope.
-        ProtocolViolation: the response cannot be read.
+        RequestRefused: the receiver is not the active controller, or could not unwrap the request.
+        ProtocolViolation: the response is malformed.
     """
     if envelope.error_code != ErrorCode.NONE:
         raise RequestRefused(ErrorCode(envelope.error_code))
@@ -99,7 +99,7 @@ def _packed(host: str) -> bytes:
     try:
         return ip_address(host.partition("%")[0]).packed
     except ValueError:
-        # Not every network has numbers; the controller only wants to see an address.
+        # Not every transport has IP addresses, but the controller requires one.
         return IPv4Address(0).packed
 
 

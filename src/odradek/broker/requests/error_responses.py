@@ -1,8 +1,8 @@
-"""What an error looks like in each API that has no single field for it: the request repeated, with the code on every item.
+"""Builds error responses for APIs that have per-item error codes instead of a top-level one.
 
-Most responses carry one error code at the top. The others have one for each item, and a refusal of the whole request has to name
-every item again, at every level, or clients wait for results that never come. An `Echo` says which list of the request becomes
-which list of the response; the classes and fields are Kafka's, the rows follow `getErrorResponse` of each request class.
+When such a request fails as a whole, the response must echo every item, at every level, or clients wait for results that never arrive. An
+`Echo` maps a list of the request to a list of the response. The classes and fields are Kafka's, and the table follows `getErrorResponse` of
+each request class.
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ from odradek.protocol.api_keys import OFFSET_DELETE
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Echo:
-    """`target` of the response is filled with one `item` per element of the request's `source`.
+    """Fills the response's `target` list with one `item` per element of the request's `source` list.
 
-    `fields` are copied, `response=request` where the two names differ; an element that is a bare number or string is copied into
-    the only field. The error goes to `error_field` of the item if it has one, and to the `inner` items; its sentence only to a client
-    of `message_version_min` or later. A dot in `source` goes through a list of lists, of which the response keeps only the inner.
+    `fields` are copied, and are written as `response=request` if the two names differ. An element that is a plain number or string is
+    copied to the only field. The error code is set in the item's `error_field`, if it has one, and in the `inner` items. The error message
+    is set from `message_version_min` on. A dot in `source` flattens a nested list.
     """
 
     source: str
@@ -221,7 +221,7 @@ FETCHED_OFFSETS_BY_TOPIC: Final = Echo(
     inner=Echo(source="partition_indexes", target="partitions", item="OffsetFetchResponsePartition", fields=("partition_index",)),
 )
 FETCHED_OFFSETS_BY_GROUP: Final = Echo(source="groups", target="groups", item="OffsetFetchResponseGroup", fields=("group_id",))
-# By API key: what has an error of its own, though the refusal of a whole request does not name it.
+# By API key: items that have their own error code, but are not echoed when the whole request fails.
 ITEM_ECHOES: Final[Mapping[int, tuple[Echo, ...]]] = {OFFSET_DELETE: (_offset_topic("OffsetDelete"),)}
 FOUND_COORDINATORS: Final = Echo(source="coordinator_keys", target="coordinators", item="Coordinator", fields=("key",))
 

@@ -1,4 +1,4 @@
-"""What dispatch calls to serve an API whose requests never become objects. mypyc compiles this module; it also runs as it stands."""
+"""The interface for fast paths, which serve an API without creating message objects. mypyc compiles this module."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ from odradek.net.frame_connection import FrameConnection
 
 
 class FramePath(ABC):
-    """Serves the frames of one API without message objects. Frames that it leaves alone go to the API's handler."""
+    """Serves the frames of one API without message objects. Frames that it declines go to the API's handler."""
 
     __slots__ = ()
 
     @abstractmethod
     def handle(self, connection: FrameConnection, data: bytes, start: i64, end: i64) -> bool:
-        """Serve the frame `data[start:end]`, which came over `connection`; False, with nothing changed, where the handler has to.
+        """Serve the frame `data[start:end]`. Returns False, without side effects, if the general handler must serve it.
 
         Raises:
-            ProtocolViolation: the frame cannot be read; nothing was changed.
+            ProtocolViolation: the frame is malformed; nothing was changed.
         """

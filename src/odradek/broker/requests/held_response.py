@@ -1,4 +1,4 @@
-"""The response to what a coordinator decides, written when that is committed. Compiled by mypyc; it also runs as it stands."""
+"""A coordinator's response, which is sent once its records are committed. Compiled by mypyc."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ log = logging.getLogger("odradek.broker.waiting_answer")
 
 @final
 class DeferredResponse:
-    """`encode` makes the response frame of what the coordinator says. Until then the connection's next request waits."""
+    """A pending response that blocks the connection's next request. `encode` turns the coordinator's result into a frame."""
 
     __slots__ = ("_connection", "_encode", "_held", "_is_given")
 
@@ -26,14 +26,14 @@ class DeferredResponse:
         self._is_given = False
 
     def wait_for(self, is_asked: bool) -> bool:
-        """Called once the coordinator was asked, or could not be: keep the slot of a response that comes later. Returns `is_asked`."""
+        """Reserve the response's slot if the coordinator accepted the request (`is_asked`) and has not responded. Returns `is_asked`."""
         if is_asked and not self._is_given:
             self._held = self._connection.hold()
             self._connection.is_blocked = True
         return is_asked
 
     def give(self, response: Response) -> None:
-        """Called once, perhaps while the coordinator is being asked."""
+        """Send the response. Called once, possibly before `wait_for`."""
         self._is_given = True
         pieces = []
         try:

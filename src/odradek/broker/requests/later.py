@@ -1,8 +1,8 @@
-"""A value that is not there yet, and a coroutine that goes on when it is, in the same moment and without a task.
+"""A lightweight future that resumes its coroutine synchronously, without a task.
 
-A coordinator responds at the end of the turn in which a request comes, once its records are written. A task would learn of that in the next
-turn: so the coroutine of such a request is driven by hand (`broker.requests.same_turn`), up to where it waits for one of these, and from
-there on as soon as the value is given. Inside a task it is awaited like a future.
+A coordinator responds at the end of the turn in which the request arrived, once its records are written. A task would resume only in the
+next turn. The handler's coroutine is therefore driven manually (`broker.requests.same_turn`): it runs until it awaits a `Later`, and
+resumes as soon as the value is set. Inside a task, a `Later` is awaited like a future.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ Given = TypeVar("Given")
 
 @final
 class Later(Generic[Given]):
-    """What is given once, and waited for by one coroutine."""
+    """A value that is set once and awaited by one coroutine."""
 
     __slots__ = ("_given", "_go_on")
 
@@ -29,14 +29,14 @@ class Later(Generic[Given]):
         return bool(self._given)
 
     def give(self, given: Given) -> None:
-        """Whoever waits goes on now, before this returns."""
+        """Set the value, and resume the waiting coroutine before returning."""
         assert not self._given, "a value is given once"
         self._given.append(given)
         if self._go_on is not None:
             self._go_on()
 
     def then(self, go_on: Callable[[], object]) -> None:
-        """Call `go_on` when it is given, which it is not yet."""
+        """Call `go_on` when the value is set. It must not be set yet."""
         assert self._go_on is None, "one waits"
         self._go_on = go_on
 
@@ -49,7 +49,7 @@ class Later(Generic[Given]):
         return self._given[0]
 
     def _future(self) -> asyncio.Future[None]:
-        """A future that is done when this is given; a task that was cancelled meanwhile has done with it before."""
+        """Return a future that completes when the value is set, unless its task was cancelled first."""
         future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self.then(lambda: None if future.done() else future.set_result(None))
         return future

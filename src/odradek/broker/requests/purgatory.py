@@ -1,13 +1,12 @@
-"""Requests that wait for something to happen to a partition, or for their time to be over.
+"""The purgatory: requests that wait for a change to a partition or for their timeout.
 
-A request is parked once, under every key it waits for; whoever changes what a key stands for calls `complete(key)`, and only the
-requests under that key look again. Nothing is polled: without requests there is no timer, with a thousand there is one, armed for
-the earliest deadline. A request that is done leaves all its watch lists at once, so none of them ever holds the dead
-(`DelayedOperationPurgatory.java` purges them every thousand completions instead).
+A request is parked once, under every key that it waits for. Code that changes a key's state calls `complete(key)`, which retries only the
+requests under that key. Nothing is polled: one timer is armed for the earliest deadline, and none if nothing is parked. A completed request
+is removed from all its watch lists immediately (`DelayedOperationPurgatory.java` instead purges them every thousand completions).
 
 A `Watcher` is notified of the next change of a key without being a request: it has no deadline. Idle partitions of fetch sessions use this.
 
-Keys are compared as dictionary keys; partitions are parked for under the `Partition` object itself. Deadlines are monotonic time.
+Keys are compared as dictionary keys; a partition's key is the `Partition` object itself. Deadlines use the monotonic clock.
 """
 
 from __future__ import annotations
@@ -21,19 +20,19 @@ from odradek.broker.requests.timer_wheel import Timer, TimerWheel
 
 log = logging.getLogger("odradek.broker.purgatory")
 
-# A connection has one request in process, so this is also a limit on connections that wait; the memory is some 60 MB.
+# Each connection has one request in progress, so this also limits waiting connections. A full purgatory takes about 60 MB.
 PARKED_MAX_DEFAULT = 100_000
 
 
 class ParkedOperation(Protocol):
-    """What waits. It sends its response itself, from inside one of the two calls, and is called no more afterwards."""
+    """A delayed operation. It sends its own response from one of the two methods, and is not called again afterwards."""
 
     def try_complete(self, key: Hashable) -> bool:
-        """`key` has changed. Respond and return True, or return False to go on waiting."""
+        """Called when `key` has changed. Respond and return True, or return False to keep waiting."""
         ...
 
     def expire(self) -> None:
-        """The deadline has come: respond with what there is."""
+        """Called at the deadline. Respond with what is available."""
         ...
 
 
@@ -44,21 +43,21 @@ class Watcher(Protocol):
 
 
 class Cancellable(Protocol):
-    """What `asyncio` gives back for a timer."""
+    """An `asyncio` timer handle."""
 
     def cancel(self) -> None: ...
 
 
 @final
 class Parking:
-    """One operation, as long as it is in the purgatory."""
+    """The handle of a parked operation."""
 
     __slots__ = ("_purgatory", "_timer", "keys", "operation")
 
     def __init__(self, purgatory: Purgatory, operation: ParkedOperation, keys: list[Hashable]) -> None:
         self._purgatory = purgatory
         self._timer: Timer | None = None
-        # None once it is over: an operation knows its parking too, and two that hold each other stay until a collection.
+        # Cleared on completion: the operation references its parking, and the cycle would survive until a garbage collection.
         self.operation: ParkedOperation | None = operation
         self.keys = keys
 
@@ -74,7 +73,7 @@ class Parking:
             self._purgatory._watchers.setdefault(key, {})[self] = None
 
     def cancel(self) -> None:
-        """Leave without a response, because nobody waits for it any more. Does nothing when the operation is done."""
+        """Remove the operation without a response. Does nothing if it has completed."""
         self._purgatory._leave(self)
 
 
@@ -102,7 +101,7 @@ class Purgatory:
         *,
         parked_max: int = PARKED_MAX_DEFAULT,
     ) -> None:
-        """`call_later(delay_s, callback)` is the event loop's; `parked_max` operations wait at most."""
+        """`call_later(delay_s, callback)` is the event loop's method. At most `parked_max` operations are parked."""
         self._clock = clock
         self._call_later = call_later
         self._wheel = TimerWheel(clock.monotonic_ms())
@@ -115,11 +114,11 @@ class Purgatory:
         self._expired_count = 0
 
     def park(self, operation: ParkedOperation, keys: Iterable[Hashable], deadline_ms: int, *, is_limited: bool = True) -> Parking:
-        """Let `operation` wait for any of `keys`, at most until `deadline_ms` of the monotonic clock.
+        """Park `operation` under `keys` until `deadline_ms` on the monotonic clock.
 
-        The caller has looked already: nothing is tried here. When too many wait, the operation expires at once, which for its
-        client is a short wait and for the node a limit on memory. Whose number has another limit, and who would come again at once, says
-        with `is_limited` that this one is not for him.
+        The caller must already have tried to complete it. If the purgatory is full, the operation expires immediately: the client sees a
+        short wait, and the node's memory stays bounded. Pass `is_limited=False` for operations that are bounded elsewhere and would
+        immediately park again.
         """
         parking = Parking(self, operation, list(dict.fromkeys(keys)))
         if is_limited and len(self._wheel) >= self._parked_max:
@@ -158,14 +157,14 @@ class Purgatory:
         if not watchers:
             return 0
         completed_count = 0
-        # A copy, because a response may end its connection, which cancels other parkings, or park the next request.
+        # Iterate over a copy: a response may close its connection, which cancels other parkings, or park the next request.
         for parking in list(watchers):
             operation = parking.operation
             if operation is None:
                 continue
             try:
                 is_done = operation.try_complete(key)
-            except Exception as error:  # as in `expire_due`; it is not asked again
+            except Exception as error:  # as in `expire_due`; the operation is not retried
                 log.error("waiting request failed", exc_info=error)
                 is_done = True
             if is_done:
@@ -175,7 +174,7 @@ class Purgatory:
         return completed_count
 
     def expire_due(self) -> None:
-        """Expire what is due by the clock and arm the timer for the next deadline."""
+        """Expire the operations that are due, and arm the timer for the next deadline."""
         self._handle = None
         for timer in self._wheel.advance(self._clock.monotonic_ms()):
             parking = timer.payload
@@ -195,7 +194,7 @@ class Purgatory:
                 self._arm(deadline_ms)
 
     def statistics(self) -> dict[str, int]:
-        """Counts of now (`parked`, `watched_keys`) and since the start (`completed`, `expired`)."""
+        """Return the gauges `parked` and `watched_keys` and the counters `completed` and `expired`."""
         return {
             "parked": len(self._wheel),
             "watched_keys": len(self._watchers),

@@ -1,4 +1,4 @@
-"""A response as it leaves: its size, its header in the version that belongs to the request, its body."""
+"""Encodes a response frame: the size, the header in the version that matches the request, and the body."""
 
 from __future__ import annotations
 

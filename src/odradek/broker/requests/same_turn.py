@@ -1,8 +1,8 @@
-"""Requests to coordinators whose responses leave with the turn in which they come: their coroutines are driven by hand.
+"""Drives the coroutines of coordinator requests manually, so that each response is sent in the turn in which its request arrived.
 
-A task would take four turns for a commit of offsets: it begins in the second, its records are written at the end of that, it learns of that
-in the third, and its response leaves at the end of that. Driven by hand the commit takes one turn, as a produce does, and less than half
-the processor time. What waits for anything but a coordinator becomes a task from there on.
+As a task, an offset commit would take several turns: it starts in the second, its records are written at the end of that turn, and it
+resumes and responds in the third. Driven manually it takes one turn, like a Produce request, and less than half the CPU time. A coroutine
+that awaits anything other than a coordinator continues as a task.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from odradek.broker.requests.later import Later
 from odradek.protocol import api_keys
 from odradek.protocol.message import Message
 
-# Their handlers wait for coordinators, and for nothing that has to know in which task it runs.
+# The handlers of these APIs await coordinators, and nothing that needs a current task.
 PROMPT_APIS: Final = frozenset(
     {
         api_keys.OFFSET_COMMIT,
@@ -35,24 +35,24 @@ PROMPT_APIS: Final = frozenset(
 )
 
 Handling = Coroutine[Any, None, Message]
-# Takes the response, or what was raised instead of one.
+# Receives the response, or the exception that the handler raised.
 Done = Callable[[Message | Exception], None]
 
 
 def drive(handling: Handling, done: Done, tasks: Tasks) -> None:
-    """Let `handling` go on until it has its response, and call `done` with that, perhaps before this returns."""
+    """Run `handling` to completion and call `done` with the result, possibly before this function returns."""
     try:
         awaited: object = handling.send(None)
     except StopIteration as end:
         done(cast(Message, end.value))
-    except Exception as error:  # whatever it is, the caller makes a response of it
+    except Exception as error:  # the caller turns any exception into a response
         done(error)
     else:
         if isinstance(awaited, Later):
             awaited.then(lambda: drive(handling, done, tasks))
         else:
             if isinstance(awaited, asyncio.Future):
-                # What a task does with a future that it is given: another one that waits for the same future finds it as it has to be.
+                # Reset the flag as a task would, so that other tasks can await the same future.
                 awaited._asyncio_future_blocking = False
             tasks.create_task(_as_task(handling, awaited, done), name="response")
 
@@ -67,7 +67,7 @@ async def _as_task(handling: Handling, awaited: object, done: Done) -> None:
 
 
 def _end_of(awaited: asyncio.Future[Any]) -> asyncio.Future[None]:
-    """A future of one's own, ready to be given to a task, that is done when `awaited` is, whatever has come of that."""
+    """Return a separate future, ready to be yielded to a task, that completes when `awaited` does, whatever its outcome."""
     end: asyncio.Future[None] = asyncio.get_running_loop().create_future()
     awaited.add_done_callback(lambda _: None if end.done() else end.set_result(None))
     end._asyncio_future_blocking = True
@@ -76,14 +76,14 @@ def _end_of(awaited: asyncio.Future[Any]) -> asyncio.Future[None]:
 
 @types.coroutine
 def _rest_of(handling: Handling, awaited: object) -> Generator[object, None, Message]:
-    """What is left of a coroutine that waits for `awaited`, which somebody else may wait for too."""
+    """Continue a coroutine that is suspended on `awaited`, which other coroutines may also be awaiting."""
     if isinstance(awaited, asyncio.Future):
         awaited = _end_of(awaited)
     while True:
         failure: BaseException | None = None
         try:
             yield awaited
-        except BaseException as error:  # the task was cancelled: the coroutine gets the exception where it waits
+        except BaseException as error:  # the task was cancelled: throw the exception into the coroutine
             failure = error
         try:
             awaited = handling.send(None) if failure is None else handling.throw(failure)

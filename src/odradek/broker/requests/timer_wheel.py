@@ -1,11 +1,11 @@
-"""Deadlines in a hierarchical wheel: adding and cancelling cost the same however many there are.
+"""A hierarchical timing wheel, in which adding and cancelling a timer take constant time.
 
-The first wheel has 20 buckets of 1 ms, the next 20 of 20 ms, then of 400 ms, and so on; a deadline is in the finest wheel whose
-span still reaches it and moves to a finer one when its bucket comes up (Kafka's `TimingWheel`, tick 1 ms, 20 buckets). Time is an
-argument: nothing here looks at a clock or arms a timer, `deadline_ms()` says when `advance` is worth calling again.
+The first wheel has 20 buckets of 1 ms, the next 20 of 20 ms, then of 400 ms, and so on. A timer is placed in the finest wheel that spans
+its deadline, and moves to a finer one when its bucket is due (Kafka's `TimingWheel`, tick 1 ms, 20 buckets). The module reads no clock and
+arms no timer: the caller passes the time, and `deadline_ms()` returns when to call `advance` next.
 
-Invariants: a timer is in at most one bucket; every timer in a bucket has a deadline after the time of the last `advance`; the
-earliest deadline is never before what `deadline_ms()` returns.
+Invariants: a timer is in at most one bucket; every timer in a bucket has a deadline after the time of the last `advance`; the earliest
+deadline is never before what `deadline_ms()` returns.
 """
 
 from __future__ import annotations
@@ -13,13 +13,13 @@ from __future__ import annotations
 from typing import Final, final
 
 BUCKETS_COUNT: Final = 20
-# 20**8 ms are eight centuries: no 64-bit client timeout that survives validation is further away.
+# 20**8 ms is eight centuries, longer than any client timeout that passes validation.
 LEVELS_MAX: Final = 9
 
 
 @final
 class Timer:
-    """One deadline. `payload` belongs to whoever added it."""
+    """A deadline with a caller-defined `payload`."""
 
     __slots__ = ("_bucket", "deadline_ms", "payload")
 
@@ -30,13 +30,13 @@ class Timer:
 
     @property
     def is_pending(self) -> bool:
-        """Whether it was added, and neither expired nor was cancelled."""
+        """Whether the timer has neither expired nor been cancelled."""
         return self._bucket is not None
 
 
 @final
 class _Bucket:
-    """Timers of one stretch of time. `earliest_ms` is a lower bound: cancelling the earliest does not raise it."""
+    """The timers of one time interval. `earliest_ms` is a lower bound: cancelling the earliest timer does not raise it."""
 
     __slots__ = ("earliest_ms", "timers")
 
@@ -47,16 +47,16 @@ class _Bucket:
 
 @final
 class TimerWheel:
-    """All the deadlines of one owner. `now_ms` never goes back from call to call."""
+    """A set of timers. `now_ms` must not decrease between calls."""
 
     __slots__ = ("_count", "_levels", "_now_ms", "_overdue", "_ticks_ms")
 
     def __init__(self, now_ms: int) -> None:
         self._now_ms = now_ms
         self._count = 0
-        # Added when their deadline had already passed: they expire with the next advance, whatever time it gives.
+        # Timers that were already due when added. They expire at the next `advance`, whatever its time.
         self._overdue = _Bucket(now_ms)
-        # Per level the buckets in use, by deadline divided by the level's tick; 21 at most, for the span begins inside a bucket.
+        # Each level's buckets, keyed by deadline divided by the level's tick. There are up to 21, because the span starts inside a bucket.
         self._levels: list[dict[int, _Bucket]] = [{} for _ in range(LEVELS_MAX)]
         self._ticks_ms = [BUCKETS_COUNT**level for level in range(LEVELS_MAX)]
 
@@ -64,8 +64,8 @@ class TimerWheel:
         return self._count
 
     def add(self, deadline_ms: int, payload: object, now_ms: int) -> Timer:
-        """Let `payload` come out of the first `advance` at or after `deadline_ms`."""
-        # An empty wheel may jump to the present: measured from the last advance, hours ago, a short wait would look long.
+        """Add a timer that expires in the first `advance` at or after `deadline_ms`."""
+        # An empty wheel jumps to the present. Measured from an `advance` hours ago, a short wait would look long.
         if self._count == 0 and now_ms > self._now_ms:
             self._now_ms = now_ms
         timer = Timer(deadline_ms, payload)
@@ -74,7 +74,7 @@ class TimerWheel:
         return timer
 
     def cancel(self, timer: Timer) -> None:
-        """Forget `timer`; does nothing when it has expired or was cancelled before."""
+        """Remove `timer`. Does nothing if it has already expired or been cancelled."""
         bucket = timer._bucket
         if bucket is not None:
             timer._bucket = None
@@ -99,7 +99,7 @@ class TimerWheel:
         return earliest_ms
 
     def advance(self, now_ms: int) -> list[Timer]:
-        """Move to `now_ms` and take out every timer whose deadline has come, the earliest first."""
+        """Advance to `now_ms`, and remove and return the expired timers, earliest first."""
         now_ms = max(now_ms, self._now_ms)
         self._now_ms = now_ms
         expired: list[Timer] = []
