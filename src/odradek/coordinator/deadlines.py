@@ -1,8 +1,7 @@
-"""Deadlines of a shard by name: set, moved, cancelled, and taken when they are due. Pure: the driver says what time it is.
+"""Named timers of a coordinator shard. Pure: the caller passes the current time.
 
-A deadline that is moved later, which is what every heartbeat does, costs one dictionary entry; its heap entry is corrected when
-it comes up. Deadlines that are due together come out in the order of their time, then of their setting, so that a run always goes
-the same way.
+Postponing a deadline, as every heartbeat does, updates one dictionary entry; the heap entry is corrected when it is popped. Due deadlines
+are returned in order of time, then of creation, so that runs are deterministic.
 """
 
 from __future__ import annotations
@@ -12,8 +11,8 @@ from heapq import heapify, heappop, heappush
 from itertools import count
 from typing import Final, Generic, TypeVar, final
 
-# The heap is made anew when more than this, and more than half of it, is of deadlines that are cancelled or were moved forward: members
-# that join and leave again are not to be remembered until their sessions would have ended.
+# The heap is rebuilt when stale entries (cancelled or moved earlier) exceed this count and half of the heap. Otherwise members that join
+# and leave would use memory until their session timeouts.
 STALE_MIN: Final = 256
 
 Action = TypeVar("Action")
@@ -31,13 +30,13 @@ class _Deadline(Generic[Action]):
 
 @final
 class Deadlines(Generic[Action]):
-    """What a shard has to do by the clock; times are monotonic milliseconds."""
+    """The scheduled actions of a shard. Times are monotonic milliseconds."""
 
     __slots__ = ("_by_name", "_heap", "_numbers")
 
     def __init__(self) -> None:
         self._by_name: dict[Hashable, _Deadline[Action]] = {}
-        # (when to look, number of setting, name); looks at a deadline that was moved or cancelled find that out.
+        # (time, sequence number, name). Entries of moved or cancelled deadlines are detected when they are popped.
         self._heap: list[tuple[int, int, Hashable]] = []
         self._numbers = count()
 
@@ -46,18 +45,18 @@ class Deadlines(Generic[Action]):
 
     @property
     def entries_count(self) -> int:
-        """How many entries the heap has, outdated ones included."""
+        """The number of heap entries, including stale ones."""
         return len(self._heap)
 
     def __contains__(self, name: Hashable) -> bool:
         return name in self._by_name
 
     def set(self, name: Hashable, at_ms: int, action: Action) -> None:
-        """Do `action` at `at_ms`, instead of what `name` stood for before."""
+        """Schedule `action` at `at_ms`, replacing any deadline with the same name."""
         before = self._by_name.get(name)
         number = next(self._numbers)
         if before is not None and before.at_ms <= at_ms:
-            # The heap looks at the earlier time and finds the later one.
+            # The existing heap entry is pushed again with the later time when it is popped.
             before.at_ms = at_ms
             before.action = action
             return
@@ -68,28 +67,26 @@ class Deadlines(Generic[Action]):
             heapify(self._heap)
 
     def cancel(self, name: Hashable) -> None:
-        """Forget the deadline, if there is one."""
         self._by_name.pop(name, None)
 
     def at_ms(self, name: Hashable) -> int | None:
-        """When `name` is due."""
         deadline = self._by_name.get(name)
         return None if deadline is None else deadline.at_ms
 
     def next_ms(self) -> int | None:
-        """When to look next: never late, and early only if the first deadline was moved or cancelled."""
+        """Return the time of the next check. It is never late, and early only if the first deadline was moved or cancelled."""
         self._drop_stale()
         return self._heap[0][0] if self._heap else None
 
     def take_due(self, now_ms: int) -> Action | None:
-        """Take out the earliest deadline that has come; None if none has. Call again, for what it does may set others."""
+        """Pop the earliest due action, or return None. Call again after running it, because it may set new deadlines."""
         while self._heap and self._heap[0][0] <= now_ms:
             looked_at_ms, number, name = heappop(self._heap)
             deadline = self._by_name.get(name)
             if deadline is None or deadline.number != number:
                 continue
             if deadline.at_ms > looked_at_ms:
-                # Though it may be due as well by now: others between the two times come first.
+                # Push it again even if it is due, so that deadlines between the two times fire first.
                 heappush(self._heap, (deadline.at_ms, number, name))
                 continue
             del self._by_name[name]

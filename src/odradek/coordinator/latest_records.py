@@ -1,4 +1,4 @@
-"""Of all plain records with one key only the last counts, whether a cleaner has been there or not. Compiled by mypyc."""
+"""Keeps the latest non-transactional record for each key, whether or not the log has been compacted. Compiled by mypyc."""
 
 from __future__ import annotations
 
@@ -20,23 +20,22 @@ class LatestRecords:
         self._by_key: dict[bytes | None, KeyValue] = {}
 
     def take_batch(self, data: bytes, begin: i64, end: i64, record_count: i64, base_offset: i64, first_offset: i64) -> None:
-        """As `Gatherer` says."""
+        """See `Gatherer.take_batch`."""
         cursor = RecordCursor(data, begin, end, record_count, base_offset)
         while cursor.advance():
             if cursor.offset >= first_offset:
                 self.take((cursor.offset, cursor.key(), cursor.value()))
 
     def take(self, record: KeyValue) -> None:
-        """The next record."""
         key = record[1]
-        # A key that comes again moves to the end.
+        # A repeated key moves to the end.
         self._by_key.pop(key, None)
         self._by_key[key] = record
 
     def forget(self, key: bytes) -> None:
-        """Something else has come under this key."""
+        """Drop the record for a key that was superseded elsewhere."""
         self._by_key.pop(key, None)
 
     def others(self) -> Iterable[KeyValue]:
-        """All that count, in the order of their offsets."""
+        """Return the retained records in offset order."""
         return self._by_key.values()

@@ -1,7 +1,7 @@
-"""Which partition of an internal topic keeps the state of a group, a transaction or a share partition.
+"""Maps a group, transactional id or share partition to the partition of the internal topic that stores its state.
 
-Kafka hashes the name as `java.lang.String.hashCode` does, over UTF-16 code units, and takes the absolute value, with the one number
-that has none counted as 0 (`Utils.abs`). Clients never compute this, but an Apache Kafka node that takes over the topic does.
+Kafka takes the absolute value of `java.lang.String.hashCode`, which is computed over UTF-16 code units, and maps `Integer.MIN_VALUE` to 0
+(`Utils.abs`). Clients never compute this, but an Apache Kafka node that takes over the topic does.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from __future__ import annotations
 from functools import lru_cache
 from typing import Final
 
-# Of the names that were asked for last: the hash of one of 40 characters costs 14 µs, of the 133 of a commit.
+# The size of the LRU cache. Hashing a 40-character name takes 14 µs of the 133 µs of a commit.
 PLACES_KEPT_MAX: Final = 8_192
 
 _WRAP = 1 << 32
@@ -27,6 +27,6 @@ def java_string_hash(text: str) -> int:
 
 @lru_cache(maxsize=PLACES_KEPT_MAX)
 def partition_of(key: str, partition_count: int) -> int:
-    """The partition, of `partition_count`, whose leader coordinates `key`."""
+    """Return the partition whose leader coordinates `key`."""
     value = abs(java_string_hash(key))
     return 0 if value == _SIGN else value % partition_count

@@ -1,12 +1,10 @@
-"""Records of the coordinators' topics: a key that says what kind of state it names, and the state (`CoordinatorRecordSerde.java`).
+"""Records of the coordinators' internal topics (`CoordinatorRecordSerde.java`).
 
-A key is its type as 16 bits and the key's fields in version 0; a value is its version as 16 bits and its fields. A record without a
-value takes the state away. Kinds that this release does not know are skipped on loading, so that one can go back to it from a newer
-one.
+A key is an int16 record type followed by the key's fields in version 0. A value is an int16 version followed by its fields. A record
+without a value is a tombstone. Unknown record types are skipped during loading, so that a downgrade to this release works.
 
-What is written most, commits and transactions, has record classes of its own (`CommitRecord`, `TransactionRecord`), which keep the state
-itself; everything else is a `MessageRecord`, and so is every record that is read from a log. mypyc compiles this module; it also runs as it
-stands.
+The most frequent records have dedicated classes that hold the state directly (`CommitRecord`, `TransactionRecord`). All other records, and
+every record read from a log, are `MessageRecord`s. Compiled by mypyc; the module also runs interpreted.
 """
 
 from __future__ import annotations
@@ -25,7 +23,7 @@ NAME_SIZE_MAX: Final = 0x7FFF
 
 
 class CoordinatorRecord(ABC):
-    """One record. `is_applied` says that the shard that made it holds its state already, so that it is only written and not replayed."""
+    """A coordinator record. If `is_applied`, the shard already has this state, so the record is written but not replayed."""
 
     __slots__ = ("is_applied",)
 
@@ -37,12 +35,12 @@ class CoordinatorRecord(ABC):
 
     @abstractmethod
     def encoded_value(self) -> bytes | None:
-        """None takes the state away."""
+        """Return the encoded value, or None for a tombstone."""
 
 
 @final
 class MessageRecord(CoordinatorRecord):
-    """A record of generated messages."""
+    """A record whose key and value are generated messages."""
 
     __slots__ = ("key", "value", "value_version")
 
@@ -66,10 +64,10 @@ class MessageRecord(CoordinatorRecord):
 
 
 def name_of_record(name: str) -> bytes:
-    """A group, topic or transactional id as a key bears it, behind its size of 16 bits.
+    """Encode a group id, topic name or transactional id for a key, where it follows an int16 length.
 
     Raises:
-        Misuse: it is too long for that.
+        Misuse: the name is too long.
     """
     encoded = name.encode()
     if len(encoded) > NAME_SIZE_MAX:
@@ -77,15 +75,15 @@ def name_of_record(name: str) -> bytes:
     return encoded
 
 
-# The class of the key and of the value, by the type in the key.
+# The key and value classes by record type.
 RecordTypes = Mapping[int, tuple[type[Message], type[Message]]]
 
 
 def decode_record(types: RecordTypes, key: bytes | None, value: bytes | None) -> MessageRecord | None:
-    """The record, None if this release knows no such type.
+    """Decode a record. Return None if its type is unknown.
 
     Raises:
-        CorruptRecords: there is no key, or the bytes are no such record, or a known type comes in a version this release does not know.
+        CorruptRecords: the key is missing, the bytes are malformed, or a known type has an unknown version.
     """
     if key is None or len(key) < _NUMBER.size:
         raise CorruptRecords("a record of a coordinator has no key")

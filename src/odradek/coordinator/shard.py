@@ -1,13 +1,12 @@
-"""What a coordinator is to the runtime that drives it: decisions in, records and responses out (`CoordinatorShard.java`).
+"""The interface between a coordinator state machine and the runtime that drives it (`CoordinatorShard.java`).
 
-A shard holds the state of one partition of an internal topic. It is asked (a method that takes a ticket and the moment), called when
-time has passed (`act_on_time`), and given records to `replay`. Every call returns an `Outcome`: records, and responses for this
-ticket or for others that have been waiting. The driver writes the records, replays those that are not applied, and lets the responses
-go when everything that was written before them is committed; so nobody hears of what a crash could take back. If a write fails, the
-driver throws the shard away and loads it anew: the log is the truth, and there is nothing to roll back.
+A shard holds the state of one partition of an internal topic. The runtime passes it requests (with a ticket and the current time), timer
+ticks (`act_on_time`) and records (`replay`). Requests and timers return an `Outcome`: records, and responses for this ticket or for pending
+ones. The runtime writes the records, replays those that are not yet applied, and sends the responses once all earlier writes are committed.
+Clients therefore never see state that a crash could undo. If a write fails, the runtime discards the shard and reloads it from the log, so
+no rollback is needed.
 
-What only lives in memory (who waits for a rebalance, whose session ends when) a shard changes while deciding; all that must outlive
-it, only by records.
+A shard changes soft state (pending rebalances, session deadlines) directly, and durable state only through records.
 """
 
 from __future__ import annotations
@@ -23,13 +22,13 @@ from odradek.protocol.message import Message
 from odradek.records.key_values import KeyValue
 from odradek.records.plain_walk import Gatherer
 
-# Names a request that waits for its response; the driver gives them out.
+# Identifies a request that is waiting for its response. The runtime issues tickets.
 Ticket = NewType("Ticket", int)
 
 
 @final
 class Moment:
-    """When something is decided: `wall_ms` since 1970, which records bear, and `monotonic_ms`, by which deadlines are kept."""
+    """The current time: `wall_ms` (Unix time) for records and `monotonic_ms` for deadlines."""
 
     __slots__ = ("monotonic_ms", "wall_ms")
 
@@ -40,7 +39,7 @@ class Moment:
 
 @final
 class Refusal:
-    """An error and nothing else; the handler says it as its API does."""
+    """An error result, which the handler converts to its API's response."""
 
     __slots__ = ("code", "message")
 
@@ -54,7 +53,7 @@ class Refusal:
 
 @final
 class Accepted:
-    """Success, and nothing else to say."""
+    """A successful result without data."""
 
     __slots__ = ()
 
@@ -63,7 +62,7 @@ ACCEPTED: Final = Accepted()
 
 
 class Result:
-    """What a shard has to say in values of its own, for the handler or the compiled path to write as its API does."""
+    """A shard-specific result, which the handler or the compiled fast path converts to its API's response."""
 
     __slots__ = ()
 
@@ -72,18 +71,20 @@ Response = Message | Refusal | Accepted | Result
 
 
 def code_of(response: Response) -> ErrorCode:
-    """Why something was refused, NONE if it was not; for responses that are no messages."""
+    """Return the error code of a `Refusal`, otherwise NONE. Do not use it for `Message` responses."""
     return response.code if isinstance(response, Refusal) else NO_ERROR
 
 
 @final
 class Outcome:
-    """What a decision comes to. The records of one outcome are written in one batch or not at all, unless `is_atomic` is taken away: then
-    they are written in as many as it takes, and a crash between two of these leaves the first.
+    """The records, responses and effects of one decision.
 
-    `if_too_large` says what happens instead where they are more than a batch of the topic may hold; by default, whoever waits
-    hears of an error, and nothing else. `effects` are what the driver has to do once the records are committed, as values of the
-    shard's own room. `producer` is the one, by id and epoch, in whose transaction the records are written; they count with its end.
+    The records are written atomically in one batch. If `is_atomic` is false they may span several batches, and a crash can leave only the
+    first ones written.
+
+    `if_too_large` returns the fallback outcome for records that exceed the topic's batch size limit; by default the waiting requests fail.
+    `effects` are shard-specific actions that the runtime runs after the records are committed. `producer` is the id and epoch of the
+    producer whose transaction contains the records; they take effect when it commits.
     """
 
     __slots__ = ("effects", "if_too_large", "is_atomic", "producer", "records", "responses")
@@ -106,16 +107,16 @@ class Outcome:
 
     @classmethod
     def respond(cls, ticket: Ticket, response: Response) -> Outcome:
-        """Nothing is written; `ticket` has its response."""
+        """Return an outcome that answers `ticket` and writes nothing."""
         return cls(responses=[(ticket, response)])
 
     @classmethod
     def refusal(cls, ticket: Ticket, code: ErrorCode, message: str | None = None) -> Outcome:
-        """Nothing is written; `ticket` is refused."""
+        """Return an outcome that fails `ticket` and writes nothing."""
         return cls(responses=[(ticket, Refusal(code, message))])
 
     def add(self, other: Outcome) -> None:
-        """What `other` comes to as well, after this and in the same batch."""
+        """Append `other` to this outcome, in the same batch."""
         self.records += other.records
         self.responses += other.responses
         self.effects += other.effects
@@ -123,58 +124,55 @@ class Outcome:
         self.is_atomic = self.is_atomic or other.is_atomic
 
     def instead(self, now: Moment) -> Outcome:
-        """What happens where the records are too large to be written."""
+        """Return the fallback outcome for records that are too large to write."""
         if self.if_too_large is not None:
             return self.if_too_large(now)
         return Outcome(responses=[(ticket, Refusal(ErrorCode.UNKNOWN_SERVER_ERROR)) for ticket, _ in self.responses])
 
 
 class ShardGatherer(Gatherer, Protocol):
-    """What the plain records of a partition come to, before its shard sees them."""
+    """Collects a partition's non-transactional records before the shard replays them."""
 
     def others(self) -> Iterable[KeyValue]:
-        """What is left to `Shard.replay`, in the order of the offsets; the rest comes with `Shard.replay_gathered`."""
+        """Return the records for `Shard.replay`, in offset order. `Shard.replay_gathered` applies the rest."""
         ...
 
 
 class Shard(Protocol):
-    """The part of a coordinator that one partition of its topic keeps."""
+    """The coordinator state machine for one partition of an internal topic."""
 
     def gatherer(self) -> ShardGatherer:
-        """Takes the plain records while the shard is loaded, in another thread; asked for once, before anything is replayed."""
+        """Return the collector that loading feeds from another thread. Called once, before any record is replayed."""
         ...
 
     def replay(self, record: CoordinatorRecord, *, offset: int, producer_id: int) -> None:
-        """Take in a record; `producer_id` is not -1 where it belongs to a transaction that is not decided yet.
+        """Apply a record. `producer_id` is -1 unless the record belongs to an open transaction.
 
         Raises:
-            CorruptRecords: it says what this release does not know, and nothing of it is taken in.
+            CorruptRecords: this release does not understand the record. The state is unchanged.
         """
         ...
 
     def replay_end_of_transaction(self, producer_id: int, *, is_committed: bool) -> None:
-        """The transaction of a producer has ended."""
+        """Apply a producer's transaction marker."""
         ...
 
     def replay_gathered(self) -> Iterable[int]:
-        """All else has been replayed: take in what the gatherer has kept for the shard, in parts of a few milliseconds.
-
-        After each part, how many records it was.
-        """
+        """Apply the collected records after all others, in chunks of a few milliseconds. Yield the record count of each chunk."""
         ...
 
     def on_loaded(self, image: MetadataImage, now: Moment) -> Outcome:
-        """Everything has been replayed: begin to coordinate."""
+        """Start coordinating after all records have been replayed."""
         ...
 
     def on_metadata_update(self, delta: MetadataDelta, image: MetadataImage, now: Moment) -> Iterable[Outcome]:
-        """The cluster is now as `image` says. Each outcome is taken in before the next is asked for."""
+        """Handle a metadata update. The runtime applies each outcome before it requests the next."""
         ...
 
     def next_deadline_ms(self) -> int | None:
-        """When `act_on_time` has something to do, in monotonic time."""
+        """Return the monotonic time at which `act_on_time` next has work."""
         ...
 
     def act_on_time(self, now: Moment) -> Iterable[Outcome]:
-        """Do everything whose time has come. Each outcome is taken in before the next is asked for."""
+        """Run the due actions. The runtime applies each outcome before it requests the next."""
         ...

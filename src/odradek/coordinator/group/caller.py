@@ -1,4 +1,4 @@
-"""Who asks the coordinator."""
+"""The client that sent a request to the group coordinator."""
 
 from __future__ import annotations
 
@@ -7,15 +7,15 @@ from dataclasses import dataclass, field
 
 
 def is_for_all(topic: str) -> bool:
-    """What everybody may, where nobody is refused anything."""
+    """Allow every topic. This is the default when no authorizer is configured."""
     return True
 
 
 @dataclass(frozen=True, slots=True)
 class Caller:
-    """The client behind a request. `client_host` is as records bear it: a slash and the address.
+    """The client that sent a request. `client_host` has the format used in records: a slash and the address.
 
-    `may_describe` says of a topic whether the client may know of it.
+    `may_describe` returns whether the client is authorized to describe a topic.
     """
 
     api_version: int

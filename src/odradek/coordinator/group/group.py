@@ -1,4 +1,4 @@
-"""What every kind of group offers to those who do not care which kind it is, and where the groups of a shard are kept (`Group.java`)."""
+"""The interface that all group types implement (`Group.java`), and the collection of a shard's groups."""
 
 from __future__ import annotations
 
@@ -12,19 +12,19 @@ from odradek.coordinator.record import CoordinatorRecord
 
 
 class Group(Protocol):
-    """A group of any kind."""
+    """A group of any type."""
 
     @property
     def group_id(self) -> str: ...
 
     @property
     def type_name(self) -> str:
-        """As ListGroups says it: `classic`, `consumer`."""
+        """The type as ListGroups reports it: `classic`, `consumer`."""
         ...
 
     @property
     def state_name(self) -> str:
-        """As ListGroups says it: `Stable`, `Empty`, ..."""
+        """The state as ListGroups reports it: `Stable`, `Empty`, ..."""
         ...
 
     @property
@@ -37,19 +37,19 @@ class Group(Protocol):
 
     @property
     def members(self) -> Mapping[str, object]:
-        """By member id."""
+        """The members by member id."""
         ...
 
     def refusal_of_commit(self, member_id: str, instance_id: str | None, epoch: int, *, is_transactional: bool, version: int) -> ErrorCode:
-        """Why this member may not commit offsets in this generation or epoch; NONE if it may."""
+        """Validate an offset commit by this member in this generation or epoch. Return NONE if it is allowed."""
         ...
 
     def refusal_of_partition_commit(self, member_id: str, epoch: int, topic: str, topic_id: Uuid, partition: int) -> ErrorCode:
-        """As `refusal_of_commit`, for one partition, where the epoch alone does not decide."""
+        """Validate the commit of one partition, for cases where the epoch alone is not enough."""
         ...
 
     def refusal_of_fetch(self, member_id: str | None, epoch: int) -> ErrorCode:
-        """Why this member may not fetch offsets; NONE if it may."""
+        """Validate an offset fetch by this member. Return NONE if it is allowed."""
         ...
 
     def refusal_of_offset_deletion(self) -> ErrorCode: ...
@@ -61,11 +61,11 @@ class Group(Protocol):
         ...
 
     def expiry_base_ms(self, committed: CommittedOffset) -> int | None:
-        """From when on the retention of an offset counts; None while nothing may expire."""
+        """Return the time from which an offset's retention is measured, or None if it cannot expire now."""
         ...
 
     def tombstones(self) -> list[CoordinatorRecord]:
-        """The records that take the group away."""
+        """Return the records that delete the group."""
         ...
 
 
@@ -83,7 +83,7 @@ class Groups:
 
     @property
     def ids(self) -> Set[str]:
-        """The ids of all groups, as they are at any time."""
+        """A live view of all group ids."""
         return self._by_id.keys()
 
     def put(self, group: Group) -> None:

@@ -1,9 +1,8 @@
-"""What a shard of groups has to know only while it is loaded: its commits are gathered beside all other records, and come in at the end.
+"""Temporary state for loading a group shard. Offset commits are collected separately from other records and applied last.
 
-In the log commits stand among records that put groups and take them away, and the end of the loading must not depend on that they were
-replayed apart. Of two commits of one partition the later one counts, wherever it comes from. A record that puts a group puts it whole,
-and one that takes it away takes it whole. So what remains to be known is where a group was taken away last: only a commit behind that
-makes a group of a name that nobody ever joined by, and the first one says since when.
+In the log, commits are interleaved with records that write and delete groups, and the result must equal a replay in log order. The later of
+two commits for a partition wins. A group record replaces or deletes the whole group. It is therefore enough to track each group's last
+deletion: only a commit after it creates a simple group, and the first such commit sets the group's timestamp.
 """
 
 from __future__ import annotations
@@ -18,13 +17,13 @@ from odradek.coordinator.group.offsets.store import OffsetStore
 from odradek.coordinator.group.records import offset_tombstone
 
 BEFORE_ALL: Final = -1
-# How many groups with their topics, and how many commits of them, are brought in at a time.
+# Limits per chunk: (group, topic) entries, and commits.
 ENTRIES_OF_A_PART_MAX: Final = 200
 COMMITS_OF_A_PART_MAX: Final = 20_000
 
 
 class _Made(NamedTuple):
-    """A group that came into being with a commit, at that offset."""
+    """A group that was created by the commit at `record_offset`."""
 
     record_offset: int
     group: Group
@@ -32,7 +31,7 @@ class _Made(NamedTuple):
 
 @final
 class GroupLoading:
-    """The commits of a shard that is being loaded, and what has been replayed that concerns them."""
+    """The collected commits of a loading shard, and the replayed events that affect them."""
 
     def __init__(self) -> None:
         self.commits: Final = PlainCommits()
@@ -41,17 +40,17 @@ class GroupLoading:
         self._forgotten: dict[CommittedEntry, list[int]] = {}
 
     def note_made(self, group: Group, record_offset: int) -> None:
-        """A commit that was not gathered has made this group."""
+        """Record that a commit replayed outside the collector created this group."""
         self._made_by_commit[group.group_id] = _Made(record_offset, group)
 
     def note_removed(self, group_id: str, record_offset: int) -> None:
-        """Whatever group there was of this name is no more."""
+        """Record that the group was deleted at `record_offset`."""
         self._removed_at[group_id] = record_offset
 
     def note_forgotten(self, group_id: str, topic: str, partition: int, record_offset: int) -> None:
-        """What was committed of a partition before this offset is no more.
+        """Record a tombstone for a partition's committed offset.
 
-        That concerns a gathered commit only where another key than its own has said so, as those of very old releases do.
+        This affects a collected commit only if the tombstone has a different key, as those of very old releases do.
         """
         entry = self.commits.entry_of(offset_tombstone(group_id, topic, partition).encoded_key())
         if entry is not None:
@@ -60,7 +59,7 @@ class GroupLoading:
                 self._forgotten.setdefault(entry, []).append(partition)
 
     def finish(self, groups: Groups, offsets: OffsetStore) -> Iterator[int]:
-        """All else has been replayed: bring the commits in, a part at a time; how many there were in it."""
+        """Apply the collected commits after all other records, in chunks. Yield the number of commits in each chunk."""
         entries_count = commits_count = 0
         for entry in self.commits.entries:
             entries_count += 1

@@ -1,6 +1,4 @@
-"""Records of `__consumer_offsets`: their types, and those that this release writes, in the versions that 4.3 writes
-(`GroupCoordinatorRecordHelpers.java`).
-"""
+"""The record types of `__consumer_offsets`, and builders that write the versions of Kafka 4.3 (`GroupCoordinatorRecordHelpers.java`)."""
 
 from __future__ import annotations
 
@@ -10,11 +8,11 @@ from odradek.base.identifiers import Uuid
 from odradek.coordinator.record import CoordinatorRecord, MessageRecord, RecordTypes
 from odradek.protocol.internal_records import group as records
 
-# The runtime of Kafka's newer coordinators writes it, whoever's batch it is (`CoordinatorRuntime.maybeAllocateNewBatch`).
+# Kafka's coordinator runtime writes this base sequence in every batch (`CoordinatorRuntime.maybeAllocateNewBatch`).
 BASE_SEQUENCE: Final = 0
 
 OFFSET_COMMIT_VERSION: Final = 4
-# The only version that can say when an offset expires: written for clients that ask for a retention of their own.
+# The only version with an expiry timestamp. It is written for clients that request a custom retention time.
 OFFSET_COMMIT_VERSION_WITH_EXPIRY: Final = 1
 GROUP_METADATA_VERSION: Final = 3
 
@@ -48,7 +46,7 @@ def offset_commit(
     expire_timestamp_ms: int,
     topic_id: Uuid,
 ) -> CoordinatorRecord:
-    """A committed offset; `leader_epoch` and `expire_timestamp_ms` are -1 where nobody said them."""
+    """Build an offset commit record. `leader_epoch` and `expire_timestamp_ms` are -1 if unset."""
     value = records.OffsetCommitValue(
         offset=offset,
         leader_epoch=leader_epoch,
@@ -62,15 +60,14 @@ def offset_commit(
 
 
 def offset_tombstone(group_id: str, topic: str, partition: int) -> CoordinatorRecord:
-    """An offset is forgotten."""
     return MessageRecord(records.OffsetCommitKey(group_id, topic, partition), None)
 
 
 def group_metadata(group_id: str, value: records.GroupMetadataValue) -> CoordinatorRecord:
-    """A classic group as it is now; the live group is that already."""
+    """Build the record of a classic group. It is marked as applied, because the in-memory group already has this state."""
     return MessageRecord(records.GroupMetadataKey(group_id), value, GROUP_METADATA_VERSION, is_applied=True)
 
 
 def group_tombstone(group_id: str) -> CoordinatorRecord:
-    """A classic group is gone."""
+    """Build the tombstone of a classic group."""
     return MessageRecord(records.GroupMetadataKey(group_id), None)

@@ -1,5 +1,6 @@
-"""The group coordinator's share of one partition of `__consumer_offsets`: its groups, their offsets, and who decides what
-(`GroupCoordinatorShard`).
+"""The group coordinator for one partition of `__consumer_offsets` (`GroupCoordinatorShard`).
+
+It holds the groups and offsets, and dispatches requests by group type.
 """
 
 from __future__ import annotations
@@ -61,10 +62,10 @@ Action = Callable[[Moment], Outcome]
 
 @final
 class GroupShard:
-    """One shard. `settings` is asked anew each time; member ids come from `rng`."""
+    """A group coordinator shard. `settings` is called for every decision, and `rng` generates member ids."""
 
     def __init__(self, settings: Callable[[], GroupSettings], rng: random.Random, image: MetadataImage = EMPTY_IMAGE) -> None:
-        """`image` is the cluster as the loading begins: what is deleted meanwhile is known by it."""
+        """`image` is the metadata at the start of loading. It is used to detect topics that are deleted during loading."""
         self._settings = settings
         self._groups = Groups()
         self._offsets = OffsetStore()
@@ -76,7 +77,7 @@ class GroupShard:
         self._cleaning = OffsetCleaning(
             self._groups, self._offsets, self._deadlines, settings, lambda: self._image, self._tombstones_of_group
         )
-        # None once it is loaded.
+        # None after loading.
         self._loading: GroupLoading | None = GroupLoading()
         self._image = image
         self._sessions = ConsumerSessions(self._groups, self._deadlines, self._rebalance, self._settings_of, lambda: self._image)
@@ -117,7 +118,7 @@ class GroupShard:
         without_repeated_protocols(request)
         group = self._groups.get(request.group_id)
         if isinstance(group, ConsumerGroup) and group.is_empty:
-            # Nobody is in it: from now on it is a classic group, with the offsets it has.
+            # An empty consumer group becomes a classic group and keeps its offsets.
             tombstones = group.tombstones()
             self._groups.remove(request.group_id)
             outcome = Outcome(tombstones)
@@ -177,15 +178,15 @@ class GroupShard:
     def delete_offsets(self, ticket: Ticket, request: OffsetDeleteRequest) -> Outcome:
         return self._offset_requests.delete(ticket, request)
 
-    # Groups as a whole
+    # Group administration
 
     def lags(self, log_end_offset_of: LogEndOffsetOf) -> Iterator[GroupLag]:
-        """How far each group is behind; a group that comes or goes meanwhile may be missed."""
+        """Yield the lag of each group. Groups that are created or deleted during the iteration may be missed."""
         for group in self._groups:
             yield group_lag(group, self._offsets.of_group(group.group_id), log_end_offset_of)
 
     def list_groups(self, states: Sequence[str], types: Sequence[str]) -> list[ListedGroup]:
-        """The groups in one of `states` and of one of `types`, whatever their case; empty means any."""
+        """Return the groups that match `states` and `types`, ignoring case. An empty filter matches all groups."""
         wanted_states = {state.strip().lower() for state in states}
         wanted_types = {group_type.strip().lower() for group_type in types}
         return [
@@ -212,7 +213,7 @@ class GroupShard:
         return Outcome.respond(ticket, DescribeGroupsResponse(groups=[described]))
 
     def delete_group(self, ticket: Ticket, group_id: str) -> Outcome:
-        """Forget a group that has no members, with all its offsets."""
+        """Delete an empty group and all its offsets."""
         group = self._groups.get(group_id)
         code = ErrorCode.GROUP_ID_NOT_FOUND if group is None else group.refusal_of_deletion()
         outcome = Outcome.respond(ticket, DeleteGroupsResponse(results=[DeletableGroupResult(group_id=group_id, error_code=code)]))
@@ -232,7 +233,7 @@ class GroupShard:
     # State
 
     def gatherer(self) -> PlainCommits:
-        """Of all records only commits are many."""
+        """Return the collector for offset commits, the only records that are numerous."""
         assert self._loading is not None
         return self._loading.commits
 
@@ -263,7 +264,7 @@ class GroupShard:
             self._replay_offset(key.group, key.topic, key.partition, _committed(_of_legacy(value), offset), offset, producer_id)
 
     def _replay_consumer(self, key: ConsumerKey, value: Message | None, offset: int) -> None:
-        """A record of a consumer group, which comes into being with the first of them that is not a tombstone."""
+        """Replay a consumer group record. The first record that is not a tombstone creates the group."""
         group = self._groups.get(key.group_id)
         if not isinstance(group, ConsumerGroup):
             if value is None or isinstance(key, records.ConsumerGroupPartitionMetadataKey):
@@ -291,7 +292,7 @@ class GroupShard:
 
     def _ensure_group(self, group_id: str, commit_timestamp_ms: int, record_offset: int) -> None:
         if self._groups.get(group_id) is None:
-            # Nobody ever joined: a group that only keeps offsets.
+            # Create a simple group, which only stores offsets.
             group = ClassicGroup(group_id, commit_timestamp_ms)
             self._groups.put(group)
             if self._loading is not None:
@@ -301,7 +302,7 @@ class GroupShard:
         self._offsets.end_transaction(producer_id, is_committed=is_committed)
 
     def on_loaded(self, image: MetadataImage, now: Moment) -> Outcome:
-        """Members have as long as a session to show themselves to this coordinator."""
+        """Start coordinating. Every member gets a full session timeout to contact this coordinator."""
         deleted = {topic.name: topic.id for topic in self._image.topics.by_name.values() if topic.id not in image.topics.by_id}
         self._loading = None
         self._image = image
@@ -315,13 +316,13 @@ class GroupShard:
             for member in group.members.values():
                 self._rebalance.keep_alive(group, member, now)
             if group.is_rebalance_due or len(group.members) > settings.members_max:
-                # In the latter case so that those who have to go can still commit.
+                # An oversized group rebalances so that the members that must leave can still commit.
                 self._rebalance.prepare(group, now, outcome)
         self._cleaning.begin(now)
         return outcome
 
     def on_metadata_update(self, delta: MetadataDelta, image: MetadataImage, now: Moment) -> Iterator[Outcome]:
-        """Offsets of topics that are gone go with them; groups look at their topics again with their next heartbeat."""
+        """Delete the offsets of deleted topics. Affected groups refresh their topic metadata on the next heartbeat."""
         self._image = image
         self._refresh_groups(delta)
         deleted = {topic.name: topic.id for topic in delta.topics.deleted_topics.values()}
@@ -338,13 +339,13 @@ class GroupShard:
             if isinstance(group, ConsumerGroup) and (group.regex_counts or not changed.isdisjoint(group.subscribed_names())):
                 group.metadata_deadline_ms = 0
 
-    # Time
+    # Timers
 
     def next_deadline_ms(self) -> int | None:
         return self._deadlines.next_ms()
 
     def act_on_time(self, now: Moment) -> Iterator[Outcome]:
-        """A few at a time: the rest is still due, and has its turn after others. A thousand members may be missed at once."""
+        """Run a few due actions and leave the rest for a later turn, because a thousand sessions may expire together."""
         for _ in range(ACTIONS_PER_TURN_MAX):
             action = self._deadlines.take_due(now.monotonic_ms)
             if action is None:

@@ -1,8 +1,7 @@
-"""Whether a transaction may be ended as its producer asks: EndTxn in the old protocol and in the new one
-(`TransactionCoordinator.endTransaction`).
+"""Validates EndTxn for the old and the new transaction protocol (`TransactionCoordinator.endTransaction`).
 
-The old one takes a repeated request for what it is by the state alone. In the new one every end brings another epoch, so a repeated
-request says an epoch that has passed, and the same epoch again is the next transaction's end, be it an empty one.
+The old protocol recognizes a retry by the transaction state alone. In the new protocol every EndTxn bumps the epoch, so a retry carries the
+previous epoch, and a request with the current epoch ends the next transaction, even an empty one.
 """
 
 from __future__ import annotations
@@ -16,16 +15,16 @@ from odradek.coordinator.transaction.transaction import COMPLETED, EPOCH_MAX, ON
 
 
 class Ending(Enum):
-    """What an EndTxn comes to."""
+    """The action to take for a valid EndTxn."""
 
     END = "end"
-    # It has been ended so already: the response is given again.
+    # The request is a retry: send the same response again.
     REPEAT = "repeat"
 
 
 @final
 class ProducerAfterEnd(Result):
-    """What a producer is after its transaction has ended; -1 for both where it stays what it was (below transaction version 2)."""
+    """The producer id and epoch after a transaction ends. Both are -1 below transaction version 2, where they do not change."""
 
     __slots__ = ("epoch", "producer_id")
 
@@ -38,7 +37,7 @@ _COMPLETED_AS: Final = {True: TransactionState.COMPLETE_COMMIT, False: Transacti
 
 
 def ending_in_old_protocol(transaction: Transaction, producer_id: int, epoch: int, *, is_commit: bool) -> Ending | ErrorCode:
-    """For a producer below transaction version 2."""
+    """Validate EndTxn below transaction version 2."""
     if transaction.producer_id != producer_id:
         return ErrorCode.INVALID_PRODUCER_ID_MAPPING
     if transaction.epoch != epoch:
@@ -51,10 +50,10 @@ def ending_in_old_protocol(transaction: Transaction, producer_id: int, epoch: in
 
 
 def ending_in_new_protocol(transaction: Transaction, producer_id: int, epoch: int, *, is_commit: bool) -> Ending | ErrorCode:
-    """For a producer of transaction version 2.
+    """Validate EndTxn for transaction version 2.
 
-    While the markers of the last end are written nothing is decided: the producer has its response and the next epoch already, and may end
-    its next transaction at once.
+    The request is deferred with CONCURRENT_TRANSACTIONS while the previous transaction's markers are being written. The producer already
+    has its response and its next epoch, so it may be ending its next transaction.
     """
     state = transaction.state
     if state in PREPARED:
@@ -71,8 +70,8 @@ def ending_in_new_protocol(transaction: Transaction, producer_id: int, epoch: in
     if state in COMPLETED and is_repeated:
         if state is _COMPLETED_AS[is_commit]:
             return Ending.REPEAT
-        # Nobody commits after an abort of his own: the transaction was late, or another producer has come. INVALID_TXN_STATE would end
-        # Java's clients for good (KAFKA-20785).
+        # A producer never commits after its own abort, so the transaction timed out or another producer took over. INVALID_TXN_STATE would
+        # be fatal for Java clients (KAFKA-20785).
         return ErrorCode.PRODUCER_FENCED if is_commit else ErrorCode.INVALID_TXN_STATE
-    # Nothing has been written: an abort of nothing still brings another epoch, a commit of nothing is a mistake.
+    # The transaction is empty. An abort still bumps the epoch; a commit is an error.
     return ErrorCode.INVALID_TXN_STATE if is_commit else Ending.END

@@ -1,6 +1,6 @@
-"""EndTxn and AddPartitionsToTxn as they lie in their frames, without the objects that the generated codec makes of them. Compiled by mypyc.
+"""Fast EndTxn and AddPartitionsToTxn parsers that read the frame directly, without the generated codec. Compiled by mypyc.
 
-A name that is null, or too long for a record, is left to the codec and the handlers, as is everything that is refused.
+Requests with a null or oversized name, and all requests that are rejected, are left to the codec and the normal handlers.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from odradek.wire.frame_cursor import CLIENT_ID_POSITION, FrameCursor
 
 @final
 class ProducerRequest:
-    """Which producer asks, in which version, and the correlation id of the response."""
+    """The fields common to both requests."""
 
     __slots__ = ("correlation_id", "producer_epoch", "producer_id", "transactional_id", "version")
 
@@ -42,7 +42,7 @@ class EndRequest:
 
 @final
 class JoinedTopic:
-    """The partitions of one topic. `raw` is the name with its size, as the response repeats it."""
+    """The partitions of one topic. `raw` is the length-prefixed name, as the response echoes it."""
 
     __slots__ = ("indexes", "name", "raw")
 
@@ -54,7 +54,7 @@ class JoinedTopic:
 
 @final
 class JoinRequest:
-    """AddPartitionsToTxn of a client, up to version 3."""
+    """A client's AddPartitionsToTxn request (version 0 to 3)."""
 
     __slots__ = ("producer", "topics")
 
@@ -63,15 +63,14 @@ class JoinRequest:
         self.topics: list[JoinedTopic] = []
 
     def partitions(self) -> frozenset[TopicPartitionName]:
-        """All partitions."""
         return frozenset([(topic.name, index) for topic in self.topics for index in topic.indexes])
 
 
 def read_end_request(data: bytes, start: i64, end: i64) -> EndRequest | None:
-    """The EndTxn in the frame `data[start:end]`, of any version; None where it is one for the codec.
+    """Parse the EndTxn request (any version) in `data[start:end]`. Return None if the generated codec must parse it.
 
     Raises:
-        ProtocolViolation: it is truncated, over-long or malformed.
+        ProtocolViolation: the request is truncated, too long or malformed.
     """
     cursor = FrameCursor(data, start + CLIENT_ID_POSITION, end)
     producer = _read_producer(cursor, start)
@@ -84,10 +83,10 @@ def read_end_request(data: bytes, start: i64, end: i64) -> EndRequest | None:
 
 
 def read_join_request(data: bytes, start: i64, end: i64) -> JoinRequest | None:
-    """The AddPartitionsToTxn in the frame `data[start:end]`, of version 0 to 3; None where it is one for the codec.
+    """Parse the AddPartitionsToTxn request (version 0 to 3) in `data[start:end]`. Return None if the codec must parse it.
 
     Raises:
-        ProtocolViolation: it is truncated, over-long or malformed.
+        ProtocolViolation: the request is truncated, too long or malformed.
     """
     cursor = FrameCursor(data, start + CLIENT_ID_POSITION, end)
     producer = _read_producer(cursor, start)
@@ -109,7 +108,7 @@ def read_join_request(data: bytes, start: i64, end: i64) -> JoinRequest | None:
 
 def _read_producer(cursor: FrameCursor, start: i64) -> ProducerRequest | None:
     version = i64(read_i16_be(cursor.data, start + 2))
-    # Both requests are flexible from the same version on.
+    # Both requests become flexible in the same version.
     is_flexible = version >= END_TXN_FLEXIBLE_SINCE
     cursor.skip_client_id()
     if is_flexible:

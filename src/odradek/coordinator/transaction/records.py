@@ -1,4 +1,4 @@
-"""Records of `__transaction_state`, one for each transactional id, as they are read (`TransactionLog.java`).
+"""Reads the records of `__transaction_state`, which are keyed by transactional id (`TransactionLog.java`).
 
 `state_record` writes them.
 """
@@ -17,15 +17,14 @@ _STATES: Final = frozenset(map(int, TransactionState))
 
 
 def tombstone(transactional_id: str) -> CoordinatorRecord:
-    """The transactional id is forgotten."""
     return MessageRecord(TransactionLogKey(transactional_id), None)
 
 
 def transaction_of(transactional_id: str, value: TransactionLogValue) -> Transaction:
-    """The transaction that a record describes.
+    """Build the transaction that a record describes.
 
     Raises:
-        CorruptRecords: it is in a state that this release does not know, or its producer cannot exist.
+        CorruptRecords: the state is unknown to this release, or the producer id is negative.
     """
     status = value.transaction_status
     if status not in _STATES:

@@ -1,4 +1,4 @@
-"""What can be set of transactions (`TransactionStateManagerConfig.java`)."""
+"""The transaction coordinator's settings (`TransactionStateManagerConfig.java`)."""
 
 from __future__ import annotations
 

@@ -1,9 +1,9 @@
-"""The transaction coordinator's share of one partition of `__transaction_state` (`TransactionCoordinator.scala`).
+"""The transaction coordinator for one partition of `__transaction_state` (`TransactionCoordinator.scala`).
 
-Decides who may begin, join partitions to, and end transactions. An end is two steps: the decision is written, and once it is
-committed the producer has its response and `MarkersDue` has the driver write a marker into every partition of the transaction; when
-all have theirs the driver calls `markers_written`. After a crash the markers of every decided transaction are written again, which
-does no harm. mypyc compiles this module; it also runs as it stands.
+It handles InitProducerId, AddPartitionsToTxn and EndTxn. A transaction ends in two phases. First the decision is written. Once that is
+committed, the producer gets its response, and `MarkersDue` makes the runtime write a marker to every partition of the transaction. The
+runtime then calls `markers_written`. After a crash, the markers of every prepared transaction are written again, which is harmless.
+Compiled by mypyc; the module also runs interpreted.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ from odradek.metadata.image import MetadataImage
 from odradek.protocol.internal_records.transaction import TransactionLogKey, TransactionLogValue
 from odradek.protocol.messages.init_producer_id import InitProducerIdRequest, InitProducerIdResponse
 
-# How many ids are forgotten in one batch; the rest has its turn right after.
+# Maximum expired transactional ids per batch. The rest follow immediately in further batches.
 TOMBSTONES_PER_OUTCOME_MAX: Final = 1_000
 
 Action = Callable[[Moment], Iterable[Outcome]]
@@ -47,7 +47,7 @@ Action = Callable[[Moment], Iterable[Outcome]]
 
 @final
 class MarkersDue:
-    """The outcome of the transaction that `ended` decides, to be written into its partitions once the decision is committed."""
+    """Effect: write the markers of the prepared transaction `ended` once its record is committed."""
 
     __slots__ = ("ended",)
 
@@ -76,13 +76,13 @@ class MarkersDue:
 
     @property
     def transaction_version(self) -> int:
-        """The protocol of the producer, by which its markers are checked."""
+        """The producer's transaction version, which determines how its markers are validated."""
         return self.ended.client_version
 
 
 @final
 class ProducerIdNeeded:
-    """A transaction is late, and ending it takes another producer id: to be given with `abort_timed_out`."""
+    """Effect: aborting a timed-out transaction needs a new producer id. The runtime passes one to `abort_timed_out`."""
 
     __slots__ = ("transactional_id",)
 
@@ -92,7 +92,7 @@ class ProducerIdNeeded:
 
 @final
 class TransactionShard:
-    """One shard. Producer ids cannot be made here: where one is needed and not given, `needs_producer_id` says so beforehand."""
+    """A transaction coordinator shard. It cannot allocate producer ids, so callers check `needs_producer_id` first."""
 
     def __init__(self, settings: Callable[[], TransactionSettings]) -> None:
         self._settings = settings
@@ -108,14 +108,14 @@ class TransactionShard:
         return iter(list(self._transactions.values()))
 
     def needs_producer_id(self, transactional_id: str) -> bool:
-        """Whether beginning or ending a transaction now may take another producer id."""
+        """Whether InitProducerId or EndTxn may need a new producer id now."""
         transaction = self._transactions.get(transactional_id)
         return transaction is None or is_epoch_exhausted(transaction.epoch)
 
     # InitProducerId
 
     def init_producer_id(self, ticket: Ticket, request: InitProducerIdRequest, fresh_producer_id: int, now: Moment) -> Outcome:
-        """A producer begins: it is given the id and an epoch that fences its former self; what that had open is aborted first."""
+        """Give the producer its id and an epoch that fences earlier instances. An ongoing transaction is aborted first."""
         settings = self._settings()
         transactional_id = request.transactional_id or ""
         if request.enable2_pc and not settings.is_two_phase_commit_enabled:
@@ -130,7 +130,7 @@ class TransactionShard:
             transactional_id=transactional_id, producer_id=fresh_producer_id, timeout_ms=timeout_ms, update_ms=now.wall_ms
         )
         if transaction.state in PREPARED:
-            # Whose it is will be seen then: the producer may have been given another id with this end.
+            # Validate the producer id on the retry, because completing this transaction may change the id.
             return _refused_init(ticket, ErrorCode.CONCURRENT_TRANSACTIONS)
         if expected is not None and not _may_be_its_own(transaction, *expected):
             return _refused_init(ticket, ErrorCode.PRODUCER_FENCED)
@@ -151,7 +151,7 @@ class TransactionShard:
     def _abort(
         self, transaction: Transaction, fresh_producer_id: int, now: Moment, responses: list[tuple[Ticket, Response]] | None = None
     ) -> Outcome:
-        """Abort what a producer has open, and fence it: it is late, or another has taken its name."""
+        """Abort the ongoing transaction and fence its producer, after a timeout or when another producer takes over the id."""
         version = self._version
         if version >= EPOCH_BUMP_VERSION:
             next_id = fresh_producer_id if transaction.is_epoch_exhausted else NO_PRODUCER_ID
@@ -172,10 +172,10 @@ class TransactionShard:
         client_version: int,
         now: Moment,
     ) -> Outcome:
-        """The producer (id and epoch) is about to write to `partitions`."""
+        """Add `partitions` to the transaction of `producer` (id and epoch)."""
         transaction = self._transactions.get(transactional_id)
         if transaction is not None and transaction.state in PREPARED:
-            # The producer may use the id and the epoch already that it has from the next transaction on.
+            # The producer may already be using the id and epoch of its next transaction.
             return Outcome.refusal(ticket, ErrorCode.CONCURRENT_TRANSACTIONS)
         code = _refusal_of_partitions(transaction, transactional_id, producer)
         if transaction is None or code is not NO_ERROR:
@@ -185,7 +185,7 @@ class TransactionShard:
         return self._put(transaction.with_partitions(partitions, client_version, now.wall_ms), [(ticket, ACCEPTED)])
 
     def verify_partition(self, transactional_id: str, producer: tuple[int, int], partition: TopicPartitionName) -> ErrorCode:
-        """Whether the producer has said that it writes to `partition` in the transaction it is in."""
+        """Verify that the producer has added `partition` to its current transaction."""
         transaction = self._transactions.get(transactional_id)
         code = _refusal_of_partitions(transaction, transactional_id, producer)
         if transaction is None or code is not NO_ERROR:
@@ -205,7 +205,7 @@ class TransactionShard:
         fresh_producer_id: int,
         now: Moment,
     ) -> Outcome:
-        """Commit or abort. The response leaves when that is decided for good; the markers are written after that."""
+        """Commit or abort. The response is sent once the decision is durable, and the markers are written afterwards."""
         if not transactional_id:
             return Outcome.refusal(ticket, ErrorCode.INVALID_REQUEST)
         transaction = self._transactions.get(transactional_id)
@@ -224,13 +224,13 @@ class TransactionShard:
         return self._ended(ended, [(ticket, _after_end(ended.completed(now.wall_ms) if is_new else None))])
 
     def markers_written(self, due: MarkersDue, now: Moment) -> Outcome:
-        """Every partition has its marker."""
+        """Complete the transaction after all its markers have been written."""
         if not self.is_ending(due):
             return Outcome()
         return self._put(due.ended.completed(now.wall_ms), [])
 
     def is_ending(self, due: MarkersDue) -> bool:
-        """Whether the markers are of the end that is under way, and not of one that was decided before."""
+        """Whether the markers belong to the currently prepared transaction rather than an earlier one."""
         return self._transactions.get(due.transactional_id) is due.ended
 
     def _ended(self, ended: Transaction, responses: list[tuple[Ticket, Response]]) -> Outcome:
@@ -242,7 +242,7 @@ class TransactionShard:
         return LatestRecords()
 
     def _put(self, transaction: Transaction, responses: list[tuple[Ticket, Response]], effects: Sequence[MarkersDue] = ()) -> Outcome:
-        """The transaction is like this once the record is replayed; it stays as it was where its partitions are too many for a record."""
+        """Write the transaction's new state. The state is unchanged if it has too many partitions for one record."""
         return Outcome([TransactionRecord(transaction, self._version)], responses, effects=effects)
 
     def replay(self, record: CoordinatorRecord, *, offset: int, producer_id: int) -> None:
@@ -259,14 +259,14 @@ class TransactionShard:
             self._transactions[transactional_id] = transaction_of(transactional_id, record.value)
 
     def replay_end_of_transaction(self, producer_id: int, *, is_committed: bool) -> None:
-        """Nobody writes to this topic in transactions."""
+        """Do nothing: this topic has no transactional writes."""
 
     def replay_gathered(self) -> Iterable[int]:
-        """One record for each transactional id is not many."""
+        """Do nothing: one record per transactional id is few enough for normal replay."""
         return ()
 
     def on_loaded(self, image: MetadataImage, now: Moment) -> Outcome:
-        """What was decided and may not have reached every partition gets its markers again."""
+        """Start the timers, and resend the markers of prepared transactions, which may not have reached every partition."""
         self._version = _version_of(image)
         settings = self._settings()
         self._deadlines.set("abort", now.monotonic_ms + settings.abort_interval_ms, self._abort_timed_out)
@@ -277,7 +277,7 @@ class TransactionShard:
         self._version = _version_of(image)
         return ()
 
-    # Time
+    # Timers
 
     def next_deadline_ms(self) -> int | None:
         return self._deadlines.next_ms()
@@ -297,7 +297,7 @@ class TransactionShard:
                 yield self._abort(transaction, NO_PRODUCER_ID, now)
 
     def abort_timed_out(self, transactional_id: str, fresh_producer_id: int, now: Moment) -> Outcome:
-        """Abort one transaction that is late, with the producer id that it took to do so."""
+        """Abort a timed-out transaction with the new producer id that `ProducerIdNeeded` requested."""
         transaction = self._transactions.get(transactional_id)
         if transaction is None or not transaction.is_timed_out(now.wall_ms):
             return Outcome()
@@ -313,7 +313,7 @@ class TransactionShard:
 
 
 def _may_be_its_own(transaction: Transaction, producer_id: int, epoch: int) -> bool:
-    """Whether a producer that says which id it had can be the one that has this transactional id."""
+    """Whether a producer with this id and epoch can be the owner of the transactional id."""
     if transaction.epoch == NO_EPOCH or producer_id == transaction.producer_id:
         return True
     return producer_id == transaction.previous_producer_id and is_epoch_exhausted(epoch)
@@ -342,7 +342,7 @@ def _refused_init(ticket: Ticket, code: ErrorCode) -> Outcome:
 
 
 def _after_end(transaction: Transaction | None) -> ProducerAfterEnd:
-    """The producer of the new protocol hears what it is from now on."""
+    """Build the EndTxn result. With the new protocol it contains the producer's next id and epoch."""
     if transaction is None:
         return ProducerAfterEnd(NO_PRODUCER_ID, NO_EPOCH)
     return ProducerAfterEnd(transaction.producer_id, transaction.epoch)

@@ -1,6 +1,6 @@
-"""What is written of a transactional id: the bytes that the generated codec makes of `TransactionLogKey` and `TransactionLogValue`.
+"""Encodes transaction state records, producing the same bytes as the generated `TransactionLogKey` and `TransactionLogValue` codecs.
 
-Three are written for each transaction, so they are encoded by hand. mypyc compiles this module; it also runs as it stands.
+The encoder is hand-written because each transaction writes three records. Compiled by mypyc; the module also runs interpreted.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from odradek.coordinator.transaction.transaction import Transaction, Transaction
 from odradek.wire.frame_writing import write_length, write_unsigned_varint
 
 KEY_TYPE: Final[i16] = 0
-# From this transaction version on records are flexible and know of other producer ids.
+# From this transaction version, records are flexible and include the previous and next producer id.
 FLEXIBLE_SINCE_TRANSACTION_VERSION: Final = 1
 # Tagged fields: number and size.
 PREVIOUS_PRODUCER_ID_TAG: Final = b"\x00\x08"
@@ -26,7 +26,7 @@ CLIENT_VERSION_TAG: Final = b"\x02\x02"
 
 @final
 class TransactionRecord(CoordinatorRecord):
-    """A transactional id is `transaction` from now on. The form of the record goes by the cluster's transaction version."""
+    """The new state of a transactional id. The cluster's transaction version determines the format."""
 
     __slots__ = ("_is_flexible", "transaction")
 
@@ -46,7 +46,7 @@ class TransactionRecord(CoordinatorRecord):
 
 
 def encode_state(transaction: Transaction, is_flexible: bool) -> bytes:
-    """The value, in version 1 if it is flexible, else in version 0."""
+    """Encode the value in version 1 if `is_flexible`, otherwise in version 0."""
     out = BytesWriter()
     write_i16_be(out, i16(1 if is_flexible else 0))
     write_i64_be(out, transaction.producer_id)
@@ -62,7 +62,7 @@ def encode_state(transaction: Transaction, is_flexible: bool) -> bytes:
 
 
 def write_partitions(out: BytesWriter, transaction: Transaction, is_flexible: bool) -> None:
-    """Topics in the order of their names, each with its partitions; null where no transaction has been."""
+    """Write the topics sorted by name, each with its partitions, or null in state Empty."""
     if transaction.state is TransactionState.EMPTY:
         write_length(out, -1, is_flexible)
         return
@@ -88,7 +88,7 @@ def write_name(out: BytesWriter, name: bytes, is_flexible: bool) -> None:
 
 
 def write_tags(out: BytesWriter, transaction: Transaction) -> None:
-    """What differs from its default, by the number of its tag."""
+    """Write the tagged fields that differ from their defaults, in tag order."""
     has_previous = transaction.previous_producer_id != NO_PRODUCER_ID
     has_next = transaction.next_producer_id != NO_PRODUCER_ID
     has_client_version = transaction.client_version != 0

@@ -1,10 +1,10 @@
-"""One transactional id and the transaction it is in, as a value, and the steps from one state to the next (`TransactionMetadata.java`).
+"""The state of a transactional id, and its state transitions (`TransactionMetadata.java`).
 
-A producer of the old protocol keeps its epoch from one transaction to the next and names each partition before it writes there. One
-of the new protocol (transaction version 2, KIP-890) gets another epoch with every transaction that ends, so that what it has sent
-late can never end up in the next one; when the epochs of a producer id are used up, another id replaces it.
+With the old protocol, a producer keeps its epoch across transactions and adds each partition before it writes to it. With the new protocol
+(transaction version 2, KIP-890), the epoch is bumped at the end of every transaction, so that a delayed write cannot end up in the next
+one. A producer id whose epochs are exhausted is replaced by a new id.
 
-mypyc compiles this module; it also runs as it stands.
+Compiled by mypyc; the module also runs interpreted.
 """
 
 from __future__ import annotations
@@ -17,9 +17,9 @@ from odradek.base.identifiers import NO_PRODUCER_ID
 NO_EPOCH: Final = -1
 NO_TIMESTAMP: Final = -1
 EPOCH_MAX: Final = (1 << 15) - 1
-# The timeout of a transaction that only its own transaction manager may end (KIP-939).
+# The timeout of a two-phase transaction, which only its external transaction manager may end (KIP-939).
 TWO_PHASE_TIMEOUT_MS: Final = (1 << 31) - 1
-# Transaction versions by what they brought: flexible records, and another epoch for each transaction.
+# Transaction version 1 added flexible records. Version 2 bumps the epoch for each transaction.
 EPOCH_BUMP_VERSION: Final = 2
 
 TopicPartitionName = tuple[str, int]
@@ -27,7 +27,7 @@ NO_PARTITIONS: Final[frozenset[TopicPartitionName]] = frozenset()
 
 
 class TransactionState(IntEnum):
-    """States by the numbers that records bear."""
+    """Transaction states, numbered as in the records."""
 
     EMPTY = 0
     ONGOING = 1
@@ -39,26 +39,26 @@ class TransactionState(IntEnum):
 
     @property
     def label(self) -> str:
-        """As ListTransactions and Kafka's tools say it."""
+        """The name that ListTransactions and Kafka's tools use."""
         return "".join(word.capitalize() for word in self.name.split("_"))
 
 
-# For every request: Python 3.11 looks for a member of an enum with 900 instructions.
+# Aliases for the request path: an enum member lookup costs 900 instructions in Python 3.11.
 ONGOING: Final = TransactionState.ONGOING
 PREPARE_COMMIT: Final = TransactionState.PREPARE_COMMIT
 COMPLETE_COMMIT: Final = TransactionState.COMPLETE_COMMIT
 PREPARED: Final = (TransactionState.PREPARE_COMMIT, TransactionState.PREPARE_ABORT)
 COMPLETED: Final = (TransactionState.COMPLETE_COMMIT, TransactionState.COMPLETE_ABORT)
-# Nothing is under way: another transaction may begin, and the id may be forgotten.
+# No transaction is in progress: a new one may begin, and the transactional id may expire.
 AT_REST: Final = (TransactionState.EMPTY, *COMPLETED)
 
 
 @final
 class Transaction:
-    """A transactional id. `last_epoch` is remembered for a producer that asks twice and is not in the record; times are wall-clock.
+    """The state of a transactional id. `last_epoch` detects retries and is not persisted. Times are wall-clock.
 
-    Nobody changes one that others have seen: every step makes another. Not a frozen dataclass, which sets each of its fields through
-    `object`; five are made for a transaction.
+    Treat instances as immutable: every transition returns a copy. This is not a frozen dataclass because those set each field through
+    `object`, and each transaction creates five instances.
     """
 
     __slots__ = (
@@ -106,7 +106,6 @@ class Transaction:
         self.client_version = client_version
 
     def _copy(self) -> Transaction:
-        """The same again, for a step to change before it gives it away."""
         return Transaction(
             transactional_id=self.transactional_id,
             producer_id=self.producer_id,
@@ -124,24 +123,23 @@ class Transaction:
 
     @property
     def is_epoch_exhausted(self) -> bool:
-        """Whether no further epoch can be given out under this producer id."""
+        """Whether this producer id has no epochs left to hand out."""
         return is_epoch_exhausted(self.epoch)
 
     @property
     def is_two_phase(self) -> bool:
-        """Whether no timeout may end its transactions."""
+        """Whether the producer uses two-phase commit, so that its transactions never time out."""
         return self.timeout_ms == TWO_PHASE_TIMEOUT_MS
 
     def is_timed_out(self, now_ms: int) -> bool:
-        """Whether its transaction has been open for longer than it may."""
         return self.state is ONGOING and not self.is_two_phase and self.start_ms + self.timeout_ms < now_ms
 
-    # Steps
+    # Transitions
 
     def with_next_epoch(self, timeout_ms: int, expected_epoch: int | None, now_ms: int) -> Transaction | None:
-        """For a producer that begins: another epoch, which fences its former self; None if it is itself fenced.
+        """Bump the epoch for InitProducerId, which fences earlier instances. Return None if this producer is itself fenced.
 
-        One that says which epoch it had gets the same response when it asks twice.
+        A retry with the same `expected_epoch` gets the same result.
         """
         epoch, last_epoch = self.epoch + 1, NO_EPOCH
         if expected_epoch is not None:
@@ -154,7 +152,7 @@ class Transaction:
         return self._at_rest(self.producer_id, epoch, last_epoch, timeout_ms, now_ms)
 
     def with_other_producer_id(self, producer_id: int, timeout_ms: int, now_ms: int, *, is_epoch_remembered: bool) -> Transaction:
-        """For a producer whose epochs are used up: another id, in epoch 0."""
+        """Switch to a new producer id with epoch 0, because the epochs are exhausted."""
         last_epoch = self.epoch if is_epoch_remembered else NO_EPOCH
         return self._at_rest(producer_id, 0, last_epoch, timeout_ms, now_ms)
 
@@ -172,7 +170,7 @@ class Transaction:
         return after
 
     def with_partitions(self, partitions: frozenset[TopicPartitionName], client_version: int, now_ms: int) -> Transaction:
-        """The producer writes to these as well; with the first of them its transaction begins."""
+        """Add partitions. The first partition begins the transaction."""
         after = self._copy()
         after.previous_producer_id = self.producer_id
         after.state = ONGOING
@@ -183,7 +181,7 @@ class Transaction:
         return after
 
     def ending(self, *, is_commit: bool, client_version: int, next_producer_id: int, now_ms: int) -> Transaction:
-        """The outcome is decided; what remains is to tell it to every partition."""
+        """Move to PrepareCommit or PrepareAbort. The markers are still to be written."""
         after = self._copy()
         if client_version >= EPOCH_BUMP_VERSION:
             after.epoch = min(self.epoch + 1, EPOCH_MAX)
@@ -197,14 +195,14 @@ class Transaction:
         return after
 
     def fenced(self) -> Transaction:
-        """The same transaction in another epoch, in which its producer can do nothing any more (before version 2)."""
+        """Bump the epoch to fence the producer (before transaction version 2)."""
         after = self._copy()
         after.epoch = min(self.epoch + 1, EPOCH_MAX)
         after.last_epoch = NO_EPOCH
         return after
 
     def completed(self, now_ms: int) -> Transaction:
-        """Every partition has its marker."""
+        """Move to CompleteCommit or CompleteAbort after all markers have been written."""
         after = self._copy()
         if self.client_version >= EPOCH_BUMP_VERSION and self.next_producer_id != NO_PRODUCER_ID:
             after.producer_id = self.next_producer_id
@@ -219,5 +217,5 @@ class Transaction:
 
 
 def is_epoch_exhausted(epoch: int) -> bool:
-    """Whether the next epoch is kept for fencing."""
+    """Whether the only remaining epoch is the one reserved for fencing."""
     return epoch >= EPOCH_MAX - 1

@@ -1,6 +1,6 @@
-"""What an assignor of the consumer protocol is given, and what it returns (`ConsumerGroupPartitionAssignor.java`).
+"""Input and output types of the server-side assignors (`ConsumerGroupPartitionAssignor.java`).
 
-Pure and deterministic: the same group always gets the same assignment, in whatever order its members come.
+Assignors are pure and deterministic: the assignment does not depend on the order of the members.
 """
 
 from __future__ import annotations
@@ -10,14 +10,14 @@ from collections.abc import Callable, Mapping, Sequence
 from odradek.base.identifiers import Uuid
 from odradek.base.quick_dataclass import dataclass
 
-# Partitions by topic id; no topic stands here without a partition.
+# Partitions by topic id. Topics without partitions are omitted.
 Partitions = Mapping[Uuid, frozenset[int]]
 NO_PARTITIONS: Partitions = {}
 
 
 @dataclass(frozen=True, slots=True)
 class AssignedMember:
-    """One member: what it subscribes to, and what it was meant to have before."""
+    """A member's subscription and its previous target assignment."""
 
     member_id: str
     instance_id: str | None
@@ -25,7 +25,7 @@ class AssignedMember:
     before: Partitions
 
 
-# From the members and the number of partitions of every topic that one of them subscribes to, what each member is to have.
+# Takes the members and the partition count of each subscribed topic; returns the target assignment by member id.
 Assignor = Callable[[Sequence[AssignedMember], Mapping[Uuid, int]], dict[str, Partitions]]
 
 
@@ -36,5 +36,5 @@ def has_one_subscription(members: Sequence[AssignedMember]) -> bool:
 
 
 def frozen(partitions: Mapping[Uuid, set[int]]) -> Partitions:
-    """Partitions as an assignment keeps them."""
+    """Convert to the immutable form that assignments use, omitting empty topics."""
     return {topic: frozenset(indexes) for topic, indexes in partitions.items() if indexes}

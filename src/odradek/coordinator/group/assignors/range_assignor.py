@@ -1,8 +1,7 @@
-"""`range`: of each topic, every member gets one run of neighbouring partitions, in the order of the members (`RangeAssignor.java`).
+"""The `range` assignor: each member gets a contiguous range of each topic's partitions (`RangeAssignor.java`).
 
-Topics with equally many partitions and the same subscribers are cut alike, so that partition 3 of one and partition 3 of the other
-meet in one member, which is what joins need. Static members come first, in the order of their instance ids, and keep their runs
-through restarts.
+Topics with the same partition count and subscribers are co-partitioned, as joins require. Static members are ordered first, by instance id,
+so they keep their ranges across restarts.
 """
 
 from __future__ import annotations
@@ -16,7 +15,7 @@ from odradek.coordinator.group.assignors.subscribers import shared_topics
 
 
 def assign_ranges(members: Sequence[AssignedMember], partition_counts: Mapping[Uuid, int]) -> dict[str, Partitions]:
-    """What each member is to have."""
+    """Return the target assignment by member id."""
     ordered = sorted(members, key=_order)
     assigned: dict[str, dict[Uuid, frozenset[int]]] = {member.member_id: {} for member in ordered}
     for shared in shared_topics(ordered):
@@ -32,7 +31,7 @@ def assign_ranges(members: Sequence[AssignedMember], partition_counts: Mapping[U
 
 
 def _runs(partition_count: int, subscriber_count: int) -> list[frozenset[int]]:
-    """What the first subscribers get; those behind get nothing."""
+    """Return the non-empty ranges in subscriber order. Any remaining subscribers get no partitions."""
     share, extra = divmod(partition_count, subscriber_count)
     starts = [number * share + min(number, extra) for number in range(subscriber_count + 1)]
     return [frozenset(range(start, end)) for start, end in pairwise(starts) if start < end]

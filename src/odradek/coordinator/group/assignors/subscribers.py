@@ -1,7 +1,7 @@
-"""Who subscribes to what, found once for all topics that have the same subscribers.
+"""Groups topics by their set of subscribers.
 
-A group of a thousand members that subscribes to ten thousand topics has ten million pairs of the two; but its members say one thing, or two
-while they are rolled over to another subscription.
+A thousand members that subscribe to ten thousand topics make ten million pairs, but they have only one distinct subscription, or two during
+a rolling change.
 """
 
 from __future__ import annotations
@@ -15,14 +15,14 @@ from odradek.coordinator.group.assignors.assignor import AssignedMember
 
 @dataclass(frozen=True, slots=True)
 class SharedTopics:
-    """Topics, in order, and the numbers of all members that subscribe to them, in order too."""
+    """Sorted topics that have the same subscribers, and the sorted indexes of those members."""
 
     topics: Sequence[Uuid]
     subscribers: Sequence[int]
 
 
 def shared_topics(members: Sequence[AssignedMember]) -> list[SharedTopics]:
-    """All topics that a member subscribes to, each once."""
+    """Group the subscribed topics by their subscribers. Each topic appears once."""
     numbers_by_subscription: dict[frozenset[Uuid], list[int]] = {}
     for number, member in enumerate(members):
         numbers_by_subscription.setdefault(member.topics, []).append(number)

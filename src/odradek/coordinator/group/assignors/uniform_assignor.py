@@ -1,8 +1,8 @@
-"""`uniform`: everybody gets as many partitions as everybody else, and keeps of those he had as many as that allows (`UniformAssignor`).
+"""The `uniform` assignor: balances partition counts and is as sticky as the balance allows (`UniformAssignor`).
 
-Members with one subscription are given quotas: two members never differ by more than one partition, and nothing moves that need not.
-Where subscriptions differ, unassigned partitions go to the subscriber that has least, the scarcest topics first, and then
-partitions move from those that have most to those that have least, until that helps no more.
+With homogeneous subscriptions each member gets a quota: counts differ by at most one, and no partition moves unnecessarily. With
+heterogeneous subscriptions, unassigned partitions go to the least loaded subscriber, most constrained topics first. Partitions then move
+from the most to the least loaded members until the balance stops improving.
 """
 
 from __future__ import annotations
@@ -15,12 +15,12 @@ from odradek.base.identifiers import Uuid
 from odradek.coordinator.group.assignors.assignor import AssignedMember, Partitions, frozen, has_one_subscription
 from odradek.coordinator.group.assignors.subscribers import SharedTopics, shared_topics
 
-# How often all topics are gone through where subscriptions overlap in parts; each round halves what is uneven, more or less.
+# Maximum passes over all topics when subscriptions partly overlap. Each pass roughly halves the imbalance.
 BALANCING_ROUNDS_MAX: Final = 16
 
 
 def assign_uniformly(members: Sequence[AssignedMember], partition_counts: Mapping[Uuid, int]) -> dict[str, Partitions]:
-    """What each member is to have."""
+    """Return the target assignment by member id."""
     ordered = sorted(members, key=lambda member: member.member_id)
     if not ordered:
         return {}
@@ -35,7 +35,7 @@ def _assign_by_quota(members: Sequence[AssignedMember], partition_counts: Mappin
     kept: dict[str, dict[Uuid, set[int]]] = {}
     taken: dict[Uuid, set[int]] = {topic: set() for topic in topics}
     missing: dict[str, int] = {}
-    # Who has more than his share keeps one of the extra partitions, if there are any left.
+    # A member that has more than its share keeps one of the extra partitions, while any remain.
     held = {member.member_id: list(_in_order(member.before, partition_counts, members[0].topics)) for member in members}
     for member in sorted(members, key=lambda it: (-len(held[it.member_id]), it.member_id)):
         has_extra = extra > 0 and len(held[member.member_id]) > share
@@ -75,15 +75,15 @@ def _in_order(partitions: Partitions, partition_counts: Mapping[Uuid, int], topi
 
 @final
 class _Balancing:
-    """An assignment of members with different subscriptions, on its way to balance."""
+    """The working state of an assignment for heterogeneous subscriptions."""
 
     def __init__(self, members: Sequence[AssignedMember], partition_counts: Mapping[Uuid, int]) -> None:
         self._members = members
         self._partition_counts = partition_counts
         self._sizes = [0] * len(members)
-        # The number of the member that has each partition.
+        # The index of the member that owns each partition.
         self._owners: dict[tuple[Uuid, int], int] = {}
-        # The scarcest first: many partitions for few subscribers leave the least choice.
+        # Most constrained first: many partitions for few subscribers leave the least choice.
         self._shared = sorted(shared_topics(members), key=self._scarcity)
 
     def _scarcity(self, shared: SharedTopics) -> tuple[float, int, Uuid]:
@@ -104,7 +104,7 @@ class _Balancing:
         return {member.member_id: frozen(by_member[number]) for number, member in enumerate(self._members)}
 
     def _keep(self) -> None:
-        """Everybody keeps what he had, as far as he still subscribes to it."""
+        """Let each member keep its previous partitions of the topics that it still subscribes to."""
         for number, member in enumerate(self._members):
             for partition in _in_order(member.before, self._partition_counts, member.topics):
                 if partition not in self._owners:
@@ -125,7 +125,7 @@ class _Balancing:
                 return
 
     def _balance_between(self, shared: SharedTopics) -> int:
-        """Move partitions between the subscribers of some topics while that makes two members more equal; how many moved."""
+        """Move partitions between the subscribers of `shared` while the balance improves. Return the number moved."""
         owned: dict[int, list[tuple[Uuid, int]]] = {}
         for partition in self._partitions(shared):
             owned.setdefault(self._owners[partition], []).append(partition)

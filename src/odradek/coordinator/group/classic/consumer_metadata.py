@@ -1,5 +1,6 @@
-"""What Kafka's consumers put into the metadata and assignments of the classic protocol, which the coordinator otherwise leaves unread
-(`ConsumerProtocol.java`): a version as 16 bits, and a message in it. A newer version begins as the newest that is known.
+"""The consumer protocol embedded in the otherwise opaque metadata and assignments of classic groups (`ConsumerProtocol.java`).
+
+The format is an int16 version followed by a message. An unknown newer version is parsed as the latest known one, which is its prefix.
 """
 
 from __future__ import annotations
@@ -23,10 +24,10 @@ def _read_version(data: bytes, version_max: int) -> int:
 
 
 def subscription_of(metadata: bytes) -> ConsumerProtocolSubscription:
-    """What a consumer subscribes to.
+    """Decode a consumer's subscription.
 
     Raises:
-        ProtocolViolation: the bytes are no subscription.
+        ProtocolViolation: the bytes are not a valid subscription.
     """
     version = _read_version(metadata, ConsumerProtocolSubscription.VERSION_MAX)
     subscription, _ = ConsumerProtocolSubscription.decode(metadata, _VERSION.size, version)
@@ -34,10 +35,10 @@ def subscription_of(metadata: bytes) -> ConsumerProtocolSubscription:
 
 
 def subscribed_topics(metadata: bytes) -> list[str]:
-    """The topics alone, which stand where version 0 has them in every version.
+    """Decode only the topics, which have the same position in every version.
 
     Raises:
-        ProtocolViolation: the bytes are no subscription.
+        ProtocolViolation: the bytes are not a valid subscription.
     """
     _read_version(metadata, ConsumerProtocolSubscription.VERSION_MAX)
     subscription, _ = ConsumerProtocolSubscription.decode(metadata, _VERSION.size, 0)
@@ -45,10 +46,10 @@ def subscribed_topics(metadata: bytes) -> list[str]:
 
 
 def assignment_of(data: bytes) -> ConsumerProtocolAssignment:
-    """What a consumer was assigned.
+    """Decode a consumer's assignment.
 
     Raises:
-        ProtocolViolation: the bytes are no assignment.
+        ProtocolViolation: the bytes are not a valid assignment.
     """
     version = _read_version(data, ConsumerProtocolAssignment.VERSION_MAX)
     assignment, _ = ConsumerProtocolAssignment.decode(data, _VERSION.size, version)
@@ -56,16 +57,16 @@ def assignment_of(data: bytes) -> ConsumerProtocolAssignment:
 
 
 def assignment_version_for(metadata: bytes) -> int:
-    """The version of assignments that a consumer understands: that of its subscription.
+    """Return the assignment version that a consumer supports, which is the version of its subscription.
 
     Raises:
-        ProtocolViolation: the bytes are no subscription.
+        ProtocolViolation: the bytes are not a valid subscription.
     """
     return _read_version(metadata, ConsumerProtocolAssignment.VERSION_MAX)
 
 
 def encode_assignment(assignment: ConsumerProtocolAssignment, version: int) -> bytes:
-    """The bytes that a consumer of the classic protocol takes for its assignment."""
+    """Encode an assignment for a classic consumer."""
     out = bytearray(_VERSION.pack(version))
     assignment.encode(out, version)
     return bytes(out)

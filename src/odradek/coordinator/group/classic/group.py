@@ -1,11 +1,9 @@
-"""A group of the classic protocol: its members, who leads it, and in which state it is (`ClassicGroup.java`).
+"""The state of a classic group: members, leader and rebalance state (`ClassicGroup.java`).
 
-State and the questions about it; what follows from a request is decided in `classic_join` and `classic_requests`, what follows from
-that for the whole group in `classic_rebalance`. Nothing here is replayed but what `GroupMetadataValue` holds: a group that is loaded
-again is Stable or Empty.
+The `join` and `requests` modules handle requests, and `rebalance` drives the group through rebalances. Only the contents of
+`GroupMetadataValue` are persisted, so a reloaded group is Stable or Empty.
 
-Invariants: `supporters` counts, for each protocol name, the members that offer it; the leader is a member; every static member is a
-member.
+Invariants: `supporters` counts the members that support each protocol name; the leader and every static member are in `members`.
 """
 
 from __future__ import annotations
@@ -30,7 +28,7 @@ NO_GENERATION: Final = -1
 
 
 class ClassicState(Enum):
-    """States of a classic group, by the names that ListGroups and DescribeGroups say."""
+    """Classic group states, named as in ListGroups and DescribeGroups."""
 
     EMPTY = "Empty"
     PREPARING_REBALANCE = "PreparingRebalance"
@@ -39,7 +37,7 @@ class ClassicState(Enum):
     DEAD = "Dead"
 
 
-# From where each state can be reached.
+# The valid previous states of each state.
 STATES_BEFORE: Final = {
     ClassicState.EMPTY: {ClassicState.PREPARING_REBALANCE},
     ClassicState.PREPARING_REBALANCE: {ClassicState.STABLE, ClassicState.COMPLETING_REBALANCE, ClassicState.EMPTY},
@@ -48,18 +46,18 @@ STATES_BEFORE: Final = {
     ClassicState.DEAD: set(ClassicState),
 }
 
-# Protocols that a member offers, its favourite first: name and metadata.
+# A member's supported protocols as (name, metadata), in order of preference.
 Protocols = Sequence[tuple[str, bytes]]
 
 
 def metadata_bytes_of(protocols: Protocols) -> int:
-    """How large they are, names included."""
+    """Return the total size of the names and metadata."""
     return sum(len(name) + len(metadata) for name, metadata in protocols)
 
 
 @final
 class ClassicMember:
-    """One member. The tickets are of its JoinGroup and its SyncGroup, as long as these wait."""
+    """A classic group member. The tickets identify its pending JoinGroup and SyncGroup requests."""
 
     __slots__ = (
         "assignment",
@@ -97,7 +95,7 @@ class ClassicMember:
         self.assignment = assignment
         self.join_ticket: Ticket | None = None
         self.sync_ticket: Ticket | None = None
-        # Until the response to its first JoinGroup: then its session does not stop at the time it waits for that.
+        # True until its first JoinGroup is answered. A new member can time out even while that request is pending.
         self.is_new = False
 
     @property
@@ -110,36 +108,35 @@ class ClassicMember:
 
     @property
     def has_satisfied_heartbeat(self) -> bool:
-        """Whether the member is alive without a heartbeat, because it is us who keep it waiting."""
+        """Whether the member counts as alive without heartbeats because it is waiting for the coordinator."""
         return not self.is_new and (self.join_ticket is not None or self.sync_ticket is not None)
 
     @property
     def metadata_bytes(self) -> int:
-        """What it said for all its protocols."""
         return metadata_bytes_of(self.protocols)
 
     def metadata(self, protocol: str | None) -> bytes:
-        """What the member said for `protocol`, which it supports."""
+        """Return the member's metadata for `protocol`, which it must support."""
         for name, metadata in self.protocols:
             if name == protocol:
                 return metadata
         raise KeyError(f"member {self.member_id} does not offer {protocol}")
 
     def subscription(self, protocol: str | None) -> bytes:
-        """As `metadata`; of its favourite where it does not offer `protocol` any more, as in the midst of a change of strategies.
+        """Like `metadata`, but fall back to the preferred protocol if `protocol` was dropped, as during an assignor change.
 
-        Kafka's consumers say the same of their topics for each protocol.
+        Kafka's consumers list the same topics for every protocol.
         """
         return next((metadata for name, metadata in self.protocols if name == protocol), self.protocols[0][1])
 
     def vote(self, candidates: Iterable[str]) -> str:
-        """Its favourite among the candidates, of which it offers one at least."""
+        """Return the member's preferred protocol among `candidates`. It must support at least one."""
         return next(name for name, _ in self.protocols if name in candidates)
 
 
 @final
 class ClassicGroup:
-    """One classic group. `state_since_ms` is wall-clock time, None where an old record did not say."""
+    """A classic group. `state_since_ms` is wall-clock time, or None if an old record did not include it."""
 
     type_name: Final = "classic"
 
@@ -176,30 +173,30 @@ class ClassicGroup:
         self.members: dict[str, ClassicMember] = {}
         # Member id by instance id.
         self.static_members: dict[str, str] = {}
-        # Those whose JoinGroup waits for a response. Kept, and not counted each time: ten thousand members join one by one.
+        # Members with a pending JoinGroup. Tracked instead of counted on each join, because ten thousand members may join.
         self.awaiting_join: set[str] = set()
-        # Those who were given a member id and have not come back with it, the longest ago first.
+        # Clients that were given a member id and have not rejoined with it, oldest first.
         self.pending_members: OrderedDict[str, None] = OrderedDict()
-        # Those who have the response to their JoinGroup and have not sent SyncGroup.
+        # Members that received a JoinGroup response and have not sent SyncGroup.
         self.pending_sync_members: dict[str, None] = {}
         self.supporters: Counter[str] = Counter()
-        # Of all protocols of all members.
+        # The total over all protocols of all members.
         self.metadata_bytes = 0
-        # What the members consume, None where that cannot be known.
+        # None if the subscriptions are unknown.
         self.subscribed_topics: frozenset[str] | None = None
-        # When somebody joined last during the initial delay, on the monotonic clock.
+        # Monotonic time of the latest join during the initial rebalance delay.
         self.newest_member_ms = 0
-        # Whether the group was loaded in the midst of a rebalance that nobody but the coordinator knows of.
+        # Whether the group was loaded during a rebalance that its members have not been notified of.
         self.is_rebalance_due = False
 
     @classmethod
     def of_record(cls, group_id: str, value: GroupMetadataValue) -> ClassicGroup:
-        """The group that a record describes: Stable with members, else Empty."""
+        """Build a group from its record. The group is Stable if it has members, otherwise Empty."""
         group = cls(group_id, value.current_state_timestamp if value.current_state_timestamp != -1 else None)
         group.generation = value.generation
         group.protocol_type = value.protocol_type or None
         group.protocol_name = value.protocol
-        # A leader that is no member, which only a damaged record names, is none.
+        # Ignore a leader that is not a member. Only a corrupt record names one.
         group.leader_id = value.leader if any(member.member_id == value.leader for member in value.members) else None
         group.is_rebalance_due = bool(value.members) and group.leader_id is None
         if value.members:
@@ -220,7 +217,7 @@ class ClassicGroup:
         group.subscribed_topics = group.find_subscribed_topics()
         return group
 
-    # What everybody asks
+    # Queries
 
     @property
     def state_name(self) -> str:
@@ -232,17 +229,16 @@ class ClassicGroup:
 
     @property
     def uses_consumer_protocol(self) -> bool:
-        """Whether members speak the protocol of Kafka's consumers, whose metadata can be read here."""
+        """Whether the members use the embedded consumer protocol, whose metadata the coordinator can parse."""
         return self.protocol_type == CONSUMER_PROTOCOL_TYPE
 
     @property
     def rebalance_timeout_ms(self) -> int:
-        """The longest time that a member allows for rejoining."""
+        """The largest rebalance timeout of any member."""
         return max((member.rebalance_timeout_ms for member in self.members.values()), default=0)
 
     @property
     def has_all_members_joined(self) -> bool:
-        """Whether nobody has to be waited for."""
         return not self.pending_members and len(self.awaiting_join) == len(self.members)
 
     @property
@@ -253,7 +249,7 @@ class ClassicGroup:
         return self.leader_id == member_id
 
     def supports(self, protocol_type: str, names: Iterable[str]) -> bool:
-        """Whether a member with these protocols can be in the group with all the others."""
+        """Whether a member with these protocols is compatible with all current members."""
         if self.state is ClassicState.EMPTY:
             return bool(protocol_type) and any(True for _ in names)
         return self.protocol_type == protocol_type and any(self.supporters[name] == len(self.members) for name in names)
@@ -267,26 +263,26 @@ class ClassicGroup:
         self.state_since_ms = now_ms
 
     def add(self, member: ClassicMember, protocol_type: str) -> None:
-        """Take in a new member, whose protocols the group supports."""
+        """Add a new member whose protocols the group supports."""
         if not self.members:
             self.protocol_type = protocol_type
         self._enter(member)
         self.pending_members.pop(member.member_id, None)
 
     def await_join(self, member: ClassicMember, ticket: Ticket) -> None:
-        """The JoinGroup of a member waits for the generation to be complete."""
+        """Hold the member's JoinGroup until the join phase completes."""
         assert member.join_ticket is None, f"two JoinGroups of member {member.member_id} wait"
         member.join_ticket = ticket
         self.awaiting_join.add(member.member_id)
 
     def take_join_ticket(self, member: ClassicMember) -> Ticket | None:
-        """The JoinGroup of a member that waited, to be given its response now; None if none does. The member may have gone already."""
+        """Remove and return the member's pending JoinGroup ticket, if any. The member may already have left the group."""
         ticket, member.join_ticket = member.join_ticket, None
         self.awaiting_join.discard(member.member_id)
         return ticket
 
     def remove(self, member_id: str) -> None:
-        """Let somebody go: a member, or one that was only given an id."""
+        """Remove a member or a pending member."""
         member = self.members.pop(member_id, None)
         self.awaiting_join.discard(member_id)
         if member is not None:
@@ -300,7 +296,7 @@ class ClassicGroup:
         self.pending_sync_members.pop(member_id, None)
 
     def replace_static_member(self, instance_id: str, new_member_id: str) -> tuple[ClassicMember, ClassicMember]:
-        """A static member comes back under a new id and replaces the old one; both, the old one with whoever waited for it."""
+        """Replace a static member that rejoins under a new member id. Return (old, new); the old member keeps its tickets."""
         old = self.members[self.static_members[instance_id]]
         new = ClassicMember(
             new_member_id,
@@ -327,7 +323,7 @@ class ClassicGroup:
         self.supporters.update(name for name, _ in member.protocols)
 
     def elect_joined_leader(self) -> bool:
-        """Make sure that the leader is one who has rejoined; False if there is none."""
+        """Ensure that the leader is a member that has rejoined. Return False if no member has."""
         if self.leader_id is None:
             return False
         if self.members[self.leader_id].is_awaiting_join:
@@ -339,13 +335,13 @@ class ClassicGroup:
         return True
 
     def select_protocol(self) -> str:
-        """The protocol of which most members say that it is their favourite among those that all offer."""
+        """Return the protocol with the most votes among those that all members support."""
         candidates = {name for name, count in self.supporters.items() if count == len(self.members)}
         votes = Counter(member.vote(candidates) for member in self.members.values())
         return votes.most_common(1)[0][0]
 
     def begin_next_generation(self, now_ms: int) -> None:
-        """Everybody who is here makes the next generation."""
+        """Start the next generation with the current members."""
         self.generation += 1
         if self.members:
             self.protocol_name = self.select_protocol()
@@ -358,7 +354,7 @@ class ClassicGroup:
         self.pending_sync_members.clear()
 
     def find_subscribed_topics(self) -> frozenset[str] | None:
-        """What the members consume, as far as they say it in the protocol of Kafka's consumers."""
+        """Return the topics that the members subscribe to, or None if the subscriptions cannot be parsed."""
         if not self.uses_consumer_protocol:
             return None
         if not self.members:
@@ -374,7 +370,7 @@ class ClassicGroup:
         return frozenset(found)
 
     def topics_of(self, member: ClassicMember) -> frozenset[str] | None:
-        """What a member consumes; None where it does not say so in the protocol of Kafka's consumers."""
+        """Return the topics that a member subscribes to, or None if its subscription cannot be parsed."""
         if not self.uses_consumer_protocol or self.protocol_name is None:
             return None
         try:
@@ -391,10 +387,10 @@ class ClassicGroup:
         self.metadata_bytes += member.metadata_bytes
         self.supporters.update(name for name, _ in member.protocols)
 
-    # Refusals
+    # Validation
 
     def refusal_of_member(self, member_id: str, instance_id: str | None) -> ErrorCode:
-        """Why somebody is not the member he says; NONE if he is."""
+        """Validate the member id and instance id. Return NONE if they identify a member."""
         if instance_id is not None:
             known = self.static_members.get(instance_id)
             if known is None:
@@ -407,7 +403,7 @@ class ClassicGroup:
         if self.state is ClassicState.DEAD:
             return ErrorCode.COORDINATOR_NOT_AVAILABLE
         if epoch < 0 and self.state is ClassicState.EMPTY:
-            # A tool, or a consumer that does not use groups: allowed while the group has no members.
+            # An admin client or a consumer without group management may commit while the group is empty.
             return ErrorCode.NONE
         if epoch >= 0 or member_id or instance_id is not None:
             code = self.refusal_of_member(member_id, instance_id)
@@ -418,7 +414,7 @@ class ClassicGroup:
         elif not is_transactional and self.state is not ClassicState.EMPTY:
             return ErrorCode.UNKNOWN_MEMBER_ID
         if not is_transactional and self.state is ClassicState.COMPLETING_REBALANCE:
-            # The member knows the new generation, but the partitions it commits for may be another's now.
+            # The member knows the new generation, but its partitions may have been reassigned.
             return ErrorCode.REBALANCE_IN_PROGRESS
         return ErrorCode.NONE
 
@@ -459,10 +455,10 @@ class ClassicGroup:
     # Records
 
     def record(self, *, is_rebalance_due: bool = False) -> CoordinatorRecord:
-        """The group as it is now, for its next generation.
+        """Build the GroupMetadata record of the current state.
 
-        A group with members and without a leader (which no other coordinator minds) is rebalanced when it is loaded: where members of
-        another protocol have gone, nobody else would ever ask for that.
+        A group that has members but no leader is rebalanced on load (other coordinators tolerate such a record). This is needed after
+        members of the consumer protocol have left, because nothing else would trigger the rebalance.
         """
         value = GroupMetadataValue(
             protocol_type=self.protocol_type or "",
@@ -487,7 +483,7 @@ class ClassicGroup:
         return records.group_metadata(self.group_id, value)
 
     def record_of_name(self) -> CoordinatorRecord:
-        """That there is such a group, before it has its first generation."""
+        """Build the record that persists a new group before its first generation."""
         value = GroupMetadataValue(
             protocol=None, leader=None, current_state_timestamp=-1 if self.state_since_ms is None else self.state_since_ms
         )

@@ -1,8 +1,8 @@
-"""JoinGroup of the classic protocol: who may enter a group, under which member id, and whether that makes a new generation.
+"""JoinGroup for classic groups: admits members, assigns member ids and triggers rebalances.
 
-A dynamic member that comes without an id is given one and has to come back with it (from version 4 on), so that a client which gives
-up on a response does not leave dead members behind (KIP-394). A static member that comes back replaces its former self, and
-where that changes nothing for the others, nobody has to rejoin (KIP-345, KIP-814).
+From version 4, a dynamic member without an id is given one and must rejoin with it, so that a client that abandons a request leaves no dead
+member (KIP-394). A returning static member replaces its previous incarnation, without a rebalance if the other members are unaffected
+(KIP-345, KIP-814).
 """
 
 from __future__ import annotations
@@ -25,14 +25,14 @@ from odradek.protocol.messages.sync_group import SyncGroupResponse
 
 MEMBER_ID_REQUIRED_SINCE_VERSION: Final = 4
 NO_MEMBER_ID: Final = ""
-# Members of one group that were given an id and have not come back with it. A client comes back within a round trip; whoever asks for ids
-# and does not want them pushes out others like him, and does not fill the memory. Apache Kafka keeps all until their sessions end.
+# Maximum pending members per group. A normal client rejoins within one round trip. A client that requests ids and never uses them evicts
+# the oldest pending members instead of filling memory. Apache Kafka keeps them all until their sessions expire.
 PENDING_MEMBERS_MAX: Final = 10_000
 
 
 @final
 class ClassicJoin:
-    """Decides JoinGroup for a shard."""
+    """Handles JoinGroup for a shard."""
 
     def __init__(self, groups: Groups, rebalance: ClassicRebalance, settings: Callable[[], GroupSettings], rng: random.Random) -> None:
         self._groups = groups
@@ -41,7 +41,7 @@ class ClassicJoin:
         self._rng = rng
 
     def decide(self, ticket: Ticket, request: JoinGroupRequest, caller: Caller, now: Moment) -> Outcome:
-        """Responds at once, or when the generation is complete. The group is a classic one, or there is none."""
+        """Respond immediately or when the join phase completes. The group must be classic or not exist."""
         found = self._groups.get(request.group_id)
         if found is None and request.member_id != NO_MEMBER_ID:
             return Outcome.respond(ticket, refused_join(ErrorCode.UNKNOWN_MEMBER_ID, request.member_id))
@@ -54,7 +54,7 @@ class ClassicJoin:
         assert isinstance(found, ClassicGroup), "a join to a group of another kind is decided elsewhere"
         outcome = self._enter(found, ticket, request, caller, now)
         if is_new_group and not outcome.records:
-            # The name is taken from now on, whoever coordinates.
+            # Persist the new group, so that its id stays taken after a coordinator change.
             outcome.records.append(found.record_of_name())
         return outcome
 
@@ -75,7 +75,7 @@ class ClassicJoin:
             return self._enter_as_new(group, ticket, request, caller, now)
         if request.member_id in group.pending_members:
             if request.group_instance_id is not None:
-                # Only dynamic members are given ids to come back with.
+                # Only dynamic members can be pending.
                 return Outcome.respond(ticket, refused_join(ErrorCode.UNKNOWN_SERVER_ERROR, NO_MEMBER_ID))
             return self._add(group, ticket, request, caller, request.member_id, now)
         return self._rejoin(group, ticket, request, now)
@@ -86,12 +86,12 @@ class ClassicJoin:
             return True
         member = group.members.get(member_id)
         if group.state is ClassicState.PREPARING_REBALANCE:
-            # Those who have not come back yet may have to make room for those who have.
+            # Members that have not rejoined yet may be displaced by those that have.
             return (member is not None and member.is_awaiting_join) or len(group.awaiting_join) < members_max
         return member is not None or len(group.members) < members_max
 
     def _has_room_for_metadata(self, group: ClassicGroup, request: JoinGroupRequest) -> bool:
-        """Apache Kafka keeps whatever is said, and finds later that the group's record is too large to be written."""
+        """Enforce the metadata size limit. Apache Kafka accepts any size and fails later, when the group record is too large."""
         before = group.members.get(request.member_id)
         replaced = 0 if before is None else before.metadata_bytes
         size = metadata_bytes_of([(protocol.name, protocol.metadata) for protocol in request.protocols])
@@ -113,7 +113,7 @@ class ClassicJoin:
         return self._add(group, ticket, request, caller, member_id, now)
 
     def _give_id(self, group: ClassicGroup, member_id: str) -> None:
-        """Somebody is to come back with this id; who has been expected for the longest is not any more if there are too many."""
+        """Add a pending member, evicting the oldest one if the limit is reached."""
         if len(group.pending_members) >= PENDING_MEMBERS_MAX:
             longest = next(iter(group.pending_members))
             group.remove(longest)
@@ -140,12 +140,12 @@ class ClassicJoin:
             group.newest_member_ms = now.monotonic_ms
         group.add(member, request.protocol_type)
         group.await_join(member, ticket)
-        # The client sends no heartbeats while it waits; who has gone away meanwhile is found out after this time.
+        # The client sends no heartbeats while it waits. This timeout detects a client that has gone away.
         self._rebalance.expect(group, member_id, self._settings().new_member_join_timeout_ms, now)
         self._rebalance.prepare_or_complete(group, now, outcome)
         return outcome
 
-    # Members that come again
+    # Rejoining members
 
     def _rejoin(self, group: ClassicGroup, ticket: Ticket, request: JoinGroupRequest, now: Moment) -> Outcome:
         member_id = request.member_id
@@ -171,7 +171,7 @@ class ClassicJoin:
         return outcome
 
     def _update(self, group: ClassicGroup, member: ClassicMember, ticket: Ticket, request: JoinGroupRequest, outcome: Outcome) -> None:
-        """What the member says now counts; an earlier JoinGroup of it that still waits is refused, for this one replaces it."""
+        """Update the member from the request. Fail its earlier pending JoinGroup, which this one supersedes."""
         group.update_protocols(member, [(protocol.name, protocol.metadata) for protocol in request.protocols])
         member.rebalance_timeout_ms = request.rebalance_timeout_ms if request.rebalance_timeout_ms >= 0 else request.session_timeout_ms
         member.session_timeout_ms = request.session_timeout_ms
@@ -181,7 +181,7 @@ class ClassicJoin:
     def _replace(
         self, group: ClassicGroup, ticket: Ticket, request: JoinGroupRequest, caller: Caller, member_id: str, now: Moment
     ) -> Outcome:
-        """A static member is back, with a new id."""
+        """Replace a static member that rejoins under a new member id."""
         outcome = Outcome()
         instance_id = request.group_instance_id
         assert instance_id is not None
@@ -201,8 +201,8 @@ class ClassicJoin:
         elif group.state is not ClassicState.STABLE:
             self._rebalance.complete_join_if_all_are_here(group, now, outcome)
         elif group.select_protocol() != group.protocol_name or group.topics_of(member) != topics_before:
-            # Of the latter Apache Kafka takes no notice: the member goes on with topics that it does not subscribe to any more, and what
-            # it now subscribes to is consumed by nobody.
+            # Apache Kafka ignores a changed subscription here: the member keeps topics that it no longer subscribes to, and its new topics
+            # are not consumed.
             self._rebalance.prepare_or_complete(group, now, outcome)
         else:
             self._keep_assignment(group, member, caller, leader_before, outcome)
@@ -211,14 +211,14 @@ class ClassicJoin:
     def _keep_assignment(
         self, group: ClassicGroup, member: ClassicMember, caller: Caller, leader_before: str | None, outcome: Outcome
     ) -> None:
-        """Nothing changes for the others: the member goes on with what its former self had."""
+        """Give the static member its previous assignment without a rebalance."""
         outcome.records.append(group.record())
         if caller.api_version >= JOIN_GROUP_SKIP_ASSIGNMENT_SINCE:
             is_leader = group.is_leader(member.member_id)
             members = self._rebalance.member_list(group) if is_leader else []
             self._rebalance.respond_to_join(group, member, outcome, members=members, is_assignment_skipped=is_leader)
             return
-        # An older client that hears it leads would assign anew; so the response names its former self as leader.
+        # An older client would compute a new assignment if it were the leader, so name the previous leader id.
         response = self._rebalance.join_response(group, member.member_id)
         response.leader = leader_before or ""
         ticket = group.take_join_ticket(member)
@@ -227,7 +227,7 @@ class ClassicJoin:
 
 
 def refusal_of_request(request: JoinGroupRequest, settings: GroupSettings) -> ErrorCode:
-    """What is wrong with a JoinGroup whatever the group is; NONE if nothing is."""
+    """Validate the parts of a JoinGroup that do not depend on the group. Return NONE if they are valid."""
     if not request.group_id:
         return ErrorCode.INVALID_GROUP_ID
     if not settings.session_timeout_ms_min <= request.session_timeout_ms <= settings.session_timeout_ms_max:
@@ -236,9 +236,9 @@ def refusal_of_request(request: JoinGroupRequest, settings: GroupSettings) -> Er
 
 
 def without_repeated_protocols(request: JoinGroupRequest) -> None:
-    """Let a protocol that a member offers twice count once, as it was said first.
+    """Remove duplicate protocols from the request, keeping the first of each name.
 
-    Members are counted by the protocols they offer: one that counted twice would make it look as if not all of them offered any.
+    The group counts supporters per protocol. A duplicate would make it appear that no protocol is supported by all members.
     """
     by_name: dict[str, JoinGroupRequestProtocol] = {}
     for protocol in request.protocols:
@@ -247,5 +247,5 @@ def without_repeated_protocols(request: JoinGroupRequest) -> None:
 
 
 def rebalance_timeout_of(request: JoinGroupRequest, caller: Caller) -> int:
-    """Version 0 has no such field: there the session timeout is meant."""
+    """Return the rebalance timeout. Version 0 has no such field and uses the session timeout."""
     return request.session_timeout_ms if caller.api_version == 0 else request.rebalance_timeout_ms

@@ -1,11 +1,11 @@
-"""How a classic group comes from one generation to the next: who is waited for, how long, and what happens when the time is over.
+"""The rebalance state machine of classic groups, and its timeouts.
 
-Methods change the group and the shard's deadlines and add to an `Outcome` the responses and what is written. The first generation
-of an empty group waits for more members, until none has come for `group.initial.rebalance.delay.ms`; every other waits until all have
-rejoined, at most for the longest rebalance timeout. After that, members have as long again to send SyncGroup.
+Methods update the group and the shard's deadlines, and add responses and records to an `Outcome`. The first rebalance of an empty group
+waits until no member has joined for `group.initial.rebalance.delay.ms`. Later rebalances wait for all members to rejoin, up to the largest
+rebalance timeout. Members then have the same time to send SyncGroup.
 
-Apache Kafka looks only once in each such delay whether somebody has come, and waits for another whole one: members that start together have
-their partitions here in half the time, and nobody who comes is waited for less than the delay.
+Apache Kafka checks for new members only once per initial delay and then waits another full delay. Here, members that start together get
+their partitions in half the time, and the group still waits the full delay after each new member.
 """
 
 from __future__ import annotations
@@ -37,11 +37,11 @@ class ClassicRebalance:
     # Sessions
 
     def keep_alive(self, group: ClassicGroup, member: ClassicMember, now: Moment) -> None:
-        """The member has shown itself: its session begins anew."""
+        """Restart the member's session timeout."""
         self.expect(group, member.member_id, member.session_timeout_ms, now)
 
     def expect(self, group: ClassicGroup, member_id: str, timeout_ms: int, now: Moment) -> None:
-        """Unless `member_id` shows itself within `timeout_ms`, it is gone."""
+        """Remove `member_id` unless it contacts the coordinator within `timeout_ms`."""
         group_id = group.group_id
         self._deadlines.set(
             ("session", group_id, member_id), now.monotonic_ms + timeout_ms, lambda late: self._session_over(group_id, member_id, late)
@@ -51,16 +51,16 @@ class ClassicRebalance:
         self._deadlines.cancel(("session", group.group_id, member_id))
 
     def forget_all(self, group: ClassicGroup) -> None:
-        """The group is gone: nothing of it comes due any more."""
+        """Cancel all deadlines of the group."""
         for member_id in [*group.members, *group.pending_members]:
             self.forget_session(group, member_id)
         self._deadlines.cancel(("join", group.group_id))
         self._deadlines.cancel(("sync", group.group_id))
 
-    # Becoming a group of another kind
+    # Upgrade to a consumer group
 
     def abandon(self, group: ClassicGroup, outcome: Outcome) -> None:
-        """The group is to be one of the consumer protocol: whoever waits has to rejoin that, and nothing of this one comes due."""
+        """Prepare for an upgrade: fail pending requests so that their members rejoin, and cancel all deadlines."""
         for member in group.members.values():
             self.refuse_join(group, member, ErrorCode.REBALANCE_IN_PROGRESS, outcome, member_id=member.member_id)
             self.refuse_sync(member.sync_ticket, ErrorCode.REBALANCE_IN_PROGRESS, outcome)
@@ -68,7 +68,7 @@ class ClassicRebalance:
         self.forget_all(group)
 
     def resume(self, group: ClassicGroup, now: Moment, outcome: Outcome) -> None:
-        """Nothing came of that: the group goes on, with nobody waiting."""
+        """Restart the group's deadlines after a failed upgrade. No requests are pending."""
         for member in group.members.values():
             self.keep_alive(group, member, now)
         group.pending_members.clear()
@@ -95,7 +95,7 @@ class ClassicRebalance:
         return outcome
 
     def go_on_without(self, group: ClassicGroup, now: Moment, outcome: Outcome) -> None:
-        """Somebody has gone: the others share what he had, or need not wait for him any longer."""
+        """React to a member's removal: start a rebalance, or complete the join phase if all others have joined."""
         if group.state in (ClassicState.STABLE, ClassicState.COMPLETING_REBALANCE):
             self.prepare_or_complete(group, now, outcome)
         elif group.state is ClassicState.PREPARING_REBALANCE and group.has_all_members_joined:
@@ -104,14 +104,14 @@ class ClassicRebalance:
     # Preparing
 
     def prepare_or_complete(self, group: ClassicGroup, now: Moment, outcome: Outcome) -> None:
-        """Something has changed that calls for a new generation; where one is being made already, see whether it is complete."""
+        """Start a rebalance or, if one is in progress, try to complete its join phase."""
         if group.can_rebalance:
             self.prepare(group, now, outcome)
         else:
             self.complete_join_if_all_are_here(group, now, outcome)
 
     def prepare(self, group: ClassicGroup, now: Moment, outcome: Outcome) -> None:
-        """Begin to make a new generation."""
+        """Start a rebalance."""
         if group.state is ClassicState.COMPLETING_REBALANCE:
             self.reset_assignments(group, ErrorCode.REBALANCE_IN_PROGRESS, now, outcome)
         self._stop_waiting_for_sync(group)
@@ -157,13 +157,13 @@ class ClassicRebalance:
     # Completing
 
     def complete_join_if_all_are_here(self, group: ClassicGroup, now: Moment, outcome: Outcome) -> None:
-        """Nothing during the initial delay, which only time ends."""
+        """Complete the join phase if all members have joined, except during the initial delay, which only a timeout ends."""
         is_initial = group.previous_state is ClassicState.EMPTY
         if group.state is ClassicState.PREPARING_REBALANCE and not is_initial and group.has_all_members_joined:
             self.complete_join(group, now, outcome)
 
     def complete_join(self, group: ClassicGroup, now: Moment, outcome: Outcome) -> None:
-        """Make the next generation of those who are here; dynamic members who are not are gone."""
+        """Start the next generation. Dynamic members that have not rejoined are removed."""
         self._deadlines.cancel(("join", group.group_id))
         for member in list(group.members.values()):
             if not member.is_awaiting_join and not member.is_static:
@@ -172,7 +172,7 @@ class ClassicRebalance:
         if group.state is ClassicState.DEAD:
             return
         if not group.elect_joined_leader() and group.members:
-            # Only static members are left, and none of them has come back yet.
+            # Only static members remain, and none has rejoined yet.
             self._wait_for_joins(group, now)
             return
         group.begin_next_generation(now.wall_ms)
@@ -202,7 +202,7 @@ class ClassicRebalance:
         return outcome
 
     def note_sync(self, group: ClassicGroup, member_id: str) -> None:
-        """The member has sent its SyncGroup."""
+        """Record that the member has sent SyncGroup."""
         group.pending_sync_members.pop(member_id, None)
         if not group.pending_sync_members:
             self._deadlines.cancel(("sync", group.group_id))
@@ -214,13 +214,13 @@ class ClassicRebalance:
     # Assignments
 
     def reset_assignments(self, group: ClassicGroup, code: ErrorCode, now: Moment, outcome: Outcome) -> None:
-        """Nobody has anything any more; who waits for an assignment hears `code`."""
+        """Clear all assignments and fail pending SyncGroup requests with `code`."""
         for member in group.members.values():
             member.assignment = b""
         self.respond_to_syncs(group, code, now, outcome)
 
     def respond_to_syncs(self, group: ClassicGroup, code: ErrorCode, now: Moment, outcome: Outcome) -> None:
-        """Give everybody who waits for it his assignment, or `code`."""
+        """Answer each pending SyncGroup with the member's assignment or with `code`."""
         is_error = code is not ErrorCode.NONE
         for member in group.members.values():
             ticket, member.sync_ticket = member.sync_ticket, None
@@ -246,7 +246,7 @@ class ClassicRebalance:
         members: list[JoinGroupResponseMember] | tuple[()] = (),
         is_assignment_skipped: bool = False,
     ) -> None:
-        """Tell a member that waits for it of the generation it is in."""
+        """Answer the member's pending JoinGroup, if any, with the current generation."""
         ticket = group.take_join_ticket(member)
         if ticket is not None:
             response = self.join_response(group, member.member_id, members=members, is_assignment_skipped=is_assignment_skipped)
@@ -271,7 +271,7 @@ class ClassicRebalance:
         )
 
     def member_list(self, group: ClassicGroup) -> list[JoinGroupResponseMember]:
-        """What the leader assigns by."""
+        """Return the members and metadata from which the leader computes the assignment."""
         return [
             JoinGroupResponseMember(
                 member_id=member.member_id, group_instance_id=member.instance_id, metadata=member.metadata(group.protocol_name)
@@ -280,7 +280,7 @@ class ClassicRebalance:
         ]
 
     def refuse_join(self, group: ClassicGroup, member: ClassicMember, code: ErrorCode, outcome: Outcome, *, member_id: str = "") -> None:
-        """Tell a member that waits for its JoinGroup, if it does, that it is in no generation by that."""
+        """Fail the member's pending JoinGroup, if any."""
         ticket = group.take_join_ticket(member)
         if ticket is not None:
             outcome.responses.append((ticket, refused_join(code, member_id)))
@@ -295,5 +295,5 @@ class ClassicRebalance:
 
 
 def refused_join(code: ErrorCode, member_id: str) -> JoinGroupResponse:
-    """The response to a JoinGroup that is refused."""
+    """Build a JoinGroup error response."""
     return JoinGroupResponse(error_code=code, generation_id=NO_GENERATION, member_id=member_id)

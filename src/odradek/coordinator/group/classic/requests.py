@@ -1,4 +1,4 @@
-"""SyncGroup, Heartbeat and LeaveGroup of the classic protocol, and what DescribeGroups says of a classic group."""
+"""SyncGroup, Heartbeat, LeaveGroup and DescribeGroups for classic groups."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from odradek.protocol.messages.sync_group import SyncGroupRequest, SyncGroupResp
 
 @final
 class ClassicRequests:
-    """Decides, for groups that are known to be classic ones."""
+    """Handles requests for groups that are known to be classic."""
 
     def __init__(self, rebalance: ClassicRebalance) -> None:
         self._rebalance = rebalance
@@ -24,7 +24,7 @@ class ClassicRequests:
     # SyncGroup
 
     def sync(self, group: ClassicGroup, ticket: Ticket, request: SyncGroupRequest, now: Moment) -> Outcome:
-        """The leader brings the assignment of all; everybody gets his own, as soon as it is there."""
+        """Store the leader's assignment, and return each member's part once it is available."""
         code = _refusal_of_sync(group, request)
         if code is ErrorCode.NONE and group.state is ClassicState.PREPARING_REBALANCE:
             code = ErrorCode.REBALANCE_IN_PROGRESS
@@ -36,7 +36,7 @@ class ClassicRequests:
             response = SyncGroupResponse(protocol_type=group.protocol_type, protocol_name=group.protocol_name, assignment=member.assignment)
             return Outcome.respond(ticket, response)
         outcome = Outcome()
-        # A second SyncGroup of one member replaces the first, whose client has given it up.
+        # A second SyncGroup from a member supersedes the first, which the client has abandoned.
         self._rebalance.refuse_sync(member.sync_ticket, ErrorCode.REBALANCE_IN_PROGRESS, outcome)
         member.sync_ticket = ticket
         if group.is_leader(request.member_id):
@@ -48,14 +48,14 @@ class ClassicRequests:
         generation = group.generation
         for member in group.members.values():
             member.assignment = by_member.get(member.member_id, b"")
-        # The record tells since when the group completes its rebalance: it becomes stable by this very record.
+        # The record carries the timestamp of CompletingRebalance, because writing it is what makes the group Stable.
         outcome.records.append(group.record())
         group.transition_to(ClassicState.STABLE, now.wall_ms)
         self._rebalance.respond_to_syncs(group, ErrorCode.NONE, now, outcome)
         responses = list(outcome.responses)
 
         def refuse(late: Moment) -> Outcome:
-            """The assignment is larger than a record may be: nobody gets it, and all may try again."""
+            """The record is too large: fail every SyncGroup and start a new rebalance."""
             refused = Outcome(responses=[(ticket, SyncGroupResponse(error_code=ErrorCode.UNKNOWN_SERVER_ERROR)) for ticket, _ in responses])
             if group.state is ClassicState.STABLE and group.generation == generation:
                 for member in group.members.values():
@@ -68,7 +68,7 @@ class ClassicRequests:
     # Heartbeat
 
     def heartbeat(self, group: ClassicGroup, ticket: Ticket, request: HeartbeatRequest, now: Moment) -> Outcome:
-        """The member is alive; the response says when it has to rejoin."""
+        """Renew the member's session. REBALANCE_IN_PROGRESS in the response makes it rejoin."""
         if group.state is ClassicState.DEAD:
             return Outcome.respond(ticket, HeartbeatResponse(error_code=ErrorCode.COORDINATOR_NOT_AVAILABLE))
         code = group.refusal_of_member(request.member_id, request.group_instance_id)
@@ -83,7 +83,7 @@ class ClassicRequests:
     # LeaveGroup
 
     def leave(self, group: ClassicGroup, ticket: Ticket, request: LeaveGroupRequest, now: Moment) -> Outcome:
-        """Let members go, each for itself; static ones by their instance id if need be (KIP-345)."""
+        """Remove members, with an error code for each. Static members can be identified by instance id (KIP-345)."""
         outcome = Outcome()
         if group.state is ClassicState.DEAD:
             return Outcome.respond(ticket, LeaveGroupResponse(error_code=ErrorCode.COORDINATOR_NOT_AVAILABLE))
@@ -118,7 +118,7 @@ class ClassicRequests:
 
 
 def describe(group: ClassicGroup) -> DescribedGroup:
-    """What DescribeGroups says; metadata and protocol only while the group is stable."""
+    """Build the DescribeGroups entry. The protocol and member metadata are included only while the group is Stable."""
     is_stable = group.state is ClassicState.STABLE
     return DescribedGroup(
         group_id=group.group_id,

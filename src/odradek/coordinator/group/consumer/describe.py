@@ -1,4 +1,4 @@
-"""What ConsumerGroupDescribe says of a group: its epochs, and of each member what it has and what it is meant to have."""
+"""ConsumerGroupDescribe: the group's epochs and each member's current and target assignment."""
 
 from __future__ import annotations
 
@@ -16,8 +16,7 @@ CONSUMER_MEMBER = 1
 
 
 def describe(group: ConsumerGroup, image: MetadataImage, default_assignor: str) -> DescribedGroup:
-    """The group as it is."""
-    # Most members name the same topics.
+    # Most members subscribe to the same topics, so sort each distinct set once.
     names_in_order = {names: sorted(names) for names in {member.topic_names for member in group.members.values()}}
     return DescribedGroup(
         group_id=group.group_id,
@@ -30,7 +29,7 @@ def describe(group: ConsumerGroup, image: MetadataImage, default_assignor: str) 
 
 
 def not_found(group_id: str, *, is_of_another_kind: bool) -> DescribedGroup:
-    """The description of a group that is none of this protocol: by it clients know to ask for a classic one."""
+    """Build the entry for a missing or classic group. Clients fall back to DescribeGroups on this error."""
     reason = f"Group {group_id} is not a consumer group." if is_of_another_kind else f"Group {group_id} not found."
     return DescribedGroup(group_id=group_id, error_code=ErrorCode.GROUP_ID_NOT_FOUND, error_message=reason)
 
@@ -56,7 +55,7 @@ def _member(group: ConsumerGroup, member: ConsumerMember, image: MetadataImage, 
 
 
 def _assignment(partitions: Mapping[Uuid, Iterable[int]], image: MetadataImage) -> Assignment:
-    """Partitions of topics that still exist; the others have no name."""
+    """Build an assignment, omitting deleted topics, whose names are unknown."""
     return Assignment(
         topic_partitions=[
             TopicPartitions(topic_id=topic, topic_name=image.topics.by_id[topic].name, partitions=sorted(indexes))

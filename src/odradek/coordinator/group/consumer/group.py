@@ -1,9 +1,9 @@
-"""A group that speaks the consumer protocol (KIP-848): members, targets, and who has which partition (`ConsumerGroup.java`).
+"""The state of a consumer group (KIP-848): members, target assignment and partition owners (`ConsumerGroup.java`).
 
-Changed by `replay` alone, one kind of record after the other, so that a coordinator that loads the group has what the one that wrote
-it had. What lives in memory only is when the group looks at the topics again (`metadata_deadline_ms`).
+Only `replay` changes the state, so a coordinator that loads the group has the same state as the one that wrote it. Only the metadata
+refresh deadline (`metadata_deadline_ms`) is not persisted.
 
-Invariants: a partition has at most one owner, and whoever has still to give it up counts as its owner; static members are members.
+Invariants: a partition has at most one owner, and a member owns it until it has revoked it; every static member is in `members`.
 """
 
 from __future__ import annotations
@@ -24,11 +24,11 @@ from odradek.coordinator.record import CoordinatorRecord
 from odradek.protocol.internal_records import group as records
 from odradek.protocol.message import Message
 
-# From here on a commit says the member's epoch in the sense of this protocol.
+# The first OffsetCommit version that carries a member epoch.
 EPOCH_IN_COMMIT_SINCE_VERSION: Final = 9
 NO_EPOCH: Final = -1
-# A new group is at this epoch with an empty target, so that a member can be at an epoch of the group before the first target is there;
-# what it is first assigned is of the epoch after (KAFKA-20268).
+# A new group starts at this epoch with an empty target assignment, so that a member can have a valid epoch before the first target is
+# computed. The first assignment has the next epoch (KAFKA-20268).
 INITIAL_EPOCH: Final = 1
 NO_NAMES: Final[frozenset[str]] = frozenset()
 ASSIGNORS_IN_ORDER: Final = ("uniform", "range")
@@ -55,7 +55,7 @@ CONSUMER_KEYS: Final = (
 
 
 class ConsumerState(Enum):
-    """States of a group, by the names that ListGroups says."""
+    """Consumer group states, named as in ListGroups."""
 
     EMPTY = "Empty"
     ASSIGNING = "Assigning"
@@ -65,8 +65,6 @@ class ConsumerState(Enum):
 
 @final
 class ConsumerGroup:
-    """One group."""
-
     type_name: Final = "consumer"
     protocol_type: Final = "consumer"
 
@@ -100,23 +98,23 @@ class ConsumerGroup:
         self.target_epoch = INITIAL_EPOCH
         self.target_timestamp_ms = 0
         self.targets: dict[str, Partitions] = {}
-        # What each regular expression stands for.
+        # The topics that each regular expression resolved to.
         self.resolved_regexes: dict[str, records.ConsumerGroupRegularExpressionValue] = {}
-        # Monotonic time from which on the next heartbeat looks at the topics again; at once after loading.
+        # Monotonic time after which the next heartbeat refreshes the topic metadata. It is due immediately after loading.
         self.metadata_deadline_ms = 0
-        # How many members subscribe by each regular expression.
+        # The number of members that subscribe with each regular expression.
         self.regex_counts: Counter[str] = Counter()
-        # How many members speak the classic protocol, and how many of them offer each of its protocols.
+        # The number of classic members, and how many of them support each protocol.
         self.classic_count = 0
         self.classic_supporters: Counter[str] = Counter()
         self._owners: dict[tuple[Uuid, int], str] = {}
-        # What any member subscribes to; None until somebody asks, whenever a subscription has changed.
+        # The cached union of all subscriptions. Reset to None when a subscription changes.
         self._subscribed_names: frozenset[str] | None = None
-        # The sets of names that members say, each under itself: those who say the same share one set of thousands.
+        # Interns topic name sets, so that members with the same subscription share one set of possibly thousands of names.
         self._said_names: dict[frozenset[str], frozenset[str]] = {}
         self._names_by_regex: dict[str, frozenset[str]] = {}
 
-    # What everybody asks
+    # Queries
 
     @property
     def state(self) -> ConsumerState:
@@ -140,15 +138,15 @@ class ConsumerGroup:
         return self.targets.get(member_id, NO_PARTITIONS)
 
     def is_owned(self, topic: Uuid, partition: int) -> bool:
-        """Whether a member has the partition, or has still to release it."""
+        """Whether the partition is assigned to a member or pending revocation."""
         return (topic, partition) in self._owners
 
     def is_assigned_too_recently(self, interval_ms: int, now_ms: int) -> bool:
-        """Whether the interval between two assignments is not over yet."""
+        """Whether the assignment interval has not elapsed yet."""
         return bool(self.target_timestamp_ms and interval_ms) and now_ms < self.target_timestamp_ms + interval_ms
 
     def is_waiting_for_release(self, member: ConsumerMember) -> bool:
-        """Whether a member has to wait for something that another has still to give up."""
+        """Whether the member is waiting for another member to revoke a partition."""
         return any(
             self.is_owned(topic, index)
             for topic, target in self.target_of(member.member_id).items()
@@ -156,28 +154,27 @@ class ConsumerGroup:
         )
 
     def static_member(self, instance_id: str) -> ConsumerMember | None:
-        """The member of an instance id."""
         member_id = self.static_members.get(instance_id)
         return None if member_id is None else self.members[member_id]
 
     def supports_classic(self, protocol_type: str, names: Iterable[str]) -> bool:
-        """Whether a member that offers these classic protocols can be in the group with all others that speak it."""
+        """Whether a member with these protocols is compatible with all classic members of the group."""
         return protocol_type == self.protocol_type and any(self.classic_supporters[name] == self.classic_count for name in names)
 
     def topics_by_regex(self, regex: str) -> frozenset[str]:
-        """The names that an expression stands for; none until it has been resolved."""
+        """Return the topics that an expression resolved to, or an empty set if it is unresolved."""
         return self._names_by_regex.get(regex, NO_NAMES)
 
     def subscribed_names(self) -> frozenset[str]:
-        """The names that any member subscribes to, one by one or by an expression."""
+        """Return all subscribed topic names, including those matched by regular expressions."""
         if self._subscribed_names is None:
             self._subscribed_names = names_subscribed_by(self.members.values(), self.topics_by_regex)
         return self._subscribed_names
 
     def preferred_assignor(self, members: Iterable[ConsumerMember], default: str) -> str:
-        """The assignor that most of `members` ask for, who are those of the group or will be.
+        """Return the assignor that most of `members` (the current or future members) request.
 
-        Of two that equally many ask for, Apache Kafka takes the one that nobody asked for before, else the first of `ASSIGNORS_IN_ORDER`.
+        On a tie, Apache Kafka prefers the assignor that no member requested before, then the first in `ASSIGNORS_IN_ORDER`.
         """
         votes = Counter(member.assignor for member in members if member.assignor)
         if len(votes) < 2:
@@ -185,10 +182,10 @@ class ConsumerGroup:
         asked_before = {member.assignor for member in self.members.values()}
         return min(votes, key=lambda name: (-votes[name], name in asked_before, ASSIGNORS_IN_ORDER.index(name)))
 
-    # Refusals
+    # Validation
 
     def refusal_of_classic_member(self, member_id: str, instance_id: str | None) -> ErrorCode:
-        """Why somebody is not the member of the classic protocol that he says; NONE if he is."""
+        """Validate the member id and instance id. Return NONE if they identify a classic member."""
         if instance_id is not None:
             known = self.static_members.get(instance_id)
             if known is not None and known != member_id:
@@ -200,7 +197,7 @@ class ConsumerGroup:
 
     def refusal_of_commit(self, member_id: str, instance_id: str | None, epoch: int, *, is_transactional: bool, version: int) -> ErrorCode:
         if epoch < 0 and not self.members:
-            # A tool sets the offsets of a group that nobody uses.
+            # An admin client may set the offsets of an empty group.
             return ErrorCode.NONE
         if is_transactional and epoch == NO_EPOCH and not member_id and instance_id is None:
             return ErrorCode.NONE
@@ -212,7 +209,7 @@ class ConsumerGroup:
         return _wrong_epoch(member) if epoch > member.epoch else ErrorCode.NONE
 
     def refusal_of_partition_commit(self, member_id: str, epoch: int, topic: str, topic_id: Uuid, partition: int) -> ErrorCode:
-        """A commit of an older epoch counts for what the member has had since then (KIP-1251)."""
+        """Accept a commit from an older epoch if the member has owned the partition since that epoch (KIP-1251)."""
         member = self.members.get(member_id)
         if member is None or epoch == member.epoch:
             return ErrorCode.NONE
@@ -247,7 +244,7 @@ class ConsumerGroup:
     # Replay
 
     def replay(self, key: ConsumerKey, value: Message | None) -> None:
-        """Take in a record of this group. What an older release wrote of the topics' racks is not needed any more."""
+        """Apply a record of this group. The partition rack metadata that older releases wrote is ignored."""
         match key, value:
             case records.ConsumerGroupMetadataKey(), records.ConsumerGroupMetadataValue():
                 self.epoch, self.metadata_hash = value.epoch, value.metadata_hash
@@ -263,7 +260,7 @@ class ConsumerGroup:
                 self.replay_regex(key.regular_expression, value)
 
     def replay_member(self, member_id: str, value: records.ConsumerGroupMemberMetadataValue | None) -> None:
-        """What a client said, or that it is gone."""
+        """Apply a member's metadata record, or remove the member on a tombstone."""
         self._subscribed_names = None
         if value is None:
             self._release(self.members.pop(member_id, None))
@@ -288,12 +285,12 @@ class ConsumerGroup:
         )
 
     def replay_current_assignment(self, member_id: str, value: records.ConsumerGroupCurrentMemberAssignmentValue | None) -> None:
-        """What a member has. Without a value it has nothing, and joins anew."""
+        """Apply a member's current assignment. A tombstone resets it to that of a new member."""
         before = self.members.get(member_id)
         if before is None:
             if value is None:
                 return
-            # The record of what it said follows in the same log; compaction has moved this one before it.
+            # After compaction, the member's metadata record can come later in the log than this one.
             before = ConsumerMember(member_id=member_id)
         if value is None:
             fresh = ConsumerMember(member_id=member_id)
@@ -354,7 +351,7 @@ class ConsumerGroup:
                     self._owners[topic, index] = member.member_id
 
     def _release(self, member: ConsumerMember | None) -> None:
-        """Forget what counts by a member, and whose partitions these were unless they have another owner by now."""
+        """Remove the member from the counts, and release its partitions unless they already have another owner."""
         if member is None:
             return
         if member.instance_id is not None and self.static_members.get(member.instance_id) == member.member_id:
@@ -373,7 +370,7 @@ class ConsumerGroup:
 
 
 def names_subscribed_by(members: Collection[ConsumerMember], topics_by_regex: Callable[[str], frozenset[str]]) -> frozenset[str]:
-    """The names that any of `members` subscribes to. What many of them say alike is looked at once, and not at all if they all do."""
+    """Return the topic names that `members` subscribe to. Each distinct set is read once; a single set is reused as it is."""
     said = {member.topic_names for member in members}
     said.update([topics_by_regex(regex) for regex in {member.topic_regex for member in members} if regex])
     said.discard(NO_NAMES)
@@ -387,5 +384,5 @@ def _count_down(counts: Counter[str], name: str) -> None:
 
 
 def _wrong_epoch(member: ConsumerMember) -> ErrorCode:
-    """That an epoch is not the member's, in the words of its protocol."""
+    """Return the epoch mismatch error of the member's protocol."""
     return ErrorCode.STALE_MEMBER_EPOCH if member.classic is None else ErrorCode.ILLEGAL_GENERATION

@@ -1,7 +1,7 @@
-"""ConsumerGroupHeartbeat: how a member joins, goes on and leaves (KIP-848, `GroupMetadataManager.java`).
+"""ConsumerGroupHeartbeat: joining, heartbeating and leaving (KIP-848, `GroupMetadataManager.java`).
 
-What the member says is taken here; what follows from it for the group is worked out in `consumer_steps`. A member that joins a group
-of the classic protocol turns it into one of this protocol, if that may be (`migration`).
+This module validates the request and updates the member; `steps` computes the effects on the group. A member that joins a classic group
+upgrades it to a consumer group if that is allowed (see `migration`).
 """
 
 from __future__ import annotations
@@ -43,13 +43,13 @@ from odradek.protocol.messages.consumer_group_heartbeat import (
     ConsumerGroupHeartbeatResponseTopicPartitions,
 )
 
-# From here on the client makes its own member id (KIP-1082).
+# The first version in which the client generates its member id (KIP-1082).
 OWN_MEMBER_ID_SINCE_VERSION: Final = 1
 
 
 @final
 class ConsumerHeartbeat:
-    """Decides heartbeats for a shard; `image` is the newest that the shard knows."""
+    """Handles heartbeats for a shard. `image` returns the shard's latest metadata image."""
 
     def __init__(
         self,
@@ -68,7 +68,7 @@ class ConsumerHeartbeat:
         self._rng = rng
 
     def decide(self, ticket: Ticket, request: ConsumerGroupHeartbeatRequest, caller: Caller, now: Moment) -> Outcome:
-        """Responds at once; what changes is in the records."""
+        """Respond immediately. All persistent changes are in the outcome's records."""
         try:
             self._check(request, caller)
             if request.member_epoch in (LEAVE_EPOCH, STATIC_LEAVE_EPOCH):
@@ -78,7 +78,7 @@ class ConsumerHeartbeat:
             return Outcome.respond(ticket, ConsumerGroupHeartbeatResponse(error_code=refused.code, error_message=refused.message))
 
     def _check(self, request: ConsumerGroupHeartbeatRequest, caller: Caller) -> None:
-        """What is wrong with the request whatever the group is."""
+        """Validate the parts of the request that do not depend on the group."""
         epoch = request.member_epoch
         needs_id = caller.api_version >= OWN_MEMBER_ID_SINCE_VERSION or epoch > 0 or epoch == LEAVE_EPOCH
         _refuse_if(needs_id and not request.member_id.strip(), "MemberId can't be empty.")
@@ -101,7 +101,7 @@ class ConsumerHeartbeat:
                 f"ServerAssignor {request.server_assignor} is not supported. Supported assignors: {', '.join(assignors)}.",
             )
 
-    # Going on
+    # Joining and heartbeating
 
     def _go_on(self, ticket: Ticket, request: ConsumerGroupHeartbeatRequest, caller: Caller, now: Moment) -> Outcome:
         work, converted = self._enter(request, caller)
@@ -123,7 +123,7 @@ class ConsumerHeartbeat:
         return outcome
 
     def _enter(self, request: ConsumerGroupHeartbeatRequest, caller: Caller) -> tuple[Working, ClassicGroup | None]:
-        """Find the group and the member, or make them; with the classic group that is turned into this one."""
+        """Get or create the group and the member. Also return the classic group that is being upgraded, if any."""
         is_joining = request.member_epoch == JOIN_EPOCH
         settings = self._settings_of(request.group_id)
         records: list[CoordinatorRecord] = []
@@ -166,7 +166,7 @@ class ConsumerHeartbeat:
                 raise Refused(ErrorCode.GROUP_MAX_SIZE_REACHED, f"The coordinator has {settings.groups_max} groups already.")
             return ConsumerGroup(group_id), None
         if not group.members:
-            # Nobody is in it: from now on it is a group of this kind, with the offsets it has.
+            # An empty classic group becomes a consumer group and keeps its offsets.
             records += group.tombstones()
             return ConsumerGroup(group_id), group
         try:
@@ -179,7 +179,7 @@ class ConsumerHeartbeat:
     def _static_member(
         self, group: ConsumerGroup, request: ConsumerGroupHeartbeatRequest, member_id: str, records: list[CoordinatorRecord]
     ) -> tuple[ConsumerMember, str | None]:
-        """The member of an instance id, and the id of the former self that it replaces."""
+        """Return the member for the instance id, and the id of the member that it replaces, if any."""
         instance_id = request.instance_id or ""
         holder = group.static_member(instance_id)
         if request.member_epoch != JOIN_EPOCH:
@@ -190,7 +190,7 @@ class ConsumerHeartbeat:
             return holder, None
         if holder is None:
             return group.members.get(member_id) or ConsumerMember(member_id=member_id), None
-        # A client that is started anew with the other protocol cannot say beforehand that it will be back in this one.
+        # A classic member cannot announce a temporary leave before it restarts with the consumer protocol.
         if holder.classic is None and not holder.has_left_for_a_while:
             raise Refused(
                 ErrorCode.UNRELEASED_INSTANCE_ID,
@@ -201,7 +201,7 @@ class ConsumerHeartbeat:
         return member, holder.member_id if holder.member_id != member_id else None
 
     def _take_what_is_said(self, work: Working, request: ConsumerGroupHeartbeatRequest, caller: Caller) -> None:
-        """A client says again only what has changed; the rest (null, or -1) is as it was."""
+        """Update the member from the request. Clients send only changed fields; null or -1 means unchanged."""
         before = work.before
         names = request.subscribed_topic_names
         work.member = replace(
@@ -241,13 +241,13 @@ class ConsumerHeartbeat:
 
 
 def _away(member: ConsumerMember) -> ConsumerMember:
-    """A static member that will be back: it keeps what it has, whatever epoch it comes back in."""
+    """Mark a static member as temporarily gone. It keeps its partitions, whatever epoch it rejoins in."""
     assigned = {topic: dict.fromkeys(partitions, 0) for topic, partitions in member.assigned.items()}
     return replace(member, epoch=STATIC_LEAVE_EPOCH, assigned=assigned, pending_revocation=NOTHING)
 
 
 def owned_by(request: ConsumerGroupHeartbeatRequest) -> OwnedPartitions | None:
-    """What the member says that it has."""
+    """Return the partitions that the member reports as owned, or None if the field is null."""
     if request.topic_partitions is None:
         return None
     owned: dict[Uuid, set[int]] = {}
@@ -257,16 +257,16 @@ def owned_by(request: ConsumerGroupHeartbeatRequest) -> OwnedPartitions | None:
 
 
 def _is_full(request: ConsumerGroupHeartbeatRequest) -> bool:
-    """Whether the member says everything, as after a lost response: then the response has to say everything too."""
+    """Whether the request has all fields, as after a lost response. A full request gets a full response."""
     is_subscribed = request.subscribed_topic_names is not None or request.subscribed_topic_regex is not None
     return request.rebalance_timeout_ms != NO_TIMEOUT and is_subscribed and request.topic_partitions is not None
 
 
 def _has_missed_a_response(request: ConsumerGroupHeartbeatRequest, work: Working) -> bool:
-    """Whether the member cannot know of all it has, though it does not ask: it is an epoch behind, or says that it has less.
+    """Whether the member missed an assignment without requesting it again: its epoch is old, or it reports fewer partitions.
 
-    Apache Kafka says nothing then, and its own clients ask. librdkafka, when a response took longer than a heartbeat interval, says again
-    what it has and no more: it would never hear of a partition that nobody else can have.
+    Apache Kafka does not resend the assignment in this case, because its own clients send a full request. When a response takes longer than
+    the heartbeat interval, librdkafka resends only its owned partitions. It would never learn of a partition that no other member can own.
     """
     if request.member_epoch != work.before.epoch:
         return True
@@ -289,7 +289,7 @@ def _refuse_if(is_wrong: bool, message: str) -> None:
 
 
 def _refuse_wrong_epoch(member: ConsumerMember, request: ConsumerGroupHeartbeatRequest) -> None:
-    """A member may be one epoch behind, when the response that said it was lost and it has nothing that it should not have."""
+    """Fence a wrong epoch. The previous epoch is accepted (the response was lost) if the member owns only assigned partitions."""
     received = request.member_epoch
     if received in (JOIN_EPOCH, member.epoch):
         return

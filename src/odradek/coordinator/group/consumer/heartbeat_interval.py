@@ -1,9 +1,9 @@
-"""When the next heartbeat of a consumer group's member is due (KIP-848 has each response say it).
+"""The heartbeat interval returned in each ConsumerGroupHeartbeat response (KIP-848).
 
-A group at rest has nothing to tell, and its members ask at `group.consumer.heartbeat.interval.ms`. While it settles, every step of a
-member towards its partitions needs a heartbeat of somebody: one that makes the new targets, one that tells an owner what to give up, one
-that hands it on. Apache Kafka has its members wait the whole interval for each. Here they ask sooner as long as anything is under way, and
-for one whole interval after the last assignment: by then each member has heard of it, and members that start or stop rarely do so alone.
+A stable group uses `group.consumer.heartbeat.interval.ms`. During a rebalance every step needs a heartbeat: one computes the new target,
+one notifies the owner of a revocation, and one assigns the partition to its new owner. Apache Kafka waits the full interval for each step.
+Odradek shortens the interval during a rebalance and for one full interval after the last assignment. By then every member has received the
+assignment, and members tend to start or stop together.
 """
 
 from __future__ import annotations
@@ -14,19 +14,19 @@ from odradek.coordinator.group.consumer.group import ConsumerGroup
 from odradek.coordinator.group.consumer.member import ConsumerMember, MemberState
 from odradek.coordinator.group.settings import GroupSettings
 
-# Members of one group that may ask within a millisecond while it settles: that of a thousand is as fast as a small one, and a larger one
-# does not keep the coordinator from its other groups.
+# Maximum heartbeats per millisecond from one rebalancing group. A group of a thousand rebalances as fast as a small one, and a larger group
+# does not starve the coordinator's other groups.
 SETTLING_MEMBERS_PER_MS: Final = 1
 
 
 def heartbeat_interval_ms(group: ConsumerGroup, member: ConsumerMember, settings: GroupSettings, now_ms: int, *, has_changed: bool) -> int:
-    """What the response to `member` says.
+    """Return the heartbeat interval for the response to `member`.
 
     Args:
-        group: the group before the records of the request.
-        member: the member after them.
-        now_ms: the time of day, in which assignments are written down.
-        has_changed: whether the request has any records.
+        group: the group before the request's records are applied.
+        member: the member after they are applied.
+        now_ms: wall-clock time, as used in assignment timestamps.
+        has_changed: whether the request produced any records.
     """
     usual_ms = settings.consumer_heartbeat_interval_ms
     is_settling = (

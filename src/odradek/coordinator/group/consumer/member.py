@@ -1,8 +1,8 @@
-"""A member of a group that speaks the consumer protocol (KIP-848), as the records of the group describe it (`ConsumerGroupMember.java`).
+"""A member of a consumer group (KIP-848), as stored in the group's records (`ConsumerGroupMember.java`).
 
-Values: a change makes another one. Beside what the client said stand its epoch, the partitions it has, and those it has still to give
-up. Each partition bears the epoch in which it was assigned, which separates commits of older epochs from those of somebody who
-never had it.
+Members are immutable. A member holds the client's metadata, its epoch, its assigned partitions and those pending revocation. Each partition
+carries the epoch in which it was assigned, which distinguishes an owner's commit with an older epoch from a commit by a member that did not
+own the partition.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from typing import Final, final
 
 from odradek.base.identifiers import Uuid
 
-# Epochs that a heartbeat uses for something else than an epoch.
+# Member epoch values with a special meaning in heartbeats.
 JOIN_EPOCH: Final = 0
 LEAVE_EPOCH: Final = -1
 STATIC_LEAVE_EPOCH: Final = -2
@@ -26,7 +26,7 @@ NOTHING: Final[AssignedPartitions] = {}
 
 
 class MemberState(IntEnum):
-    """How far a member has come towards its target."""
+    """A member's reconciliation state."""
 
     STABLE = 0
     UNREVOKED_PARTITIONS = 1
@@ -38,27 +38,27 @@ class MemberState(IntEnum):
 @final
 @dataclass(frozen=True, slots=True)
 class ClassicMembership:
-    """What is known of a member that speaks the classic protocol, beside what every member has (`ClassicMemberMetadata`)."""
+    """The additional metadata of a member that uses the classic protocol (`ClassicMemberMetadata`)."""
 
     session_timeout_ms: int
-    # The protocols it offers, its favourite first: name and metadata. There is one at least.
+    # Supported protocols as (name, metadata), in order of preference. Never empty.
     protocols: tuple[tuple[str, bytes], ...]
 
     @property
     def protocol_name(self) -> str:
-        """The protocol that its JoinGroup response names: its own favourite, since the coordinator assigns and not one of the members."""
+        """The protocol in the member's JoinGroup response: its own preference, because the coordinator computes the assignment."""
         return self.protocols[0][0]
 
     @property
     def metadata(self) -> bytes:
-        """What it said for that protocol."""
+        """The member's metadata for `protocol_name`."""
         return self.protocols[0][1]
 
 
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ConsumerMember:
-    """One member. `topic_names` and `topic_regex` together are what it subscribes to; `classic` is None if it speaks this protocol."""
+    """A member. It subscribes to `topic_names` and `topic_regex`. `classic` is None if it uses the consumer protocol."""
 
     member_id: str
     epoch: int = 0
@@ -78,25 +78,25 @@ class ConsumerMember:
 
     @property
     def has_left_for_a_while(self) -> bool:
-        """Whether a static member said that it will be back."""
+        """Whether this static member has left temporarily."""
         return self.epoch == STATIC_LEAVE_EPOCH
 
     def is_reconciled_to(self, target_epoch: int) -> bool:
         return self.state is MemberState.STABLE and self.epoch == target_epoch
 
     def assignment_epoch(self, topic: Uuid, partition: int) -> int | None:
-        """When the member was given a partition that it has or has still to give up; None if it has not."""
+        """Return the epoch in which the partition was assigned, or None if it is neither assigned nor pending revocation."""
         epoch = self.assigned.get(topic, {}).get(partition)
         return self.pending_revocation.get(topic, {}).get(partition) if epoch is None else epoch
 
     def with_assignment(
         self, epoch: int, state: MemberState, assigned: AssignedPartitions, pending_revocation: AssignedPartitions = NOTHING
     ) -> ConsumerMember:
-        """The member in another epoch, which makes its present one the previous."""
+        """Return a copy with a new epoch and assignment. The current epoch becomes the previous epoch."""
         return replace(self, epoch=epoch, previous_epoch=self.epoch, state=state, assigned=assigned, pending_revocation=pending_revocation)
 
     def has_same_partitions(self, other: ConsumerMember) -> bool:
-        """Whether both have the same partitions, whenever they got them."""
+        """Whether both members have the same partitions, ignoring assignment epochs."""
         return partition_sets(self.assigned) == partition_sets(other.assigned)
 
 

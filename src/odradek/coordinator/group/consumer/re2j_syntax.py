@@ -1,7 +1,7 @@
-"""Regular expressions as Apache Kafka reads them, which is with RE2J, translated for RE2 as it is in C++.
+"""Translates regular expressions from RE2J, which Apache Kafka uses, to C++ RE2.
 
-Both have one syntax but for this: RE2J does not know `\\C` (any byte), wants the names of groups to be different, and allows
-repetitions in each other that make more than a thousand copies. RE2 takes those when they are written out.
+The syntax differs in three ways: RE2J has no `\\C` (any byte), requires unique group names, and allows nested repetitions that expand to
+more than a thousand copies. RE2 accepts such repetitions once they are expanded.
 """
 
 from __future__ import annotations
@@ -10,29 +10,29 @@ import re
 from dataclasses import dataclass, field
 from typing import Final, final
 
-# Parentheses and braces mean nothing in quotations, escapes and classes; so each of those is one piece.
+# Parentheses and braces are literal inside quotations, escapes and character classes, so each of those is one token.
 _PIECES: Final = re.compile(
     r"\\Q.*?(?:\\E|\Z)|\\[pP]\{[^}]*\}|\\x\{[^}]*\}|\\.|\[\^?\]?(?:\[:\^?\w+:\]|\\.|[^\]\\])*\]|\(\?P?<\w+>|\{\d+(?:,\d*)?\}\??|.",
     re.DOTALL,
 )
 _GROUP_NAME: Final = re.compile(r"\(\?P?<(\w+)>")
 _COUNT: Final = re.compile(r"\{(\d+)(,?)(\d*)\}\??")
-# How many copies repetitions in each other may make in RE2; a single one may make as many in both.
+# RE2's limit on the copies made by nested repetitions. Both libraries apply it to a single repetition.
 COPIES_MAX: Final = 1_000
-# How many pieces an expression may come to. RE2 takes a tenth of a second for a few more, and then refuses them.
+# Maximum tokens after expansion. RE2 spends a tenth of a second on slightly larger expressions and then rejects them.
 PIECES_MAX: Final = 50_000
-# How many groups may be open at once. Apache Kafka runs out of its stack somewhere above that.
+# Maximum nesting depth of groups. Apache Kafka overflows its stack somewhere above this.
 DEPTH_MAX: Final = 5_000
 
 
 class NotAnExpression(ValueError):
-    """The message says why not."""
+    """The regular expression is invalid. The message gives the reason."""
 
 
 @final
 @dataclass(slots=True)
 class _Group:
-    """What is open at some point: its text so far, how many copies the repetitions in it make, and how many pieces all that comes to."""
+    """An open group: its text so far, the copies that its repetitions make, and its token count after expansion."""
 
     text: list[str] = field(default_factory=list)
     copies: int = 1
@@ -47,14 +47,14 @@ class _Group:
 
 
 def for_re2(expression: str) -> str:
-    """What an expression of RE2J is in the syntax of RE2. It captures other groups; what it matches as a whole is the same.
+    """Translate an RE2J expression to RE2. The capture groups may differ, but it matches the same strings.
 
     Raises:
-        NotAnExpression: RE2J would not take it, or it is too large. What both refuse is left to RE2.
+        NotAnExpression: RE2J would reject it, or it is too large. Errors that both libraries detect are left to RE2.
     """
     names: set[str] = set()
     opened = [_Group()]
-    # What a repetition that comes now would repeat.
+    # The operand of a repetition at this position.
     last = _Group()
     for piece in _PIECES.findall(expression):
         if piece == r"\C":
@@ -88,7 +88,7 @@ def _note_name(piece: str, names: set[str]) -> None:
 
 
 def _repeat(group: _Group, last: _Group, count: re.Match[str]) -> None:
-    """Repeat the last piece of a group as often as `count` says, in RE2's own way where that may be."""
+    """Apply the repetition `count` to the group's last token, expanding it only if RE2 would reject it."""
     least, most = int(count[1]), int(count[3] or count[1])
     more = last.pieces_count * max(most - 1, 0)
     if last.copies == 1 or last.copies * most <= COPIES_MAX or max(least, most) > COPIES_MAX:

@@ -1,8 +1,7 @@
-"""From what a member has to what it is meant to have, one safe step at a heartbeat (`CurrentAssignmentBuilder.java`, KIP-848).
+"""Moves a member toward its target assignment, one step per heartbeat (`CurrentAssignmentBuilder.java`, KIP-848).
 
-First the member gives up what it is no longer meant to have, and stays in its epoch until it says that it has; then it comes to the
-epoch of the target, with everything that is free; what others have still to release it gets as they do. So no partition ever has two
-owners.
+The member first revokes the partitions that are not in its target, and stays in its epoch until it acknowledges the revocation. It then
+moves to the target epoch and gets all free partitions. It gets the rest as other members release them, so no partition ever has two owners.
 """
 
 from __future__ import annotations
@@ -15,14 +14,14 @@ from odradek.base.identifiers import Uuid
 from odradek.coordinator.group.assignors.assignor import Partitions
 from odradek.coordinator.group.consumer.member import NOTHING, AssignedPartitions, ConsumerMember, MemberState
 
-# What a member says that it has, by topic; None if it did not say.
+# The partitions that a member reports as owned, by topic id.
 OwnedPartitions = dict[Uuid, Set[int]]
 
 
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Reconciliation:
-    """What a step is decided by. `is_owned(topic, partition)` says whether any member has a partition or has still to release it."""
+    """The inputs of a step. `is_owned(topic, partition)` returns whether a partition is assigned or pending revocation."""
 
     target_epoch: int
     target: Partitions
@@ -33,7 +32,7 @@ class Reconciliation:
 
 
 def next_step(member: ConsumerMember, by: Reconciliation) -> ConsumerMember | None:
-    """The member one step on, the same one if there is none; None if it must give up everything and join again."""
+    """Return the member after one step (unchanged if there is none), or None if it must drop all partitions and rejoin."""
     if member.state is MemberState.UNKNOWN:
         if by.owned is None or any(by.owned.values()):
             return None
@@ -48,14 +47,14 @@ def next_step(member: ConsumerMember, by: Reconciliation) -> ConsumerMember | No
 
 
 def _still_has(partitions: AssignedPartitions, owned: OwnedPartitions | None) -> bool:
-    """Whether the member may still have one of `partitions`; one that does not say what it has may."""
+    """Whether the member may still own any of `partitions`. True if it did not report its partitions."""
     if owned is None:
         return True
     return any(index in partitions.get(topic, ()) for topic, indexes in owned.items() for index in indexes)
 
 
 def _without_unsubscribed(member: ConsumerMember, by: Reconciliation) -> ConsumerMember:
-    """A member has to give up at once what it does not subscribe to any more, whatever its target was."""
+    """Immediately revoke the partitions of topics that the member no longer subscribes to, regardless of its target."""
     leaving = {topic: partitions for topic, partitions in member.assigned.items() if topic not in by.subscribed_topics}
     if not leaving:
         return member

@@ -1,4 +1,4 @@
-"""Records of groups that speak the consumer protocol, in the order and form in which 4.3 writes them (`GroupCoordinatorRecordHelpers`)."""
+"""Builds consumer group records in the order and format of Kafka 4.3 (`GroupCoordinatorRecordHelpers`)."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from odradek.protocol.internal_records import group as records
 
 
 def member_subscription(group_id: str, member: ConsumerMember) -> CoordinatorRecord:
-    """What the member's client said."""
+    """Build the record of a member's metadata and subscription."""
     value = records.ConsumerGroupMemberMetadataValue(
         instance_id=member.instance_id,
         rack_id=member.rack_id,
@@ -21,19 +21,18 @@ def member_subscription(group_id: str, member: ConsumerMember) -> CoordinatorRec
         subscribed_topic_regex=member.topic_regex,
         rebalance_timeout_ms=member.rebalance_timeout_ms,
         server_assignor=member.assignor,
-        # To Kafka's decoder a record that says nothing here is of a classic member, so that "none" has to be said.
+        # Write an explicit null: Kafka's decoder treats a record without this field as a classic member.
         classic_member_metadata=_classic_metadata(member.classic),
     )
     return MessageRecord(records.ConsumerGroupMemberMetadataKey(group_id, member.member_id), value)
 
 
 def group_epoch(group_id: str, epoch: int, metadata_hash: int) -> CoordinatorRecord:
-    """The group is to be assigned anew."""
+    """Build the record that sets the group epoch, which triggers a new target assignment."""
     return MessageRecord(records.ConsumerGroupMetadataKey(group_id), records.ConsumerGroupMetadataValue(epoch, metadata_hash))
 
 
 def target_assignment(group_id: str, member_id: str, partitions: Partitions) -> CoordinatorRecord:
-    """What a member is meant to have."""
     value = records.ConsumerGroupTargetAssignmentMemberValue(
         topic_partitions=[
             records.ConsumerGroupTargetAssignmentMemberValueTopicPartition(topic_id=topic, partitions=sorted(indexes))
@@ -44,13 +43,13 @@ def target_assignment(group_id: str, member_id: str, partitions: Partitions) -> 
 
 
 def target_epoch(group_id: str, epoch: int, now_ms: int) -> CoordinatorRecord:
-    """The targets are those of this epoch."""
+    """Build the record that sets the epoch of the target assignment."""
     value = records.ConsumerGroupTargetAssignmentMetadataValue(assignment_epoch=epoch, assignment_timestamp=now_ms)
     return MessageRecord(records.ConsumerGroupTargetAssignmentMetadataKey(group_id), value)
 
 
 def current_assignment(group_id: str, member: ConsumerMember) -> CoordinatorRecord:
-    """What a member has, and has still to give up."""
+    """Build the record of a member's assigned partitions and those pending revocation."""
     value = records.ConsumerGroupCurrentMemberAssignmentValue(
         member_epoch=member.epoch,
         previous_member_epoch=member.previous_epoch,
@@ -62,7 +61,6 @@ def current_assignment(group_id: str, member: ConsumerMember) -> CoordinatorReco
 
 
 def member_tombstones(group_id: str, member_id: str) -> list[CoordinatorRecord]:
-    """A member is gone."""
     return [
         MessageRecord(records.ConsumerGroupCurrentMemberAssignmentKey(group_id, member_id), None),
         MessageRecord(records.ConsumerGroupTargetAssignmentMemberKey(group_id, member_id), None),
@@ -71,17 +69,16 @@ def member_tombstones(group_id: str, member_id: str) -> list[CoordinatorRecord]:
 
 
 def regular_expression(group_id: str, regex: str, value: records.ConsumerGroupRegularExpressionValue) -> CoordinatorRecord:
-    """The topics that an expression stands for."""
+    """Build the record of the topics that an expression resolved to."""
     return MessageRecord(records.ConsumerGroupRegularExpressionKey(group_id, regex), value)
 
 
 def regular_expression_tombstone(group_id: str, regex: str) -> CoordinatorRecord:
-    """Nobody subscribes by this expression any more."""
     return MessageRecord(records.ConsumerGroupRegularExpressionKey(group_id, regex), None)
 
 
 def group_tombstones(group_id: str, member_ids: Iterable[str], regexes: Iterable[str]) -> list[CoordinatorRecord]:
-    """A group is gone, with whoever was in it."""
+    """Build the tombstones that delete a group and its members."""
     members = list(member_ids)
     return [
         *(MessageRecord(records.ConsumerGroupCurrentMemberAssignmentKey(group_id, member_id), None) for member_id in members),
@@ -97,7 +94,7 @@ def group_tombstones(group_id: str, member_ids: Iterable[str], regexes: Iterable
 def assigned_of(
     listed: Iterable[records.ConsumerGroupCurrentMemberAssignmentValueTopicPartitions], member_epoch: int
 ) -> AssignedPartitions:
-    """The partitions of a record; one of an older release does not say when they were assigned, and the member's epoch stands for it."""
+    """Read the partitions of a record. Older releases wrote no assignment epochs, so the member epoch is the default."""
     assigned = {}
     for entry in listed:
         epochs = entry.assignment_epochs
@@ -108,7 +105,7 @@ def assigned_of(
 
 
 def classic_of(value: records.ClassicMemberMetadata | None) -> ClassicMembership | None:
-    """What a record says of the classic protocol. One that names no protocol is of a release that did not know of this."""
+    """Read a member's classic metadata. A value without protocols comes from a release that did not have this field."""
     if value is None or not value.supported_protocols:
         return None
     return ClassicMembership(value.session_timeout_ms, tuple((protocol.name, protocol.metadata) for protocol in value.supported_protocols))
@@ -124,7 +121,7 @@ def _classic_metadata(classic: ClassicMembership | None) -> records.ClassicMembe
 
 
 def state_of(number: int) -> MemberState:
-    """The state a record names, UNKNOWN if this release has none of that number."""
+    """Return the state with this number, or UNKNOWN if this release does not define it."""
     try:
         return MemberState(number)
     except ValueError:

@@ -1,8 +1,8 @@
-"""When members of consumer groups are given up, and what becomes of the group that they leave.
+"""Timeouts and removal of consumer group members.
 
-A member is given up when it is silent for a session, or too slow in giving up partitions; one of the classic protocol also when it
-does not rejoin although it has to, or does not fetch its assignment after that. The group goes on without it: in a new epoch, or
-as a classic group if only members of that protocol are left (`migration`).
+A member is fenced when its session expires or it does not revoke partitions in time. A classic member is also fenced if it does not rejoin
+or send SyncGroup in time. The group then bumps its epoch, or is downgraded to a classic group if only classic members remain (see
+`migration`).
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ Action = Callable[[Moment], Outcome]
 
 @final
 class ConsumerSessions:
-    """The deadlines of a shard's members of consumer groups."""
+    """The deadlines of a shard's consumer group members."""
 
     def __init__(
         self,
@@ -48,7 +48,7 @@ class ConsumerSessions:
     # Deadlines
 
     def begin(self, group: ConsumerGroup, now: Moment) -> None:
-        """The group was loaded: every member has a whole session to show itself, a static one that is away too."""
+        """Start a full session for every member of a loaded group, including static members that have left temporarily."""
         for member in group.members.values():
             self._begin_for(group.group_id, member, now)
 
@@ -58,27 +58,27 @@ class ConsumerSessions:
             self.expect_revocation(group_id, member, now)
 
     def keep_alive(self, group_id: str, member: ConsumerMember, now: Moment) -> None:
-        """The member has shown itself."""
+        """Restart the member's session timeout."""
         classic = member.classic
         timeout_ms = self._settings_of(group_id).consumer_session_timeout_ms if classic is None else classic.session_timeout_ms
         self._expect("session", group_id, member.member_id, timeout_ms, now)
 
     def expect_join(self, group_id: str, member: ConsumerMember, now: Moment) -> None:
-        """A member of the classic protocol has to rejoin, since now or before."""
+        """Start the rejoin timeout of a classic member, unless it is already running."""
         if ("join", group_id, member.member_id) not in self._deadlines:
             self._expect("join", group_id, member.member_id, member.rebalance_timeout_ms, now)
 
     def expect_sync(self, group_id: str, member: ConsumerMember, now: Moment) -> None:
-        """A member of the classic protocol has rejoined, and now has to fetch its assignment."""
+        """Replace the rejoin timeout of a classic member with the SyncGroup timeout."""
         self._deadlines.cancel(("join", group_id, member.member_id))
         self._expect("sync", group_id, member.member_id, member.rebalance_timeout_ms, now)
 
     def note_sync(self, group_id: str, member_id: str) -> None:
-        """It has fetched it."""
+        """Cancel the member's SyncGroup timeout."""
         self._deadlines.cancel(("sync", group_id, member_id))
 
     def expect_revocation(self, group_id: str, member: ConsumerMember, now: Moment) -> None:
-        """The member has to give something up within its rebalance timeout."""
+        """Require the member to revoke its partitions within its rebalance timeout."""
         member_id, epoch = member.member_id, member.epoch
         self._deadlines.set(
             ("revocation", group_id, member_id),
@@ -90,7 +90,7 @@ class ConsumerSessions:
         self._deadlines.cancel(("revocation", group_id, member_id))
 
     def forget(self, group_id: str, member_id: str) -> None:
-        """The member is gone, or is no member of a consumer group any more."""
+        """Cancel all deadlines of a member that has left or whose group was downgraded."""
         for subject in ("session", "join", "sync", "revocation"):
             self._deadlines.cancel((subject, group_id, member_id))
 
@@ -113,12 +113,12 @@ class ConsumerSessions:
             return Outcome()
         return self.let_go(group, [member], [], now)
 
-    # Going
+    # Removal
 
     def let_go(
         self, group: ConsumerGroup, leaving: Sequence[ConsumerMember], responses: Sequence[tuple[Ticket, Response]], now: Moment
     ) -> Outcome:
-        """Members leave their group, which goes on without them; `responses` are given when that is written."""
+        """Remove members from their group. `responses` are sent once the records are written."""
         if not leaving:
             return Outcome(responses=list(responses))
         settings = self._settings_of(group.group_id)
@@ -126,7 +126,7 @@ class ConsumerSessions:
             try:
                 classic = migration.downgrade(group, leaving, self._image(), now.wall_ms)
             except migration.CannotMigrate:
-                # It goes on as it is, with members of the classic protocol only.
+                # The group remains a consumer group with only classic members.
                 return self._removal(group, leaving, responses)
             outcome = self.go_down(group, classic, now, is_rebalance_due=True)
             self._rebalance.prepare(classic, now, outcome)
@@ -136,7 +136,7 @@ class ConsumerSessions:
         return self._removal(group, leaving, responses)
 
     def _removal(self, group: ConsumerGroup, leaving: Sequence[ConsumerMember], responses: Sequence[tuple[Ticket, Response]]) -> Outcome:
-        """The records that take members out of a group, and call for a new assignment of the others."""
+        """Build the records that remove the members and bump the group epoch."""
         gone = {member.member_id: member for member in leaving}
         records: list[CoordinatorRecord] = []
         for member_id in gone:
@@ -150,24 +150,24 @@ class ConsumerSessions:
         records.append(consumer_records.group_epoch(group.group_id, group.epoch + 1, metadata_hash))
 
         def refuse(late: Moment) -> Outcome:
-            """So many at once cannot be written: they stay, and each is given up when its time is over."""
+            """The batch is too large: keep the members, and let each one expire individually."""
             for member in leaving:
                 self._begin_for(group.group_id, member, late)
             return Outcome(responses=list(responses)).instead(late)
 
         return Outcome(records, list(responses), if_too_large=refuse)
 
-    # Between the protocols
+    # Upgrade and downgrade
 
     def take_over(self, classic: ClassicGroup, group: ConsumerGroup, now: Moment, outcome: Outcome) -> None:
-        """A classic group becomes `group` by the records of `outcome`: whoever waited has to rejoin, and has other deadlines."""
+        """Switch the deadlines of a classic group that `outcome` upgrades to `group`. Members with pending requests must rejoin."""
         self._rebalance.abandon(classic, outcome)
         for member in group.members.values():
             self.keep_alive(group.group_id, member, now)
         responses = list(outcome.responses)
 
         def stay(late: Moment) -> Outcome:
-            """The group is too large to be written in one batch, and stays what it is."""
+            """The upgrade does not fit in one batch, so the group stays classic."""
             refused = Outcome(responses=responses).instead(late)
             for member_id in group.members:
                 self.forget(group.group_id, member_id)
@@ -177,17 +177,17 @@ class ConsumerSessions:
         outcome.if_too_large = stay
 
     def go_down(self, group: ConsumerGroup, classic: ClassicGroup, now: Moment, *, is_rebalance_due: bool) -> Outcome:
-        """A group becomes `classic`, at once, and by the records when it is loaded again."""
+        """Replace `group` with `classic` in memory, and return the records that persist the downgrade."""
         for member_id in group.members:
             self.forget(group.group_id, member_id)
-        # The tombstones find a group of another kind already, and leave it alone.
+        # Replaying the tombstones has no effect, because the group is already classic.
         self._groups.put(classic)
         for member in classic.members.values():
             self._rebalance.keep_alive(classic, member, now)
         return Outcome([*group.tombstones(), classic.record(is_rebalance_due=is_rebalance_due)])
 
     def stay(self, group: ConsumerGroup, now: Moment, instead: Outcome) -> Outcome:
-        """What a group would be is too large to be written in one batch: it stays what it is, and `instead` happens."""
+        """Undo a downgrade that does not fit in one batch, and return `instead`."""
         classic = self._groups.get(group.group_id)
         if isinstance(classic, ClassicGroup):
             self._rebalance.forget_all(classic)

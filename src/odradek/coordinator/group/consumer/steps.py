@@ -1,9 +1,8 @@
-"""What follows when a member of a consumer group has said something, in steps that both of its protocols share (KIP-848).
+"""The steps that follow a member update in a consumer group, shared by both protocols (KIP-848).
 
-Whether the member, or the topics themselves, call for a new group epoch; the targets of that epoch, once the assignment interval
-allows; and the member's next step towards its own. All of it is worked out on the group as it stands and changes nothing that lasts:
-replaying the records does. What a member said is taken by `consumer_heartbeat`, and by `classic_in_consumer` for those of the classic
-protocol.
+The steps bump the group epoch if subscriptions or topics changed, compute the target assignment once the assignment interval allows it, and
+reconcile the member. They only produce records; replaying the records changes the persistent state. `heartbeat` parses the requests of the
+consumer protocol, and `migration.classic_members` those of the classic protocol.
 """
 
 from __future__ import annotations
@@ -32,12 +31,12 @@ from odradek.metadata.image import MetadataImage
 from odradek.protocol.internal_records.group import ConsumerGroupRegularExpressionValue
 
 ASSIGNORS: Final[Mapping[str, Assignor]] = {"uniform": assign_uniformly, "range": assign_ranges}
-# A group that nothing has happened to looks at its topics again after this long, which is for ever.
+# The metadata refresh interval of an unchanged group: effectively never.
 METADATA_REFRESH_INTERVAL_MS: Final = (1 << 31) - 1
 
 
 class Refused(Exception):
-    """The request ends here with an error; caught where the response is made, and nowhere else."""
+    """Fails the request with an error code. Caught only where the response is built."""
 
     def __init__(self, code: ErrorCode, message: str) -> None:
         super().__init__(message)
@@ -48,30 +47,30 @@ class Refused(Exception):
 @final
 @dataclass(slots=True, kw_only=True)
 class Working:
-    """A request under way: the group as it would be with the records so far."""
+    """The working state of a request: the group plus the records produced so far."""
 
     group: ConsumerGroup
     settings: GroupSettings
-    # The member as it was before the request, and as it is after it.
+    # The member before and after the request.
     before: ConsumerMember
     member: ConsumerMember
-    # What the member says that it has, None if it does not say.
+    # The partitions that the member reports as owned, or None if it did not report them.
     owned: OwnedPartitions | None
     records: list[CoordinatorRecord]
-    # The topics that who asks may know of: its expressions stand for no others.
+    # Whether the client may describe a topic. Regular expressions resolve only to such topics.
     may_describe: Callable[[str], bool]
     # A static member that this one replaces.
     replaced: str | None = None
-    # Whether the group was one of the classic protocol until now, in the midst of a rebalance: then it is assigned anew even where the
-    # member only replaces a static one.
+    # Whether the group was just upgraded during a classic rebalance. It then needs a new assignment even if the member only replaces a
+    # static member.
     is_rebalance_due: bool = False
-    # What expressions stand for since this request.
+    # The regular expressions that this request resolved.
     resolved: dict[str, frozenset[str]] = field(default_factory=dict)
-    # By names and expression.
+    # Cached topic ids by (topic names, regular expression).
     ids_by_subscription: dict[tuple[frozenset[str], str], frozenset[Uuid]] = field(default_factory=dict)
 
     def members(self) -> dict[str, ConsumerMember]:
-        """All members with this one as it is now."""
+        """Return all members, with this request's member updated."""
         members = {key: member for key, member in self.group.members.items() if key != self.replaced}
         members[self.member.member_id] = self.member
         return members
@@ -81,7 +80,7 @@ class Working:
         return self.group.topics_by_regex(expression) if found is None else found
 
     def topic_ids_of(self, member: ConsumerMember, image: MetadataImage) -> frozenset[Uuid]:
-        """The topics that a member subscribes to and that exist. Members who say the same share one set of thousands."""
+        """Return the ids of the existing topics that a member subscribes to. Equal subscriptions share one set."""
         subscription = (member.topic_names, member.topic_regex)
         found = self.ids_by_subscription.get(subscription)
         if found is None:
@@ -91,14 +90,14 @@ class Working:
 
 @final
 class ConsumerSteps:
-    """Takes the steps for a shard; `image` is the newest that the shard knows."""
+    """Runs the steps for a shard. `image` returns the shard's latest metadata image."""
 
     def __init__(self, sessions: ConsumerSessions, image: Callable[[], MetadataImage]) -> None:
         self._sessions = sessions
         self._image = image
 
     def take(self, work: Working, now: Moment) -> None:
-        """All steps, for a member that has said what it had to say: adds the records, and brings `work.member` on its way."""
+        """Run all steps for an updated member: append the records and reconcile `work.member`."""
         names_changed = work.member.topic_names != work.before.topic_names
         if work.member != work.before:
             work.records.append(consumer_records.member_subscription(work.group.group_id, work.member))
@@ -111,7 +110,7 @@ class ConsumerSteps:
     # Regular expressions
 
     def _resolve_regexes(self, work: Working, now: Moment) -> bool:
-        """Resolve what is new or may have changed; whether the member, or any other, now has other topics by it."""
+        """Resolve new and stale regular expressions. Return whether any member's topics changed."""
         group = work.group
         counts = group.regex_counts
         old, new = work.before.topic_regex, work.member.topic_regex
@@ -136,7 +135,7 @@ class ConsumerSteps:
         return is_changed
 
     def _resolve(self, work: Working, expression: str, now: Moment) -> bool:
-        """Find the topics of an expression, as far as who asks may know of them; whether they are others than before."""
+        """Resolve an expression to the topics that the client may describe. Return whether the result changed."""
         image = self._image()
         topics = topic_regex.matching_topics(expression, image.topics.by_name)
         if work.may_describe is not is_for_all:
@@ -152,7 +151,7 @@ class ConsumerSteps:
     # The group
 
     def _epoch(self, work: Working, now: Moment, *, is_changed: bool) -> int:
-        """The group's epoch, another one where members or topics are others than when it was last assigned."""
+        """Return the group epoch, bumping it if the members or the topic metadata changed."""
         group = work.group
         if not is_changed and now.monotonic_ms < group.metadata_deadline_ms:
             return group.epoch
@@ -168,7 +167,7 @@ class ConsumerSteps:
         return epoch
 
     def _target(self, work: Working, epoch: int, now: Moment) -> tuple[int, Partitions]:
-        """What the member is meant to have and since which epoch; all targets are made anew if that is due."""
+        """Return the target epoch and the member's target, computing a new target assignment if one is due."""
         group = work.group
         last = group.target_of(work.replaced if work.replaced is not None else work.member.member_id)
         if group.target_epoch >= epoch or group.is_assigned_too_recently(work.settings.consumer_assignment_interval_ms, now.wall_ms):
@@ -176,7 +175,7 @@ class ConsumerSteps:
         members = work.members()
         assigned = self._assign(work, members)
         for member_id, partitions in assigned.items():
-            # Who replaces a static member has no target of his own yet, and is written one again.
+            # The replacement of a static member has no target under its own id yet, so one is written again.
             if partitions != group.targets.get(member_id):
                 work.records.append(consumer_records.target_assignment(group.group_id, member_id, partitions))
         work.records.append(consumer_records.target_epoch(group.group_id, epoch, now.wall_ms))
@@ -229,7 +228,7 @@ class ConsumerSteps:
         return after
 
     def _ownership(self, work: Working) -> Callable[[Uuid, int], bool]:
-        """Who has what, as if the former self of a static member were gone already."""
+        """Return the ownership check, ignoring the partitions of a replaced static member."""
         if work.replaced is None:
             return work.group.is_owned
         former = work.group.members[work.replaced]
@@ -237,7 +236,7 @@ class ConsumerSteps:
 
 
 def outcome_of(work: Working, ticket: Ticket, response: Response) -> Outcome:
-    """The records of a request, and its response. If they are too many, the next request looks at the topics again."""
+    """Build the outcome of a request. If the records are too large, the next request refreshes the topic metadata."""
     outcome = Outcome(work.records, [(ticket, response)])
 
     def refuse(late: Moment) -> Outcome:
@@ -249,10 +248,10 @@ def outcome_of(work: Working, ticket: Ticket, response: Response) -> Outcome:
 
 
 def refuse_if_full(group: ConsumerGroup, member_id: str, instance_id: str | None, settings: GroupSettings) -> None:
-    """A group has room for so many; who is in it, or replaces one who is, needs none.
+    """Enforce the maximum group size. Existing members and replacements of static members are always admitted.
 
     Raises:
-        Refused: the member would be one too many.
+        Refused: the group is full.
     """
     if instance_id is not None and instance_id in group.static_members:
         return
@@ -264,10 +263,10 @@ def refuse_if_full(group: ConsumerGroup, member_id: str, instance_id: str | None
 
 
 def refuse_if_fenced(holder: ConsumerMember, member_id: str, instance_id: str) -> None:
-    """Somebody else has replaced a static member.
+    """Reject a static member that has been replaced.
 
     Raises:
-        Refused: `member_id` is not the holder of the instance id.
+        Refused: `member_id` does not hold the instance id.
     """
     if holder.member_id != member_id:
         raise Refused(
@@ -277,7 +276,7 @@ def refuse_if_fenced(holder: ConsumerMember, member_id: str, instance_id: str) -
 
 
 def replacement_for(group: ConsumerGroup, holder: ConsumerMember, member_id: str, records: list[CoordinatorRecord]) -> ConsumerMember:
-    """The member `member_id` that replaces a static one, and joins anew with what that one had; adds the records."""
+    """Return a new member that takes over the assignment of the static member `holder`, and append the records."""
     member = replace(holder, member_id=member_id, epoch=JOIN_EPOCH, previous_epoch=JOIN_EPOCH)
     records += consumer_records.member_tombstones(group.group_id, holder.member_id)
     records.append(consumer_records.member_subscription(group.group_id, member))

@@ -1,7 +1,7 @@
-"""One number for all that a group has to know of its topics: when it changes, the group is assigned anew (`Utils.computeGroupHash`).
+"""The hash of a group's topic metadata. A change triggers a new assignment (`Utils.computeGroupHash`).
 
-XXH3 over the topics' ids, names, partitions and racks, byte for byte as Apache Kafka computes it, so that a coordinator of either
-kind takes the other's groups over without a rebalance.
+It is XXH3 over the topics' ids, names, partitions and racks, computed exactly as in Apache Kafka, so that groups move between Kafka and
+Odradek coordinators without a rebalance.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ _INT: Final = Struct("<i")
 _LONG: Final = Struct("<q")
 _MAGIC: Final = b"\x00"
 _SIGN: Final = 1 << 63
-# Of how many groups with different subscriptions the hash is kept.
+# Maximum number of distinct subscriptions in the cache.
 SUBSCRIPTIONS_KEPT_MAX: Final = 64
 
 
@@ -31,13 +31,13 @@ def subscription_hash(names: Iterable[str], image: MetadataImage) -> int:
 
 
 def subscribed_ids(names: frozenset[str], image: MetadataImage) -> frozenset[Uuid]:
-    """The ids of the topics among `names` that exist. Who asks for the same names is given the same set."""
+    """Return the ids of the existing topics among `names`. Equal names return the same set object."""
     return _memory.ids_of(names, image)
 
 
 @final
 class _Memory:
-    """What was computed last, for as long as topics and brokers are as they were: every member that joins or leaves asks again."""
+    """Caches results until the topics or brokers change, because every join and leave needs them again."""
 
     def __init__(self) -> None:
         self._topics = NO_TOPICS
@@ -47,7 +47,7 @@ class _Memory:
         self._ids_by_names: dict[frozenset[str], frozenset[Uuid]] = {}
 
     def _follow(self, image: MetadataImage) -> None:
-        """Forget what is not so in `image`, or more than should be kept."""
+        """Drop the entries that `image` invalidates, and enforce the size limits."""
         if max(len(self._hashes_by_names), len(self._ids_by_names)) >= SUBSCRIPTIONS_KEPT_MAX or image.topics is not self._topics:
             self._ids_by_names.clear()
             self._hashes_by_names.clear()
@@ -88,9 +88,8 @@ _memory: Final = _Memory()
 
 
 def topic_hash(topic: TopicImage, image: MetadataImage) -> int:
-    """The hash of one topic."""
     data = bytearray(_MAGIC)
-    # Java's UUID is two numbers; each is put low byte first.
+    # A Java UUID is two longs. Each is written little-endian.
     data += topic.id[7::-1] + topic.id[15:7:-1]
     data += _text(topic.name)
     data += _INT.pack(len(topic.partitions))
@@ -107,7 +106,7 @@ def _racks(topic: TopicImage, index: int, image: MetadataImage) -> list[str]:
 
 
 def _text(text: str) -> bytes:
-    """Its UTF-16 units low byte first, then how many."""
+    """Encode text as little-endian UTF-16 code units followed by their count."""
     units = text.encode("utf-16-le", "surrogatepass")
     return units + _INT.pack(len(units) // 2)
 

@@ -1,8 +1,7 @@
-"""Regular expressions by which members subscribe, as Apache Kafka understands them: evaluated here, so that every member of a group sees
-the same topics.
+"""Resolves regex subscriptions as Apache Kafka does: on the coordinator, so that all members of a group see the same topics.
 
-RE2 takes time that is linear in the text, whatever the expression: no client can make the coordinator think for long. It is asked
-for a set of one expression, which captures nothing; a match that tells its groups costs more by far, and minutes where there are many.
+RE2 matches in time linear in the input for any expression, so a client cannot stall the coordinator. Matching uses an RE2 set with one
+expression, which captures nothing. Capturing is far more expensive, and takes minutes with many groups.
 """
 
 from __future__ import annotations
@@ -19,18 +18,18 @@ if TYPE_CHECKING:
 else:
     re2 = LargeLibrary("re2")
 
-# Of how many expressions the topics are remembered, and over how many changes of the topics.
+# Cache limits: the number of expressions, and the number of topic changes to catch up on.
 EXPRESSIONS_KEPT_MAX: Final = 256
 CHANGES_KEPT_MAX: Final = 64
-# What an expression may take where it has to know all of Unicode, of which a class like \pL has hundreds of ranges.
+# Memory limit of an expression compiled for Unicode, where a class such as \pL has hundreds of ranges.
 UNICODE_BYTES_MAX: Final = 1 << 20
 
 
 @cache
 def _options(*, is_latin1: bool) -> re2.Options:
-    """Names of topics are ASCII. Expressions for them are small and quickly made in Latin-1, whatever classes they name."""
+    """Return the RE2 options. Topic names are ASCII, and in Latin-1 every character class compiles to a small program quickly."""
     options = re2.Options()
-    # What is wrong with an expression goes to the client that sent it, and not to the standard error of the node.
+    # Report syntax errors to the client instead of the node's stderr.
     options.log_errors = False
     options.encoding = re2.Options.Encoding.LATIN1 if is_latin1 else re2.Options.Encoding.UTF8
     if not is_latin1:
@@ -39,7 +38,7 @@ def _options(*, is_latin1: bool) -> re2.Options:
 
 
 def complaint_about(expression: str) -> str | None:
-    """Why `expression` is no regular expression; None if it is one."""
+    """Return the validation error for `expression`, or None if it is valid."""
     try:
         _compiled(expression, is_ascii=True)
     except NotAnExpression as reason:
@@ -48,26 +47,26 @@ def complaint_about(expression: str) -> str | None:
 
 
 def matching(expression: str, names: Collection[str]) -> frozenset[str]:
-    """The names that `expression` matches from their first to their last character.
+    """Return the names that fully match `expression`.
 
     Raises:
-        NotAnExpression: it is none, or too large for names that are not all ASCII.
+        NotAnExpression: the expression is invalid, or too large to match non-ASCII names.
     """
     compiled = _compiled(expression, is_ascii=all(name.isascii() for name in names))
     return frozenset(name for name in names if compiled.Match(name))
 
 
 def _compiled(expression: str, *, is_ascii: bool) -> re2.Set:
-    """For names that are all ASCII, or for any."""
+    """Compile the expression, for ASCII names only if `is_ascii`."""
     text = for_re2(expression)
     if is_ascii:
         try:
             return _set_of(text.encode("latin-1"), _options(is_latin1=True))
         except (re2.error, UnicodeEncodeError):
-            # It may speak of characters that Latin-1 does not have.
+            # The expression may contain characters outside Latin-1.
             pass
     try:
-        # The client hears why not only here.
+        # Only `compile` reports why an expression is invalid.
         re2.compile(text, _options(is_latin1=False))
         return _set_of(text.encode(), _options(is_latin1=False))
     except re2.error as error:
@@ -76,7 +75,7 @@ def _compiled(expression: str, *, is_ascii: bool) -> re2.Set:
 
 
 def _set_of(text: bytes, options: re2.Options) -> re2.Set:
-    """A set that matches whole names by one expression."""
+    """Build an RE2 set that fully matches one expression."""
     made = re2.Set.FullMatchSet(options)
     made.Add(text)
     made.Compile()
@@ -84,22 +83,22 @@ def _set_of(text: bytes, options: re2.Options) -> re2.Set:
 
 
 def matching_topics(expression: str, topics: Mapping[str, object]) -> frozenset[str]:
-    """As `matching`, for all topics that there are by name."""
+    """A cached `matching` over all topics of the cluster, keyed by name."""
     return _memory.matching(expression, topics)
 
 
 @final
 class _Memory:
-    """What expressions stood for when they were asked for last, so that a new topic is looked at alone and not with ten thousand others.
+    """Caches the matches of each expression, so that only new topics have to be matched.
 
-    Many groups subscribe by the same expression, and all of them ask again whenever a topic comes or goes.
+    Many groups use the same expression, and all of them resolve it again whenever a topic is created or deleted.
     """
 
     def __init__(self) -> None:
         self._topics: Mapping[str, object] = {}
-        # Which names came and which went with each change of the topics that was seen here.
+        # The added and removed names of each observed change.
         self._changes: list[tuple[Set[str], Set[str]]] = []
-        # By expression, what it stands for after so many of the changes.
+        # By expression: its matches, and the number of changes that they reflect.
         self._known: dict[str, tuple[frozenset[str], int]] = {}
 
     def matching(self, expression: str, topics: Mapping[str, object]) -> frozenset[str]:

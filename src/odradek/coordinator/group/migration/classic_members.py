@@ -1,9 +1,9 @@
-"""Members of the classic protocol in groups of the consumer protocol: JoinGroup, SyncGroup, Heartbeat and LeaveGroup (KIP-848).
+"""JoinGroup, SyncGroup, Heartbeat and LeaveGroup for classic members of a consumer group (KIP-848).
 
-Such a member is assigned by the coordinator like all others, and hears of it by the means of its own protocol. The member epoch is its
-generation; a heartbeat says that it has to rejoin when there is something to give up or to take over; JoinGroup, which nobody has to
-wait for here, brings it one step on its way, and SyncGroup tells it what it has. It leads nobody. By its rejoining it gives up what
-it does not say any more that it owns, so that a partition has one owner whichever protocol that speaks.
+The coordinator assigns partitions to a classic member like any other, and the member epoch serves as its generation. Heartbeat makes it
+rejoin when it has partitions to revoke or to take. JoinGroup runs one reconciliation step without waiting for other members, and SyncGroup
+returns the assignment. The member is never the leader. On rejoining it releases the partitions that it no longer reports as owned, so each
+partition has one owner across both protocols.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ from odradek.protocol.messages.sync_group import SyncGroupRequest, SyncGroupResp
 
 @final
 class ClassicInConsumer:
-    """Decides, for groups that are known to be of the consumer protocol and to have members."""
+    """Handles classic requests for groups that are known to be non-empty consumer groups."""
 
     def __init__(
         self,
@@ -74,11 +74,11 @@ class ClassicInConsumer:
     # JoinGroup
 
     def join(self, group: ConsumerGroup, ticket: Ticket, request: JoinGroupRequest, caller: Caller, now: Moment) -> Outcome:
-        """Responds at once, unless the group becomes a classic one by this and has to be assigned anew."""
+        """Respond immediately, unless the join downgrades the group and requires a rebalance."""
         try:
             return self._join(group, ticket, request, caller, now)
         except Refused as refused:
-            # The member has to give up everything and come back as a new one; its own protocol knows no epochs.
+            # The classic protocol has no member epochs, so make the member drop its partitions and rejoin as a new member.
             is_fenced = refused.code is ErrorCode.FENCED_MEMBER_EPOCH
             return Outcome.respond(ticket, refused_join(ErrorCode.UNKNOWN_MEMBER_ID if is_fenced else refused.code, NO_MEMBER_ID))
 
@@ -130,11 +130,11 @@ class ClassicInConsumer:
     def _go_down(
         self, group: ConsumerGroup, holder: ConsumerMember, joining: ConsumerMember, ticket: Ticket, caller: Caller, now: Moment
     ) -> Outcome | None:
-        """The group becomes a classic one with `joining` instead of `holder`; None if that cannot be.
+        """Downgrade the group, replacing `holder` with `joining`. Return None if that is not possible.
 
-        Where everybody has what he is meant to have, nobody has to rejoin, if the joining member can hear that it leads without
-        assigning (KIP-814): somebody has to watch the topics from now on. Otherwise all are assigned anew; the joining member must not
-        be given at once what another has still to give up.
+        No rebalance is needed if all members are reconciled and the joining member can be made leader with `skip_assignment` (KIP-814); the
+        group needs a leader to watch the topic metadata. Otherwise the group rebalances, so that the joining member does not get partitions
+        that another member has yet to revoke.
         """
         try:
             classic = migration.downgrade(group, [holder], self._image(), now.wall_ms, joining=joining)
@@ -164,14 +164,14 @@ class ClassicInConsumer:
     # SyncGroup
 
     def sync(self, group: ConsumerGroup, ticket: Ticket, request: SyncGroupRequest, now: Moment) -> Outcome:
-        """What the member has, unless it has to rejoin first."""
+        """Return the member's assignment, unless it must rejoin first."""
         code = _refusal_of_sync(group, request)
         if code is not ErrorCode.NONE:
             return Outcome.respond(ticket, SyncGroupResponse(error_code=code))
         member = group.members[request.member_id]
         classic = member.classic
         assert classic is not None
-        # Who is giving something up has rejoined already, and does so again when it has.
+        # A member that is revoking partitions has already rejoined, and rejoins again after the revocation.
         if self._has_newer_epoch(group, member, now) and member.state is not MemberState.UNREVOKED_PARTITIONS:
             self._sessions.expect_join(group.group_id, member, now)
             return Outcome.respond(ticket, SyncGroupResponse(error_code=ErrorCode.REBALANCE_IN_PROGRESS))
@@ -191,7 +191,7 @@ class ClassicInConsumer:
     # Heartbeat
 
     def heartbeat(self, group: ConsumerGroup, ticket: Ticket, request: HeartbeatRequest, now: Moment) -> Outcome:
-        """The member is alive; the response says when it has to rejoin."""
+        """Renew the member's session. REBALANCE_IN_PROGRESS in the response makes it rejoin."""
         code = group.refusal_of_classic_member(request.member_id, request.group_instance_id)
         if code is not ErrorCode.NONE:
             return Outcome.respond(ticket, HeartbeatResponse(error_code=code))
@@ -210,10 +210,10 @@ class ClassicInConsumer:
         return Outcome.respond(ticket, HeartbeatResponse(error_code=ErrorCode.REBALANCE_IN_PROGRESS))
 
     def _has_newer_epoch(self, group: ConsumerGroup, member: ConsumerMember, now: Moment) -> bool:
-        """Whether there are newer targets than the member knows, or there would be if it rejoined.
+        """Whether a newer target assignment exists, or would be computed if the member rejoined.
 
-        Targets are made when somebody joins or a member of the consumer protocol sends a heartbeat. Where downgrading is forbidden, the
-        last one of these may be gone, and the others have to do it.
+        Targets are computed on a join or on a ConsumerGroupHeartbeat. If downgrades are disabled, the group may have only classic members,
+        which then have to trigger the computation.
         """
         if member.epoch < group.target_epoch:
             return True
@@ -227,7 +227,7 @@ class ClassicInConsumer:
     # LeaveGroup
 
     def leave(self, group: ConsumerGroup, ticket: Ticket, request: LeaveGroupRequest, now: Moment) -> Outcome:
-        """Let members go, each for itself; a tool may send away those of either protocol, static ones by their instance id (KIP-345)."""
+        """Remove members of either protocol, with an error code for each. Static members can be named by instance id (KIP-345)."""
         leaving: dict[str, ConsumerMember] = {}
         responses = []
         for identity in request.members:
@@ -246,7 +246,7 @@ def _refuse_unfit(group: ConsumerGroup, request: JoinGroupRequest, settings: Gro
 
 
 def _subscription_of(request: JoinGroupRequest) -> ConsumerProtocolSubscription:
-    """What the member subscribes to; every protocol it offers says the same of that."""
+    """Parse the member's subscription. All of its protocols list the same topics."""
     try:
         return consumer_embedding.subscription_of(request.protocols[0].metadata)
     except ProtocolViolation as violation:
@@ -294,7 +294,7 @@ def _refusal_of_sync(group: ConsumerGroup, request: SyncGroupRequest) -> ErrorCo
 
 
 def _found(group: ConsumerGroup, identity: MemberIdentity) -> tuple[ConsumerMember | None, ErrorCode]:
-    """The member that is to go, or why there is none."""
+    """Look up a leaving member. Return the member or an error code."""
     if identity.group_instance_id is None:
         member = group.members.get(identity.member_id)
     else:

@@ -1,11 +1,11 @@
-"""From the classic protocol to that of KIP-848 and back, while members are there (`group.consumer.migration.policy`).
+"""Online upgrade and downgrade between classic and consumer groups (KIP-848, `group.consumer.migration.policy`).
 
-A group goes up when the first member of the consumer protocol joins it, and down when the last one leaves or comes back with the
-classic protocol. On the way up, what the coordinator never read before, the members' metadata and assignments, is read, and becomes
-subscriptions, targets and current assignments in the epoch that was the group's generation. On the way down each member's target
-becomes its assignment, and the epoch the generation. Pure: responses and deadlines are up to the callers.
+A group is upgraded when the first consumer protocol member joins, and downgraded when the last one leaves or rejoins with the classic
+protocol. An upgrade parses the members' embedded metadata and assignments into subscriptions, target assignments and current assignments;
+the generation becomes the epoch. A downgrade turns each target into an assignment and the epoch into the generation. The functions are
+pure: callers handle responses and deadlines.
 
-Where a group cannot be read, or would have two owners of one partition, it stays what it is.
+A group is not converted if its metadata cannot be parsed or a partition would have two owners.
 """
 
 from __future__ import annotations
@@ -32,23 +32,23 @@ from odradek.protocol.internal_records.consumer_protocol import (
     ConsumerProtocolSubscriptionTopicPartition,
 )
 
-# Kafka's own assignors put nothing into an assignment that would be lost. librdkafka returns to each member what that said of its
-# own for `cooperative-sticky`; Apache Kafka takes that for the sign of a custom assignor, and refuses to upgrade such a group.
+# The assignments of Kafka's built-in assignors have no user data that an upgrade would lose. For `cooperative-sticky`, librdkafka echoes
+# each member's own user data; Apache Kafka takes that for a custom assignor and rejects the upgrade.
 ASSIGNORS_WITHOUT_USER_DATA: Final = frozenset({"range", "roundrobin", "sticky", "cooperative-sticky"})
 
 
 class CannotMigrate(Exception):
-    """The group stays what it is; the message says why."""
+    """The group cannot be converted. The message gives the reason."""
 
 
-# Up
+# Upgrade
 
 
 def upgrade(group: ClassicGroup, image: MetadataImage, settings: GroupSettings) -> tuple[ConsumerGroup, list[CoordinatorRecord]]:
-    """The group of the consumer protocol that a classic one with members becomes, and the records that make it.
+    """Convert a non-empty classic group to a consumer group. Return the new group and its records.
 
     Raises:
-        CannotMigrate: it may not, or cannot.
+        CannotMigrate: the upgrade is disabled or not possible.
     """
     if not settings.consumer_migration_policy.is_upgrade_allowed:
         raise CannotMigrate("online upgrade is disabled")
@@ -70,7 +70,7 @@ def upgrade(group: ClassicGroup, image: MetadataImage, settings: GroupSettings) 
 
 
 def _upgraded_members(group: ClassicGroup, image: MetadataImage) -> list[ConsumerMember]:
-    # Before its first generation a group has not chosen any protocol; all of them say the same of the topics.
+    # No protocol is selected before the first generation. All protocols list the same topics.
     protocol = group.protocol_name if group.protocol_name is not None else group.select_protocol()
     subscriptions = {
         member.member_id: consumer_embedding.subscription_of(member.subscription(protocol)) for member in group.members.values()
@@ -99,11 +99,11 @@ def _upgraded_members(group: ClassicGroup, image: MetadataImage) -> list[Consume
 def _assigned_partitions(
     group: ClassicGroup, subscriptions: dict[str, ConsumerProtocolSubscription], image: MetadataImage
 ) -> dict[str, dict[Uuid, set[int]]]:
-    """What each member has: what it was assigned, and what it may not have given up yet.
+    """Return each member's partitions: those assigned to it, and those that it may not have revoked yet.
 
-    In cooperative rebalancing a member goes on consuming what it said it has when it joined (KIP-429), until it has learned that it is
-    not assigned that any more, whether by an assignment that it has not acted upon or because a rebalance was begun anew. Such a
-    partition is assigned to nobody, but must not be given to others before the member rejoins without it.
+    In cooperative rebalancing (KIP-429) a member keeps consuming the partitions that it reported when it joined. It may not have processed
+    its new assignment yet, or the rebalance may have restarted. Such a partition is unassigned, but no other member may get it until the
+    member rejoins without it.
     """
     owners: dict[tuple[Uuid, int], str] = {}
     for member in group.members.values():
@@ -111,7 +111,7 @@ def _assigned_partitions(
             for index in indexes:
                 if owners.setdefault((topic, index), member.member_id) != member.member_id:
                     raise CannotMigrate(f"partition {index} of {image.topics.by_id[topic].name} is assigned to two members")
-    # Where two say that they have a partition, the one whose word is of the later generation does.
+    # If two members claim a partition, the claim from the later generation wins.
     for member_id, subscription in sorted(subscriptions.items(), key=lambda said: -said[1].generation_id):
         for topic, indexes in owned_partitions(subscription, image).items():
             for index in indexes:
@@ -141,7 +141,7 @@ def _records_of(group: ClassicGroup, members: Collection[ConsumerMember], image:
         *(consumer_records.member_subscription(group_id, member) for member in members),
         consumer_records.group_epoch(group_id, epoch, metadata_hash),
         *(consumer_records.target_assignment(group_id, member.member_id, _without_epochs(member)) for member in members),
-        # Assigned at no time, so that the interval between assignments does not hold up the first one.
+        # Use timestamp 0, so that the assignment interval does not delay the first assignment.
         consumer_records.target_epoch(group_id, epoch, 0),
         *(consumer_records.current_assignment(group_id, member) for member in members),
     ]
@@ -151,11 +151,11 @@ def _without_epochs(member: ConsumerMember) -> Partitions:
     return {topic: frozenset(partitions) for topic, partitions in member.assigned.items()}
 
 
-# Down
+# Downgrade
 
 
 def may_downgrade(group: ConsumerGroup, without: Collection[ConsumerMember], settings: GroupSettings, *, joining_count: int = 0) -> bool:
-    """Whether a group is one for the classic protocol when it goes on `without` some members, who are replaced by those that join."""
+    """Whether the group can be downgraded after the members in `without` leave and `joining_count` classic members join."""
     staying_count = len(group.members) - len(without)
     staying_classic_count = group.classic_count - sum(member.classic is not None for member in without)
     size = staying_count + joining_count
@@ -169,13 +169,13 @@ def may_downgrade(group: ConsumerGroup, without: Collection[ConsumerMember], set
 def downgrade(
     group: ConsumerGroup, without: Collection[ConsumerMember], image: MetadataImage, now_ms: int, *, joining: ConsumerMember | None = None
 ) -> ClassicGroup:
-    """The classic group that a group becomes `without` some members, of whom one, static, comes back as `joining`.
+    """Convert a consumer group to a classic group, omitting `without`. `joining` replaces the one static member in `without`.
 
     Raises:
-        CannotMigrate: what a member said for the protocol that all offer cannot be read.
+        CannotMigrate: a member's metadata for the selected protocol cannot be parsed.
     """
     gone = {member.member_id for member in without}
-    # Whose target each member takes.
+    # Maps each member id to the member id whose target it takes.
     targets_of = {member_id: member_id for member_id in group.members if member_id not in gone}
     members = [member for member in group.members.values() if member.member_id not in gone]
     if joining is not None:
@@ -212,11 +212,11 @@ def _downgraded(member: ConsumerMember) -> ClassicMember:
     )
 
 
-# Names and ids
+# Topic names and ids
 
 
 def embedded_assignment(partitions: Partitions, image: MetadataImage) -> ConsumerProtocolAssignment:
-    """Partitions as members of the classic protocol know them, by name; topics that are gone have none."""
+    """Build a classic assignment, which uses topic names. Deleted topics are omitted."""
     return ConsumerProtocolAssignment(
         assigned_partitions=[
             ConsumerProtocolAssignmentTopicPartition(topic=image.topics.by_id[topic].name, partitions=sorted(indexes))
@@ -227,14 +227,14 @@ def embedded_assignment(partitions: Partitions, image: MetadataImage) -> Consume
 
 
 def owned_partitions(subscription: ConsumerProtocolSubscription, image: MetadataImage) -> dict[Uuid, set[int]]:
-    """What a member of the classic protocol says that it has; nothing, where its version cannot say or it gave up all before."""
+    """Return the partitions that a classic member reports as owned: none if its version lacks the field or it revoked all."""
     return _by_topic_id(subscription.owned_partitions, image)
 
 
 def _by_topic_id(
     entries: Iterable[ConsumerProtocolAssignmentTopicPartition | ConsumerProtocolSubscriptionTopicPartition], image: MetadataImage
 ) -> dict[Uuid, set[int]]:
-    """Partitions of topics that exist; a client may name a topic more than once."""
+    """Return the partitions of existing topics by topic id. A client may list a topic more than once."""
     found: dict[Uuid, set[int]] = {}
     for entry in entries:
         topic = image.topics.by_name.get(entry.topic)

@@ -1,12 +1,10 @@
-"""Forgets committed offsets that nobody will ask for again: those of deleted topics, and those that have outlived their retention.
+"""Deletes the committed offsets of deleted topics, and offsets whose retention has expired.
 
-Both are done in parts, with a turn for others after each, for a shard may hold a million offsets. Until its part comes, an offset of a
-deleted topic differ from those of a successor by the topic id in its record (`OffsetRequests.fetch`). Offsets without an id, which are
-those of transactions, are forgotten at once; and so is what open transactions would commit, lest a late marker commits it for another
-topic of the same name.
+Both tasks run in chunks and yield between them, because a shard may hold a million offsets. Until its chunk runs, an offset of a deleted
+topic is distinguished from those of a recreated topic by its topic id (`OffsetRequests.fetch`). Transactional offsets have no topic id and
+are deleted immediately. So are pending transactional offsets, so that a late marker cannot commit them for a new topic with the same name.
 
-A coordinator that did not hear of a deletion, because it was loading or had crashed, finds out when it is loaded; Apache Kafka keeps
-such offsets until they expire.
+A coordinator that missed a deletion while loading or down detects it after loading. Apache Kafka keeps such offsets until they expire.
 """
 
 from __future__ import annotations
@@ -26,20 +24,20 @@ from odradek.coordinator.record import CoordinatorRecord
 from odradek.coordinator.shard import Moment, Outcome
 from odradek.metadata.image import MetadataImage
 
-# How much is done in one part, which is some ten milliseconds of either.
+# Limits per chunk. Each corresponds to about ten milliseconds.
 TOMBSTONES_PER_PART_MAX: Final = 500
 OFFSETS_PER_PART_MAX: Final = 10_000
-# How soon the next part follows.
+# The delay between chunks.
 PAUSE_MS: Final = 1
 
 Action = Callable[[Moment], Outcome]
-# The tombstones of one step, and how many offsets were looked at for them. They are replayed before the next step if they fill a part.
+# The tombstones of one step, and the number of offsets scanned. If they fill a chunk, they are replayed before the next step.
 Step = tuple[list[CoordinatorRecord], int]
 
 
 @final
 class OffsetCleaning:
-    """Looks after the offsets of a shard; `image` is the newest that the shard knows."""
+    """Cleans up the offsets of a shard. `image` returns the shard's latest metadata image."""
 
     __slots__ = ("_deadlines", "_forget_group", "_groups", "_image", "_offsets", "_settings", "_to_look_at")
 
@@ -52,24 +50,24 @@ class OffsetCleaning:
         image: Callable[[], MetadataImage],
         forget_group: Callable[[Group], list[CoordinatorRecord]],
     ) -> None:
-        """`forget_group` gives the records that take away a group which has nothing left."""
+        """`forget_group` returns the tombstones for an empty group without offsets."""
         self._groups = groups
         self._offsets = offsets
         self._deadlines = deadlines
         self._settings = settings
         self._image = image
         self._forget_group = forget_group
-        # Groups with the topic, or None for all their topics, of which there may be offsets though it is gone.
+        # (group id, topic) pairs to scan for offsets of deleted topics. None stands for all topics of the group.
         self._to_look_at: deque[tuple[str, str | None]] = deque()
 
     def begin(self, now: Moment) -> None:
-        """The shard is loaded."""
+        """Start cleaning after the shard has loaded."""
         self._to_look_at.extend((group_id, None) for group_id in self._offsets.groups())
         self._look_at_topics(now)
         self._schedule_expiry(now)
 
     def _go_on(self, subject: str, steps: Iterator[Step], then: Callable[[Moment], None], now: Moment) -> Outcome:
-        """One part of `steps`. The next one follows soon; after the last, `then` is called."""
+        """Run one chunk of `steps` and schedule the next. Call `then` after the last."""
         outcome = Outcome(is_atomic=False)
         offsets_count = 0
         for records, count in steps:
@@ -84,7 +82,7 @@ class OffsetCleaning:
     # Deleted topics
 
     def on_topics_deleted(self, deleted: Mapping[str, Uuid], now: Moment) -> list[CoordinatorRecord]:
-        """The records that forget what has to be forgotten at once; the rest has its turn soon. `deleted` are ids by name."""
+        """Return the tombstones that are needed immediately, and schedule the rest. `deleted` maps topic names to ids."""
         if not deleted:
             return []
         at_once = {pending: None for pending in self._offsets.pending_offsets() if pending[1] in deleted}
@@ -116,9 +114,9 @@ class OffsetCleaning:
                     yield [offset_tombstone(group_id, topic, index) for index in gone[:TOMBSTONES_PER_PART_MAX]], len(by_partition) + 1
 
     def _gone(self, group_id: str, topic: str, by_partition: Mapping[int, CommittedOffset]) -> list[int]:
-        """The partitions whose offsets are of a topic that is no more.
+        """Return the partitions whose offsets belong to a deleted topic.
 
-        Not those where an open transaction would commit an offset for its successor, which a tombstone would take away.
+        Partitions with a pending transactional offset for the recreated topic are skipped, because a tombstone would delete it too.
         """
         found = self._image().topics.by_name.get(topic)
         return [
@@ -133,7 +131,7 @@ class OffsetCleaning:
         self._deadlines.set("expiry", now.monotonic_ms + self._settings().offsets_retention_check_interval_ms, self._expire)
 
     def _expire(self, now: Moment) -> Outcome:
-        """Forget offsets whose retention is over, and groups that have nothing left."""
+        """Delete expired offsets, and empty groups that have no offsets left."""
         return self._go_on("expiry", self._expired_offsets(now.wall_ms), self._schedule_expiry, now)
 
     def _expired_offsets(self, now_ms: int) -> Iterator[Step]:
@@ -151,7 +149,7 @@ class OffsetCleaning:
                 yield records, offsets_count + 1
 
     def _expired_of(self, group: Group, now_ms: int) -> tuple[list[tuple[str, int]], int]:
-        """The partitions of a group whose offsets have outlived their retention, and how many it has in all."""
+        """Return the group's partitions with expired offsets, and its total number of offsets."""
         retention_ms = self._settings().offsets_retention_ms
         group_id = group.group_id
         expired: list[tuple[str, int]] = []

@@ -1,6 +1,6 @@
-"""What is written of a committed offset: the bytes that the generated codec makes of `OffsetCommitKey` and `OffsetCommitValue`.
+"""Encodes offset commit records, producing the same bytes as the generated `OffsetCommitKey` and `OffsetCommitValue` codecs.
 
-`plain_commits` reads the same form. mypyc compiles this module; it also runs as it stands.
+`plain_commits` decodes the same format. Compiled by mypyc; the module also runs interpreted.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from odradek.coordinator.group.offsets.committed_offset import CommittedOffset
 from odradek.coordinator.record import CoordinatorRecord, name_of_record
 from odradek.wire.frame_writing import write_unsigned_varint
 
-# `coordinator.group.records`, for the compiler.
+# Duplicated from `coordinator.group.records` as native integers for mypyc.
 OFFSET_COMMIT_TYPE: Final[i16] = 1
 OFFSET_COMMIT_VERSION: Final[i16] = 4
 # One tagged field, number 0, of 16 bytes.
@@ -25,7 +25,7 @@ NO_EXPIRY: Final[i64] = -1
 
 @final
 class GroupTopic:
-    """What all records of one group and one topic share. `key_front` is their key but for the partition."""
+    """The data shared by all records of one group and topic. `key_front` is the key without the partition."""
 
     __slots__ = ("group_id", "key_front", "topic", "topic_id")
 
@@ -46,7 +46,7 @@ class GroupTopic:
 
 @final
 class CommitRecord(CoordinatorRecord):
-    """A group has committed an offset, which expires by the rules for its group."""
+    """An offset commit record without an explicit expiry time."""
 
     __slots__ = ("leader_epoch", "metadata", "of", "offset", "partition", "timestamp_ms")
 
@@ -82,5 +82,5 @@ class CommitRecord(CoordinatorRecord):
         return out.getvalue()
 
     def committed_at(self, record_offset: i64) -> CommittedOffset:
-        """What the record comes to at its offset in the log."""
+        """Return the committed offset for this record, written at `record_offset`."""
         return CommittedOffset(self.offset, self.leader_epoch, self.metadata, self.timestamp_ms, NO_EXPIRY, self.of.topic_id, record_offset)

@@ -1,8 +1,8 @@
-"""An OffsetCommit as it lies in its frame, without the objects that the generated codec makes of it. Compiled by mypyc.
+"""A fast OffsetCommit parser that reads the frame directly, without the generated codec's objects. Compiled by mypyc.
 
-Of all that a coordinator is asked, commits are the most. What nearly all of them look like is read here; `read_commit_request` leaves
-everything else to the codec: a topic named twice, strings that are too long for a record. The fields have the names that they have in
-`OffsetCommitRequest`, so that the coordinator decides about either.
+OffsetCommit is the coordinator's most frequent request. `read_commit_request` handles the common form and leaves the rest to the codec,
+such as duplicate topics and strings that are too long for a record. The field names match `OffsetCommitRequest`, so the coordinator accepts
+either type.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ UUID_SIZE: Final[i64] = 16
 
 @final
 class CommitPartition:
-    """How far one partition has been read."""
+    """The offset to commit for one partition."""
 
     __slots__ = ("committed_leader_epoch", "committed_metadata", "committed_offset", "partition_index")
 
@@ -42,21 +42,21 @@ class CommitPartition:
 
 @final
 class CommitTopic:
-    """The partitions of one topic. What the frame does not say, its name or its id, is there when somebody has looked it up."""
+    """The partitions of one topic. The frame has either the name or the id; the other is set by a later lookup."""
 
     __slots__ = ("name", "partitions", "raw", "topic_id")
 
     def __init__(self, name: str, topic_id: Uuid, raw: bytes) -> None:
         self.name = name
         self.topic_id = topic_id
-        # The name with its size, or the id, as the response repeats it.
+        # The length-prefixed name or the id, as the response echoes it.
         self.raw = raw
         self.partitions: list[CommitPartition] = []
 
 
 @final
 class CommitRequest:
-    """Who commits what."""
+    """A parsed OffsetCommit request."""
 
     __slots__ = (
         "correlation_id",
@@ -82,7 +82,7 @@ class CommitRequest:
 
 @final
 class NotedOffsets(Result):
-    """The offsets of a commit are noted, but for those whose code says why not: one for each partition, in the order of the request."""
+    """The result of a commit: one error code per partition, in request order."""
 
     __slots__ = ("codes",)
 
@@ -91,10 +91,10 @@ class NotedOffsets(Result):
 
 
 def read_commit_request(data: bytes, start: i64, end: i64) -> CommitRequest | None:
-    """The request in the frame `data[start:end]`, of version 2 to 10; None where it is one for the codec.
+    """Parse the request (version 2 to 10) in `data[start:end]`. Return None if the generated codec must parse it.
 
     Raises:
-        ProtocolViolation: it is truncated, over-long or malformed.
+        ProtocolViolation: the request is truncated, too long or malformed.
     """
     version = i64(read_i16_be(data, start + 2))
     is_flexible = version >= OFFSET_COMMIT_FLEXIBLE_SINCE
@@ -124,14 +124,14 @@ def read_commit_request(data: bytes, start: i64, end: i64) -> CommitRequest | No
             return None
         request.topics.append(topic)
         count -= 1
-    # Bytes behind the last field are ignored, as in Kafka.
+    # Trailing bytes are ignored, as in Kafka.
     if is_flexible:
         cursor.skip_tagged_fields()
     return None if is_a_topic_repeated(request.topics) else request
 
 
 def read_topic(request: CommitRequest, cursor: FrameCursor, is_flexible: bool) -> CommitTopic | None:
-    """One topic with its partitions, of which it has some; None as above."""
+    """Parse a topic with at least one partition. Return None if the generated codec must parse the request."""
     name: str | None = ""
     topic_id = ZERO_UUID
     raw_start = cursor.position
@@ -155,7 +155,7 @@ def read_topic(request: CommitRequest, cursor: FrameCursor, is_flexible: bool) -
 
 
 def read_partition(request: CommitRequest, cursor: FrameCursor, is_flexible: bool) -> CommitPartition:
-    """One partition; metadata that is null is kept as empty."""
+    """Parse a partition. Null metadata becomes an empty string."""
     index = cursor.i32()
     offset = read_i64_be(cursor.data, cursor.take(8))
     leader_epoch: i64 = -1
@@ -168,5 +168,5 @@ def read_partition(request: CommitRequest, cursor: FrameCursor, is_flexible: boo
 
 
 def is_a_topic_repeated(topics: list[CommitTopic]) -> bool:
-    """Whether two of them are the same: the response has their partitions together, which is left to the codec."""
+    """Whether a topic appears twice. The response must then merge its partitions, which is left to the codec."""
     return len(topics) > 1 and len({topic.raw for topic in topics}) < len(topics)

@@ -1,4 +1,4 @@
-"""One committed offset. A coordinator may have to make a million of them before it can be asked: compiled by mypyc."""
+"""A committed offset. Compiled by mypyc, because a loading coordinator may create a million of them."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from mypy_extensions import i64, mypyc_attr
 from odradek.base.identifiers import ZERO_UUID, Uuid
 
 
-# It holds nothing that could hold it: so a million of them are nothing that the collection of cycles would have to look at.
+# Instances cannot be part of a reference cycle, so the garbage collector does not need to track them.
 @mypyc_attr(acyclic=True)
 @final
 class CommittedOffset:
-    """A value, never changed. `leader_epoch` and `expire_timestamp_ms` are -1 where not given; `record_offset` is that of its record."""
+    """Immutable. `leader_epoch` and `expire_timestamp_ms` are -1 if unset; `record_offset` is the record's log offset."""
 
     __slots__ = ("commit_timestamp_ms", "expire_timestamp_ms", "leader_epoch", "metadata", "offset", "record_offset", "topic_id")
 
@@ -53,11 +53,11 @@ class CommittedOffset:
         )
 
     def is_of_topic(self, topic_id: Uuid) -> bool:
-        """Whether it was committed for the topic of this id; who says no id means whatever topic bears the name."""
+        """Whether the offset was committed for this topic id. A zero id on either side matches any topic."""
         return ZERO_UUID in (topic_id, self.topic_id) or topic_id == self.topic_id
 
     def is_expired(self, base_timestamp_ms: i64, now_ms: i64, retention_ms: i64) -> bool:
-        """Whether its time is over, counted from `base_timestamp_ms` unless the commit itself said when."""
+        """Whether the offset has expired. Retention counts from `base_timestamp_ms` unless the commit set an expiry time."""
         if self.expire_timestamp_ms >= 0:
             return now_ms >= self.expire_timestamp_ms
         return now_ms - base_timestamp_ms >= retention_ms

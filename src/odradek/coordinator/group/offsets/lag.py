@@ -1,8 +1,8 @@
-"""How far the groups of a shard are behind, as far as this node can know (`ConsumerGroupCommand.getLag`).
+"""Consumer lag of a shard's groups, as far as this node can compute it (`ConsumerGroupCommand.getLag`).
 
-Lag is the log end offset, which to a consumer is the high watermark, less the committed offset; not the last stable offset, as Kafka's
-own tool does not use it either. The end of a partition is known to its leader alone: where another node leads, or the topic is gone, a
-committed offset has no lag. A partition for which nothing is committed does not appear: nobody knows where its group would begin.
+Lag is the log end offset (for a consumer, the high watermark) minus the committed offset. Like Kafka's tool, it does not use the last
+stable offset. Only the leader knows the log end offset, so lag is unknown if another node leads the partition or the topic is deleted.
+Partitions without a committed offset are omitted, because the group's start position is unknown.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from typing import final
 from odradek.coordinator.group.group import Group
 from odradek.coordinator.group.offsets.store import OffsetsByTopic
 
-# The log end offset of a partition by topic and number; None where it is not known here.
+# Returns the log end offset for a topic and partition, or None if this node does not know it.
 LogEndOffsetOf = Callable[[str, int], int | None]
 
 
@@ -30,14 +30,14 @@ class CommittedPartition:
 
     @property
     def lag(self) -> int | None:
-        """Negative where the partition has lost records that the group has read."""
+        """Negative if the partition has lost records that the group has read."""
         return None if self.log_end_offset is None else self.log_end_offset - self.committed_offset
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class GroupLag:
-    """One group, with or without members; its partitions in the order of topics and numbers."""
+    """The lag of a group, which may be empty. Partitions are sorted by topic and index."""
 
     group_id: str
     member_count: int
@@ -45,7 +45,6 @@ class GroupLag:
 
 
 def group_lag(group: Group, offsets: OffsetsByTopic, log_end_offset_of: LogEndOffsetOf) -> GroupLag:
-    """The lag of one group that has committed `offsets`."""
     return GroupLag(group.group_id, len(group.members), tuple(_partitions(offsets, log_end_offset_of)))
 
 

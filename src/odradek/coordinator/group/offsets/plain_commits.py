@@ -1,9 +1,9 @@
-"""Records of committed offsets, gathered as fast as a coordinator needs that loads a million of them. Compiled by mypyc.
+"""A fast collector of offset commit records for coordinator loading, which may read a million of them. Compiled by mypyc.
 
-What all but a few records look like is read here in place, where it lies in the log: a commit in the version that 4.1 and later write,
-outside of a transaction. The generated codec reads everything else, and the same of these (a test compares them). Of a commit nothing is
-made but what the coordinator keeps: all the partitions of one topic that a group has committed are found by the bytes of their keys but
-for the last four, and share names and topic id; what a later record replaces is let go at once.
+It parses the common case in place: a non-transactional commit in the version that Kafka 4.1 and later write. The generated codec handles
+all other records, and a test checks that both agree. The collector allocates only what the coordinator keeps. It finds the entry for a
+group and topic by the key without its last four bytes, shares names and topic ids between partitions, and frees superseded commits
+immediately.
 """
 
 from __future__ import annotations
@@ -21,19 +21,19 @@ from odradek.coordinator.latest_records import LatestRecords
 from odradek.protocol.internal_records.group import OffsetCommitKey
 from odradek.records.key_values import KeyValue, RecordCursor
 
-# `coordinator.group.records.OFFSET_COMMIT` and its version, for the compiler.
+# `coordinator.group.records.OFFSET_COMMIT` and its version, as native integers for mypyc.
 OFFSET_COMMIT_TYPE: Final[i64] = 1
 PLAIN_VERSION: Final[i64] = 4
 TYPE_SIZE: Final[i64] = 2
 # Type, two empty strings, partition.
 KEY_SIZE_MIN: Final[i64] = 10
 PARTITION_SIZE: Final[i64] = 4
-# Where a value has what: its version, the offset, the leader epoch, and the metadata behind its size plus one.
+# Value layout: version, offset, leader epoch, metadata length plus one, metadata.
 OFFSET_POSITION: Final[i64] = 2
 LEADER_EPOCH_POSITION: Final[i64] = 10
 METADATA_SIZE_POSITION: Final[i64] = 14
 METADATA_POSITION: Final[i64] = 15
-# Larger ones have a size of more than one byte.
+# Longer metadata needs a multi-byte length.
 METADATA_SIZE_MAX: Final[i64] = 0x7E
 TIMESTAMP_SIZE: Final[i64] = 8
 # One tagged field, number 0, of 16 bytes.
@@ -44,7 +44,7 @@ NO_EXPIRY: Final[i64] = -1
 
 @final
 class CommittedEntry:
-    """What a group has committed of one topic, by partition."""
+    """A group's committed offsets for one topic, by partition."""
 
     __slots__ = ("by_partition", "group_id", "topic")
 
@@ -54,7 +54,7 @@ class CommittedEntry:
         self.by_partition: dict[int, CommittedOffset] = {}
 
     def earliest_behind(self, record_offset: i64) -> CommittedOffset | None:
-        """The first commit in the log behind `record_offset`."""
+        """Return the first commit after `record_offset` in the log."""
         earliest: CommittedOffset | None = None
         for committed in self.by_partition.values():
             if committed.record_offset > record_offset and (earliest is None or committed.record_offset < earliest.record_offset):
@@ -64,29 +64,28 @@ class CommittedEntry:
 
 @final
 class PlainCommits:
-    """A `Gatherer` of what one partition holds. It remembers the groups and topics it has read, so it is dropped after the loading."""
+    """A `Gatherer` for one partition. It retains every group and topic that it has read, so drop it after loading."""
 
     __slots__ = ("_entries", "_has_others_of_commits", "_others", "_topic_ids")
 
     def __init__(self) -> None:
-        # By the part of a key that says group and topic.
+        # By key prefix, which identifies the group and topic.
         self._entries: dict[bytes, CommittedEntry] = {}
         self._topic_ids: dict[bytes, Uuid] = {}
         self._others = LatestRecords()
-        # Whether there is anything under the key of a commit among the others.
+        # Whether `_others` may contain a record with an offset commit key.
         self._has_others_of_commits = False
 
     @property
     def entries(self) -> Iterable[CommittedEntry]:
-        """All commits that were read here."""
         return self._entries.values()
 
     def others(self) -> Iterable[KeyValue]:
-        """All other records that count, in the order of their offsets."""
+        """Return the latest other record for each key, in offset order."""
         return self._others.others()
 
     def take_batch(self, data: bytes, begin: i64, end: i64, record_count: i64, base_offset: i64, first_offset: i64) -> None:
-        """As `Gatherer` says."""
+        """See `Gatherer.take_batch`."""
         cursor = RecordCursor(data, begin, end, record_count, base_offset)
         while cursor.advance():
             if cursor.offset < first_offset:
@@ -98,7 +97,6 @@ class PlainCommits:
                 self._leave((cursor.offset, cursor.key(), cursor.value()))
 
     def take(self, record: KeyValue) -> None:
-        """The next record."""
         offset, key, value = record
         if key is None or value is None:
             self._leave(record)
@@ -109,11 +107,11 @@ class PlainCommits:
             self._leave(record)
 
     def entry_of(self, key: bytes) -> CommittedEntry | None:
-        """Where commits under `key` are, which is one of a commit."""
+        """Return the entry for an offset commit key, if any."""
         return self._entries.get(key[: len(key) - PARTITION_SIZE])
 
     def _take_commit(self, data: bytes, key_begin: i64, key_end: i64, value_begin: i64, value_end: i64, record_offset: i64) -> bool:
-        """Whether it was one."""
+        """Collect the record if it is a commit in the common form. Return whether it was collected."""
         if not _is_of_commit(data, key_begin, key_end):
             return False
         committed = self._read_commit(data, value_begin, value_end, record_offset)
@@ -133,7 +131,7 @@ class PlainCommits:
         return True
 
     def _leave(self, record: KeyValue) -> None:
-        """It is replayed like any other; if it is of a commit, what was committed under its key before does not count any more."""
+        """Keep the record for normal replay. If it has an offset commit key, drop the commit that it supersedes."""
         key = record[1]
         if key is not None and _is_of_commit(key, 0, len(key)):
             self._has_others_of_commits = True
@@ -143,7 +141,7 @@ class PlainCommits:
         self._others.take(record)
 
     def _read_commit(self, data: bytes, begin: i64, end: i64, record_offset: i64) -> CommittedOffset | None:
-        """The commit in the value of a record; None if it is of another form."""
+        """Parse a commit value. Return None if it is not in the common form."""
         metadata_position = begin + METADATA_POSITION
         if end < metadata_position or read_i16_be(data, begin) != PLAIN_VERSION:
             return None
@@ -184,7 +182,7 @@ def _is_of_commit(data: bytes, key_begin: i64, key_end: i64) -> bool:
 
 
 def _read_entry(key: bytes) -> CommittedEntry | None:
-    """None where `key` cannot be read, which whoever replays it will say."""
+    """Create the entry for `key`. Return None if the key is malformed; normal replay then reports the error."""
     try:
         decoded, end = OffsetCommitKey.decode(key, TYPE_SIZE, 0)
     except ProtocolViolation:

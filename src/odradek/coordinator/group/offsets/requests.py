@@ -1,8 +1,7 @@
-"""OffsetCommit, OffsetFetch and OffsetDelete, and which offsets nobody wants any more (`OffsetMetadataManager.java`).
+"""OffsetCommit, TxnOffsetCommit, OffsetFetch and OffsetDelete (`OffsetMetadataManager.java`).
 
-Who may commit depends on the group: its members in their generation, tools and consumers without a group while it is empty. A group
-that has never been heard of comes into being with its first commit (a "simple" group). That topics and partitions exist has been
-checked before.
+Members may commit in their current generation. Admin clients and consumers without group management may commit while the group is empty.
+The first commit for an unknown group creates a simple group. The caller has already checked that the topics and partitions exist.
 """
 
 from __future__ import annotations
@@ -41,17 +40,17 @@ from odradek.protocol.messages.offset_fetch import (
 )
 from odradek.protocol.messages.txn_offset_commit import TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition
 
-# From here on an unknown group has an error of its own; older clients know only of generations.
+# The first version that returns GROUP_ID_NOT_FOUND for an unknown group. Older versions get ILLEGAL_GENERATION.
 GROUP_ID_NOT_FOUND_SINCE_VERSION: Final = 9
 NO_RETENTION: Final = -1
-# The time at which an offset expires that the rules for its group decide about.
+# The expiry time of an offset that follows its group's normal retention.
 NO_EXPIRY: Final = -1
 INVALID_OFFSET: Final = -1
 
 
 @final
 class OffsetRequests:
-    """Decides what has to do with offsets, for a shard."""
+    """Handles offset requests for a shard."""
 
     def __init__(
         self,
@@ -70,7 +69,7 @@ class OffsetRequests:
     # Commit
 
     def commit(self, ticket: Ticket, request: OffsetCommitRequest | CommitRequest, version: int, now: Moment) -> Outcome:
-        """Note the offsets, or refuse all of them."""
+        """Commit the offsets, or reject the whole request."""
         code = self._refusal_of_commit(request, version, now)
         if code is not NO_ERROR:
             return Outcome.refusal(ticket, code)
@@ -89,7 +88,7 @@ class OffsetRequests:
         group = self._groups.get(request.group_id)
         if group is None:
             if epoch < 0:
-                # It comes into being when the first offset is replayed.
+                # The group is created when its first offset is replayed.
                 return self._refusal_of_new_group()
             is_known_error = version >= GROUP_ID_NOT_FOUND_SINCE_VERSION
             return ErrorCode.GROUP_ID_NOT_FOUND if is_known_error else ErrorCode.ILLEGAL_GENERATION
@@ -109,7 +108,7 @@ class OffsetRequests:
         return ErrorCode.GROUP_MAX_SIZE_REACHED if len(self._groups) >= self._settings().groups_max else ErrorCode.NONE
 
     def commit_in_transaction(self, ticket: Ticket, request: TxnOffsetCommitRequest, caller: Caller, now: Moment) -> Outcome:
-        """Note the offsets in the producer's transaction: they count once that is committed. The caller has it know of the group."""
+        """Write offsets that take effect when the producer's transaction commits. The caller adds the group to the transaction."""
         code = self._refusal_of_transactional_commit(request, caller)
         if code is not ErrorCode.NONE:
             return Outcome.refusal(ticket, code)
@@ -129,7 +128,7 @@ class OffsetRequests:
         now_ms: int,
         expire_timestamp_ms: int,
     ) -> ErrorCode:
-        """Add the record of one offset to `outcome`, unless what its client wants to keep beside it is too large."""
+        """Append the record for one offset to `outcome`, unless its metadata is too large."""
         metadata = partition.committed_metadata or ""
         if _is_longer_than(metadata, self._settings().offset_metadata_bytes_max):
             return ErrorCode.OFFSET_METADATA_TOO_LARGE
@@ -161,11 +160,11 @@ class OffsetRequests:
         )
         if code is ErrorCode.NONE:
             code = self._refusal_of_partitions(group, request)
-        # Producers know of generations only.
+        # Producers do not know STALE_MEMBER_EPOCH.
         return ErrorCode.ILLEGAL_GENERATION if code is ErrorCode.STALE_MEMBER_EPOCH else code
 
     def _refusal_of_partitions(self, group: Group, request: TxnOffsetCommitRequest) -> ErrorCode:
-        """Why a member may not commit for one of the partitions; NONE if it may for all. A topic that is gone has no id, and no owner."""
+        """Validate the commit for each partition. A deleted topic has no id, so no member owns its partitions."""
         topics = self._image().topics.by_name
         for topic in request.topics:
             known = topics.get(topic.name)
@@ -181,7 +180,7 @@ class OffsetRequests:
     # Fetch
 
     def fetch(self, ticket: Ticket, request: OffsetFetchRequestGroup, *, is_stable_required: bool) -> Outcome:
-        """What one group has committed: of the partitions asked for, or of all where no topics are named (None)."""
+        """Return a group's committed offsets for the requested partitions, or for all partitions if `topics` is None."""
         group = self._groups.get(request.group_id)
         code = ErrorCode.GROUP_ID_NOT_FOUND if group is None else group.refusal_of_fetch(request.member_id, request.member_epoch)
         if code not in (ErrorCode.NONE, ErrorCode.GROUP_ID_NOT_FOUND):
@@ -200,7 +199,7 @@ class OffsetRequests:
                 committed = self._of_living_topic(name, by_partition.get(index))
                 fetched_topic.partitions.append(_fetched(index, committed, topic_id, is_unstable=is_unstable))
             fetched.topics.append(fetched_topic)
-        # A shard responds with whole messages; the handler gathers those of several groups.
+        # A shard returns a complete response; the handler merges the responses of several groups.
         return Outcome.respond(ticket, OffsetFetchResponse(groups=[fetched]))
 
     def _all_partitions(self, by_topic: OffsetsByTopic) -> Iterator[tuple[str, Uuid, Iterable[int]]]:
@@ -210,7 +209,7 @@ class OffsetRequests:
                 yield topic, ZERO_UUID, indexes
 
     def _of_living_topic(self, topic: str, committed: CommittedOffset | None) -> CommittedOffset | None:
-        """None also for what was committed for a former topic of this name, and is about to be forgotten."""
+        """Return `committed`, or None if it belongs to a deleted topic of the same name and is awaiting cleanup."""
         if committed is None or committed.topic_id == ZERO_UUID:
             return committed
         found = self._image().topics.by_name.get(topic)
@@ -219,7 +218,7 @@ class OffsetRequests:
     # Delete
 
     def delete(self, ticket: Ticket, request: OffsetDeleteRequest) -> Outcome:
-        """Forget offsets of topics that no member consumes."""
+        """Delete offsets of topics that the group does not subscribe to."""
         group = self._groups.get(request.group_id)
         code = ErrorCode.GROUP_ID_NOT_FOUND if group is None else group.refusal_of_offset_deletion()
         if not request.group_id:
@@ -242,7 +241,7 @@ class OffsetRequests:
         return outcome
 
     def tombstones_of_all(self, group_id: str) -> list[CoordinatorRecord]:
-        """The records that forget everything a group has committed or is about to."""
+        """Return tombstones for all committed and pending offsets of a group."""
         partitions = {(topic, index): None for topic, by_partition in self._offsets.of_group(group_id).items() for index in by_partition}
         partitions.update(dict.fromkeys(self._offsets.pending_partitions(group_id)))
         return [offset_tombstone(group_id, topic, index) for topic, index in partitions]
@@ -271,6 +270,6 @@ def _fetched(index: int, committed: CommittedOffset | None, topic_id: Uuid, *, i
 
 
 def _is_longer_than(text: str, length_max: int) -> bool:
-    """Whether Java's length of `text` is more than `length_max`: the limit of `offset.metadata.max.bytes` is held against that."""
+    """Whether `text` exceeds `length_max` UTF-16 code units, which is how Kafka applies `offset.metadata.max.bytes`."""
     length = len(text)
     return 2 * length > length_max and length + sum(character > "\uffff" for character in text) > length_max

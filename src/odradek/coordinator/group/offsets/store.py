@@ -1,7 +1,7 @@
-"""Committed offsets of all groups of a shard, and those that wait for their transaction to end (`OffsetMetadataManager.java`).
+"""The committed and pending transactional offsets of a shard's groups (`OffsetMetadataManager.java`).
 
-State only, changed by `replay` and `end_transaction`. A transaction's offsets become visible with its commit marker, unless a later
-plain commit has overtaken them: what counts is the order of the records in the log.
+`replay` and `end_transaction` change the state. A transaction's offsets become visible with its commit marker, unless a non-transactional
+commit later in the log has superseded them.
 """
 
 from __future__ import annotations
@@ -24,37 +24,37 @@ class OffsetStore:
 
     def __init__(self) -> None:
         self._by_group: dict[str, OffsetsByTopic] = {}
-        # By producer id, what its open transaction would commit.
+        # The pending offsets of each open transaction, by producer id.
         self._pending: dict[int, dict[tuple[str, str, int], CommittedOffset]] = {}
-        # By group, topic and partition, the producers whose open transactions would commit something there.
+        # The ids of the producers with pending offsets, by group, topic and partition.
         self._open_producers: dict[str, dict[tuple[str, int], set[int]]] = {}
 
     def of_group(self, group_id: str) -> OffsetsByTopic:
-        """The committed offsets of a group; not to be changed."""
+        """Return the committed offsets of a group. The caller must not modify them."""
         return self._by_group.get(group_id, {})
 
     def of_topic(self, group_id: str, topic: str) -> dict[int, CommittedOffset]:
-        """What a group has committed of a topic, by partition, for whoever adds something."""
+        """Return the mutable map of a group's offsets for a topic, creating it if needed."""
         return self._by_group.setdefault(group_id, {}).setdefault(topic, {})
 
     def get(self, group_id: str, topic: str, partition: int) -> CommittedOffset | None:
         return self._by_group.get(group_id, {}).get(topic, {}).get(partition)
 
     def is_pending(self, group_id: str, topic: str, partition: int) -> bool:
-        """Whether an open transaction would commit an offset there."""
+        """Whether an open transaction has a pending offset for the partition."""
         return (topic, partition) in self._open_producers.get(group_id, {})
 
     def has_pending(self, group_id: str) -> bool:
-        """Whether an open transaction would commit anything for the group."""
+        """Whether an open transaction has a pending offset for the group."""
         return group_id in self._open_producers
 
     def pending_offsets(self) -> Iterator[tuple[str, str, int]]:
-        """Group, topic and partition of everything that open transactions would commit."""
+        """Yield the group, topic and partition of every pending offset."""
         for offsets in list(self._pending.values()):
             yield from list(offsets)
 
     def pending_partitions(self, group_id: str) -> list[tuple[str, int]]:
-        """Where open transactions would commit something."""
+        """Return the group's partitions that have pending offsets."""
         return list(self._open_producers.get(group_id, {}))
 
     def groups(self) -> Iterator[str]:
@@ -62,7 +62,7 @@ class OffsetStore:
         return iter(list(self._by_group))
 
     def replay(self, group_id: str, topic: str, partition: int, committed: CommittedOffset | None, producer_id: int) -> None:
-        """Take in what a record says; None forgets what is committed and what transactions would commit."""
+        """Apply an offset record. None (a tombstone) deletes both the committed and the pending offsets."""
         if committed is None:
             self._forget(group_id, topic, partition)
             return
@@ -73,7 +73,7 @@ class OffsetStore:
         self._open_producers.setdefault(group_id, {}).setdefault((topic, partition), set()).add(producer_id)
 
     def adopt(self, group_id: str, topic: str, by_partition: dict[int, CommittedOffset]) -> None:
-        """Take over what was read of the log beside everything that has been replayed. What stands later in the log counts."""
+        """Merge offsets that were collected during loading. The record later in the log wins."""
         if not by_partition:
             return
         known = self._by_group.setdefault(group_id, {}).setdefault(topic, by_partition)
@@ -85,7 +85,7 @@ class OffsetStore:
                 known[partition] = committed
 
     def end_transaction(self, producer_id: int, *, is_committed: bool) -> None:
-        """The producer's open transaction has ended: what it would commit is committed, or forgotten."""
+        """Commit or discard the pending offsets of the producer's transaction."""
         for (group_id, topic, partition), committed in self._pending.pop(producer_id, {}).items():
             self._close(group_id, topic, partition, producer_id)
             if not is_committed:
