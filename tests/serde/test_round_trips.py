@@ -6,9 +6,10 @@ import enum
 import json
 import math
 from dataclasses import dataclass, make_dataclass
-from datetime import UTC, date, datetime
+from datetime import UTC, date, datetime, time
 from decimal import Decimal
 
+import pydantic
 import pytest
 
 from odradek.records.record import Header
@@ -56,6 +57,7 @@ def assert_same(found, expected):
         (["bytes", "string"], "text"),
         ([DATE, TIMESTAMP], NOON),
         ([DATE, "long"], 7),
+        ([{"type": "int", "logicalType": "time-millis"}, {"type": "long", "logicalType": "time-micros"}], time(1, 2, 3, 456789)),
         ([DATE, "string"], "soon"),
         ([record("v1.Order", a=("int", 0)), record("v2.Order", b="int")], {"b": 1}),
         ([record("A", x=record("Ax", a=("int", 0))), record("B", x=record("Bx", b="int"))], {"x": {"b": 1}}),
@@ -174,3 +176,50 @@ def test_the_last_schema_id_header_counts(url):
     headers = [Header("__value_schema_id", b"\0" + one.to_bytes(4, "big")) for one in ids]
 
     assert AvroSerde(url).deserialize("t", b"\x02", headers=headers) == {"new": 1}
+
+
+@pytest.mark.parametrize(
+    ("union", "value", "expected"),
+    [
+        (["double", DATE], 5, 5.0),
+        (["null", "float", TIMESTAMP], 5, 5.0),
+        ([TIMESTAMP, "double"], 5, datetime(1970, 1, 1, microsecond=5, tzinfo=UTC)),
+    ],
+)
+def test_an_integer_takes_the_first_of_a_fraction_and_a_logical_type(url, union, value, expected):
+    serde = AvroSerde(url, record("R", v=union))
+
+    assert_same(serde.deserialize("t", serde.serialize("t", {"v": value}))["v"], expected)
+
+
+@dataclass(frozen=True)
+class Payment:
+    amount: int
+
+
+@dataclass(frozen=True)
+class CardPayment(Payment):
+    card: str
+
+
+@dataclass
+class Checkout:
+    payment: Payment | CardPayment = CardPayment(0, "none")
+
+
+@pytest.mark.parametrize("serde_of", [AvroSerde, JsonSchemaSerde])
+@pytest.mark.parametrize("payment", [Payment(1), CardPayment(1, "visa")])
+def test_a_subclass_keeps_its_fields_in_a_union_with_its_base_class(url, serde_of, payment):
+    serde = serde_of(url, Checkout)
+
+    assert serde.deserialize("t", serde.serialize("t", Checkout(payment))) == Checkout(payment)
+
+
+@pytest.mark.parametrize("serde_of", [AvroSerde, JsonSchemaSerde])
+@pytest.mark.parametrize("alias", ["userId", pydantic.AliasChoices("userId", "uid"), pydantic.AliasPath("userId")])
+def test_a_field_with_a_validation_alias_is_not_reset_to_its_default(url, serde_of, alias):
+    user = pydantic.create_model("User", user_id=(int, pydantic.Field(0, validation_alias=alias)))
+    visit = make_dataclass("Visit", [("user", user)])
+    serde = serde_of(url, visit)
+
+    assert serde.deserialize("t", serde.serialize("t", visit(user(userId=5)))).user.user_id == 5

@@ -23,6 +23,7 @@ from odradek.serde.class_types import (
     Scalar,
     UnionOf,
     belongs_to,
+    branch_for,
     fields_of,
     made,
 )
@@ -129,7 +130,8 @@ class AvroClass:
             kind = field.kind
             if field.has_default and isinstance(kind, UnionOf):
                 # A default belongs to the first branch of a union.
-                kind = UnionOf(tuple(sorted(kind.branches, key=lambda branch: not belongs_to(branch, field.default))))
+                first = branch_for(kind.branches, field.default)
+                kind = UnionOf(tuple(sorted(kind.branches, key=lambda one: (one is not first, not belongs_to(one, field.default)))))
             form = forms[field.name] = self._form(kind)
             fields.append(_field(field, form))
         self._around = around
@@ -149,8 +151,9 @@ class AvroClass:
         is_named = sum(isinstance(branch, RecordOf | MapOf) for branch, _ in others) > 1
 
         def to_plain(value: Any) -> Any:
+            chosen = branch_for(branches, value)
             for branch, form in others:
-                if belongs_to(branch, value):
+                if branch is chosen:
                     plain = _applied(form.to_plain, value)
                     return (self._full_name(branch.type), plain) if is_named and isinstance(branch, RecordOf) else plain
             return value

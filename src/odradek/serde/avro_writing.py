@@ -7,14 +7,16 @@ integer loses digits in `["double", "long"]` and a datetime loses its time in a 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from datetime import datetime
+from datetime import datetime, time
 from numbers import Integral
-from typing import Any, final
+from typing import Any, Final, final
 
 from odradek.serde.avro_defaults import Defaults
 from odradek.serde.avro_fit import TYPE_HINT, branch_tests
 
 Prepare = Callable[[Any], Any]
+
+_EXACT_INTEGER_MAX: Final = {"float": 2**24, "double": 2**53}
 
 
 def preparation(schema: Any, defaults: Defaults) -> Prepare | None:
@@ -112,11 +114,16 @@ def _loss(schema: Any, value: Any) -> int:
     if kind in ("record", "error"):
         return 1 + len(value.keys() - {field["name"] for field in schema["fields"]})
     if kind in ("float", "double"):
-        return 2 * isinstance(value, Integral) + (kind == "float")
+        # An integer that keeps all its digits ranks with the logical types, so the order of the union decides between them.
+        if isinstance(value, Integral):
+            return 1 if abs(int(value)) <= _EXACT_INTEGER_MAX[kind] else 2 + (kind == "float")
+        return int(kind == "float")
     if kind == "fixed" and logical not in (None, "decimal"):
         return 2  # its check accepts objects of any class
     if isinstance(value, datetime):
         return int(logical == "date")
+    if isinstance(value, time):
+        return int(logical == "time-millis" and value.microsecond % 1000 != 0)
     # A plain value would be read back as a date, a decimal or the like.
     return int(logical is not None and isinstance(value, int | str | bytes))
 

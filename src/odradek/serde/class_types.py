@@ -140,6 +140,10 @@ def made(record: type, values: dict[str, Any]) -> Any:
     if not is_model(record):
         return record(**values)
     fields = record.model_fields  # type: ignore[attr-defined]
+    has_other_aliases = any(one.validation_alias not in (None, one.alias) for one in fields.values())
+    if has_other_aliases or not record.model_config.get("validate_by_alias", True):  # type: ignore[attr-defined]
+        # pydantic would ignore the keys below and use the defaults. These arguments need pydantic 2.11.
+        return record.model_validate(values, by_alias=False, by_name=True)  # type: ignore[attr-defined]
     return record.model_validate({fields[name].alias or name: value for name, value in values.items()})  # type: ignore[attr-defined]
 
 
@@ -211,6 +215,16 @@ def belongs_to(kind: Kind, value: Any) -> bool:
             return isinstance(value, dict)
         case UnionOf(branches=branches):
             return any(belongs_to(branch, value) for branch in branches)
+
+
+def branch_for(branches: Sequence[Kind], value: Any) -> Kind | None:
+    """The first branch that a value belongs to. A subclass takes precedence over its base class, which would drop fields."""
+    found = None
+    for branch in branches:
+        is_closer = found is None or (isinstance(found, RecordOf) and isinstance(branch, RecordOf) and issubclass(branch.type, found.type))
+        if is_closer and belongs_to(branch, value):
+            found = branch
+    return found
 
 
 def _digits(metadata: Sequence[Any]) -> Digits:

@@ -16,7 +16,7 @@ from operator import itemgetter
 from typing import Any, Final, NamedTuple, final
 from uuid import UUID
 
-from odradek.serde.class_types import NULL, EnumOf, Kind, ListOf, MapOf, RecordOf, Scalar, UnionOf, belongs_to, fields_of, is_model, made
+from odradek.serde.class_types import NULL, EnumOf, Kind, ListOf, MapOf, RecordOf, Scalar, UnionOf, branch_for, fields_of, is_model, made
 
 DRAFT_7: Final = "http://json-schema.org/draft-07/schema#"
 DRAFT_2020: Final = "https://json-schema.org/draft/2020-12/schema"
@@ -134,7 +134,8 @@ class JsonClass:
         others = [form for branch, form in forms if branch != NULL]
 
         def to_plain(value: Any) -> Any:
-            return next((form.to_plain(value) for branch, form in forms if belongs_to(branch, value)), value)
+            chosen = branch_for(branches, value)
+            return next((form.to_plain(value) for branch, form in forms if branch is chosen), value)
 
         def from_plain(plain: Any) -> Any:
             if plain is None:

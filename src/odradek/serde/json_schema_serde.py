@@ -68,7 +68,7 @@ class JsonSchemaSerde:
         encode: Callable[[Any], str | bytes] = compact_json,
         decode: Callable[[bytes], Any] = json.loads,
     ) -> None:
-        """With `encode=json.dumps` the bytes are those of confluent-kafka for Python, which writes spaces.
+        """`encode` and `decode` replace the JSON library. The default writes no spaces.
 
         Raises:
             SerdeError: it is no schema.
