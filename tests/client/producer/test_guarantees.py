@@ -318,3 +318,23 @@ def test_reconnects_are_logged(broker, orders, caplog):
     with caplog.at_level(logging.INFO, "odradek.client"):
         run(scenario())
     assert "reconnected to a broker" in caplog.messages
+
+
+def test_buffer_that_a_serializer_reuses_is_captured_next_to_a_serializer_with_headers(broker, orders):
+    class Keys:
+        def serialize(self, topic, data, *, is_key, headers):
+            return data
+
+    buffer = bytearray(1_000)
+
+    def into_buffer(topic, value):
+        buffer[:] = value * 1_000
+        return buffer
+
+    async def scenario():
+        async with Producer(broker.bootstrap, key_serializer=Keys(), value_serializer=into_buffer) as producer:
+            for value in (b"a", b"b"):
+                producer.send(orders.name, value, key=b"key")
+
+    run(scenario())
+    assert values(orders) == [b"a" * 1_000, b"b" * 1_000]

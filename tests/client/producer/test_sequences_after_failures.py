@@ -115,3 +115,34 @@ def test_offsets_that_timed_out_cannot_arrive_in_the_next_transaction():
     producer = Delayed(version=1)
     asyncio.run(scenario())
     assert producer.asked[-1] == "InitProducerId"
+
+
+def test_batch_at_a_hung_leader_stays_among_the_five_that_the_next_leader_remembers():
+    """Otherwise the next leader would reject its retry as out of order, and it would be written again with a new producer id."""
+    one, hung, second = with_two_in_flight()
+    one.written(second, 2, -1)
+    later = [second]
+    for _ in range(5):
+        add(one, "later")
+        for batch in one.drain([PARTITION], 10):
+            one.written(batch, 3, -1)
+            later.append(batch)
+    assert len(later) < 5
+
+    one.again(hung, 10, 0, LOST)
+    assert one.drain([PARTITION], 10) == [hung]
+    one.written(hung, 1, -1)
+    assert one.drain([PARTITION], 10)
+
+
+@pytest.mark.parametrize("code", [ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, ErrorCode.UNKNOWN_PRODUCER_ID])
+def test_batch_that_was_overtaken_fails_instead_of_being_written_out_of_order(code):
+    """A leader whose producer state has expired accepts the second batch although it rejected the first."""
+    one, first, second = with_two_in_flight()
+    one.refused(first, ErrorCode.NOT_ENOUGH_REPLICAS, None, 10, 0)
+    one.written(second, 1, -1)
+    assert one.drain([PARTITION], 10) == [first]
+    one.refused(first, code, None, 10, 0)
+
+    assert isinstance(first.error, BrokerError)
+    assert one.is_empty

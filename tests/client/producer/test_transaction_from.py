@@ -6,7 +6,7 @@ from contextlib import nullcontext
 import pytest
 
 from odradek.base.errors import Misuse
-from odradek.client import BrokerError, Consumer, Producer, blocking
+from odradek.client import BrokerError, Consumer, Producer, TopicPartition, UnreadableRecord, blocking
 from odradek.testing import Kafka
 
 INPUT = [str(number).encode() for number in range(6)]
@@ -125,3 +125,23 @@ def test_member_that_is_evicted_inside_the_block_commits_nothing(broker, protoco
 
     asyncio.run(asyncio.wait_for(scenario(), 30))
     assert broker.wait_until(lambda: [record.value for record in copy.target.records()] == INPUT)
+
+
+def test_unreadable_record_does_not_undo_the_seek_past_an_earlier_one(broker):
+    topic = broker.create_topic()
+    with blocking.Producer(broker.bootstrap) as producer:
+        producer.send_many(topic.name, [b"0", b"unreadable", b"unreadable", b"3"])
+    partition = TopicPartition(topic.name, 0)
+    reading = {"group.id": topic.name, "auto.offset.reset": "earliest", "enable.auto.commit": False}
+    with (
+        blocking.Consumer(broker.bootstrap, reading, value_deserializer=lambda topic, data: int(data)) as consumer,
+        blocking.Producer(broker.bootstrap, {"transactional.id": topic.name}) as producer,
+    ):
+        consumer.subscribe(topic.name)
+        with producer.transaction_from(consumer, 1, timeout_s=30) as records:
+            assert [record.value for record in records] == [0]
+        for _ in range(2):
+            with pytest.raises(UnreadableRecord), producer.transaction_from(consumer, 1, timeout_s=30):
+                pass
+            consumer.seek(partition, consumer.position(partition) + 1)
+        assert consumer.position(partition) == 3

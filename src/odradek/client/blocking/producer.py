@@ -23,6 +23,7 @@ from odradek.client.producer.consumed_batch import ConsumedBatch, check_source
 from odradek.client.producer.core.record_parts import Headers
 from odradek.client.producer.delivery import RecordMetadata
 from odradek.client.producer.placement import WaitingRecord, as_client_error
+from odradek.client.serialization import UnreadableRecord
 
 if TYPE_CHECKING:
     from odradek.client.blocking.consumer import Consumer
@@ -221,7 +222,9 @@ class Producer:
                 self.send_offsets_to_transaction(offsets, batch.committer(membership, consumer.membership))
             batch.is_committed = True
         except BaseException as error:
-            consumer.seek_to_committed()
+            # `get_many` returned nothing in that case, and a rewind would undo the program's `seek` past an earlier unreadable record.
+            if has_begun or not isinstance(error, UnreadableRecord):
+                consumer.seek_to_committed()
             if not (has_begun and batch.will_be_retried(error)):
                 raise
 

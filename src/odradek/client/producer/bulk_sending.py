@@ -152,11 +152,10 @@ class BulkSending(RecordSending):
             # Nothing is awaited between these checks and `send_all`.
             self._check_may_send()
             late: list[Delivery] = []
-            had_room = self._placement.has_room
             placed = self._placement.send_all(topic, items, are_pairs=are_pairs, are_rows=are_rows, into=pending, late=late)
             for delivery in late:
                 await delivery
-            if placed == 0 and had_room:
+            if placed == 0 and self._placement.has_room:
                 return count
             count += placed
             _raise_failed(pending)

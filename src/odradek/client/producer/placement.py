@@ -27,14 +27,14 @@ from odradek.client.producer.core.partitioner import RoundRobin, StickyPartition
 from odradek.client.producer.core.pending_batch import RECORD_OVERHEAD_MAX, PendingBatch
 from odradek.client.producer.core.record_parts import NO_HEADERS, Headers, as_bytes, headers_of, headers_size_max
 from odradek.client.producer.delivery import Delivery
-from odradek.client.serialization import PairSerializer
 from odradek.config.client.producer_settings import BUFFER_MEMORY, MAX_REQUEST_SIZE
 from odradek.records.record import Header
 
 # Maps a topic, a serialized key and the partition count to a partition. None lets the producer choose.
 Partitioner = Callable[[str, bytes | None, int], int | None]
-# Its result is checked by `as_bytes`. Compiled code would reject text and buffers before that.
+# Their results are checked by `as_bytes`. Compiled code would reject text and buffers before that.
 AnySerializer = Callable[[str, Any], Any]
+AnyPairSerializer = Callable[[str, Any, Any, list[Header]], tuple[Any, Any]]
 _TIMESTAMP_MAX: Final = (1 << 63) - 1
 # A bulk send yields to the event loop after this many records, so that the sender and other tasks can run.
 PLACED_AT_ONCE: Final = 5_000
@@ -158,7 +158,7 @@ class RecordPlacement:
         partitioner: Partitioner | None,
         key_serializer: AnySerializer | None,
         value_serializer: AnySerializer | None,
-        pair_serializer: PairSerializer | None,
+        pair_serializer: AnyPairSerializer | None,
         wait_s: float,
         now_ms: Callable[[], int],
         time_ns: Callable[[], int],
@@ -226,7 +226,9 @@ class RecordPlacement:
             value_bytes = as_bytes(value if self._value_serializer is None else self._value_serializer(topic, value))
         else:
             changeable = list(named)
-            key_bytes, value_bytes = self._pair_serializer(topic, key, value, changeable)
+            key, value = self._pair_serializer(topic, key, value, changeable)
+            key_bytes = as_bytes(key)
+            value_bytes = as_bytes(value)
             named = changeable
         size = self._size_of(key_bytes, value_bytes, headers_size_max(named) if named is not NO_HEADERS else 0)
         if timestamp_ms is None:

@@ -188,6 +188,9 @@ class Accumulator:
             # A leader accepts any sequence number from an unknown producer. The second batch could therefore overtake the first if the
             # first went to another broker, or arrived before this broker became the leader.
             return False
+        if any(batch.position < queue.acked_position for batch in queue.in_flight):
+            # An earlier batch still waits for the previous leader. More batches would push it out of the five that the leader remembers.
+            return False
         return len(queue.in_flight) < IN_FLIGHT_MAX
 
     def _number(self, queue: PartitionQueue, batch: PendingBatch) -> None:
@@ -201,7 +204,9 @@ class Accumulator:
     def written(self, batch: PendingBatch, base_offset: int, log_append_time_ms: int) -> None:
         """Complete a batch that the leader has acknowledged."""
         self._leave_flight(batch)
-        self._queues[batch.partition].known_producer_id = batch.producer_id
+        queue = self._queues[batch.partition]
+        queue.known_producer_id = batch.producer_id
+        queue.acked_position = max(queue.acked_position, batch.position)
         self._done(batch)
         counters = self.counters
         counters.records += batch.record_count
@@ -216,13 +221,14 @@ class Accumulator:
             return
         error = BrokerError(code, message)
         is_out_of_sequence = code in _LOST_TRACK and self._limits.is_idempotent
-        if is_out_of_sequence and batch.base_sequence != self._queues[batch.partition].first_sequence():
+        queue = self._queues[batch.partition]
+        if is_out_of_sequence and batch.base_sequence != queue.first_sequence():
             # An earlier batch is being retried, which closes the gap.
             self.again(batch, now_ms, backoff_ms, error)
-        elif is_out_of_sequence and not batch.is_transactional:
+        elif is_out_of_sequence and not batch.is_transactional and batch.position >= queue.acked_position:
             self.needs_new_epoch = True
             self.again(batch, now_ms, backoff_ms, error)
-            # The leader does not have the batch, so it can get a new sequence number.
+            # The leader does not have the batch, so it can get a new sequence number. An overtaken batch fails instead.
             batch.base_sequence = NO_SEQUENCE
         elif code in _TOO_LARGE and batch.record_count > 1:
             self._split(batch)

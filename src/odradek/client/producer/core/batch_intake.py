@@ -22,7 +22,7 @@ SEQUENCES: Final = 1 << 31
 class PartitionQueue:
     """The unfinished batches of one partition: those that wait, in order, and those in flight."""
 
-    __slots__ = ("batch_size", "in_flight", "known_producer_id", "next_sequence", "partition", "records_sent", "waiting")
+    __slots__ = ("acked_position", "batch_size", "in_flight", "known_producer_id", "next_sequence", "partition", "records_sent", "waiting")
 
     def __init__(self, partition: TopicPartition, batch_size: int) -> None:
         self.partition: Final = partition
@@ -32,6 +32,8 @@ class PartitionQueue:
         self.in_flight: list[PendingBatch] = []
         self.next_sequence = 0
         self.records_sent = 0
+        # The position of the newest acknowledged batch. An unfinished batch with a lower position has been overtaken.
+        self.acked_position = 0
         # The producer id of the last batch that the leader acknowledged.
         self.known_producer_id: int = NO_PRODUCER_ID
 
