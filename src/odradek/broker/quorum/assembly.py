@@ -1,4 +1,4 @@
-"""Makes the controller of a node and everything that it stands on, and the broker's registration with it, from the node's settings."""
+"""Builds a node's controller, its Raft driver and the broker lifecycle from the node's settings."""
 
 from __future__ import annotations
 
@@ -52,9 +52,9 @@ from odradek.storage.files.filesystem import FileSystem
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Resources:
-    """What a node is made from: its settings, and what it has of its machine. `ports` are those that its listeners are bound to.
+    """A node's settings and machine resources. `ports` are the bound ports of its listeners.
 
-    Only the metadata log waits for its disk in `metadata_pool`.
+    `metadata_pool` is reserved for the disk I/O of the metadata log.
     """
 
     settings: Settings
@@ -68,7 +68,7 @@ class Resources:
 
 
 def controller_driver(resources: Resources, publisher: MetadataPublisher, logs: LogDirectories, *, was_clean: bool) -> ControllerDriver:
-    """The controller over the metadata log, which is opened here. `was_clean` says whether its last user stopped in good order.
+    """Open the metadata log and build the controller on it. `was_clean` is whether the last shutdown was clean.
 
     Raises:
         StorageFailure: the log directory that holds the metadata log cannot be used.
@@ -104,7 +104,7 @@ def broker_lifecycle(
     incarnation_id: Uuid,
     previous_broker_epoch: int,
 ) -> BrokerLifecycle:
-    """What registers the broker with `controller` and sends its heartbeats."""
+    """Build the component that registers the broker with `controller` and sends its heartbeats."""
     settings = resources.settings
     return BrokerLifecycle(
         controller=controller,
@@ -126,7 +126,7 @@ def broker_lifecycle(
 def controller_registration(
     resources: Resources, publisher: MetadataPublisher, controller: ControllerLink, *, incarnation_id: Uuid
 ) -> ControllerRegistration:
-    """What registers this node's controller with the active one, `controller`."""
+    """Build the component that registers this node's controller with the active controller."""
     settings = resources.settings
     return ControllerRegistration(
         controller,

@@ -1,4 +1,4 @@
-"""The file that a format leaves in a log directory: the records that the metadata of a new cluster begins with."""
+"""`bootstrap.checkpoint`, which formatting writes to a log directory: the initial metadata records of a new cluster."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ BOOTSTRAP_CHECKPOINT = "bootstrap.checkpoint"
 
 
 def write_bootstrap(filesystem: FileSystem, directory: str, records: Sequence[MetadataRecord], metadata_version: int, now_ms: int) -> None:
-    """Write `records` in the format of `metadata_version`, and wait until they are on disk."""
+    """Write `records` in the format of `metadata_version`, and fsync the file."""
     values = [encode_metadata_record(record, metadata_version) for record in records]
     batches = b"".join(encode_snapshot(values, epoch=0, last_contained_log_timestamp_ms=0, now_ms=now_ms))
     filesystem.replace(f"{directory}/{BOOTSTRAP_CHECKPOINT}", batches, sync=True)
 
 
 def read_bootstrap(filesystem: FileSystem, directory: str) -> list[MetadataRecord]:
-    """The records; where there is no file, those of the newest release.
+    """Read the bootstrap records. Without a file, returns those for the latest metadata version.
 
     Raises:
         CorruptRecords: the file is damaged.

@@ -1,7 +1,7 @@
-"""The registration of this broker with the controller: registers, is unfenced, sends heartbeats, and leaves in order (KIP-631).
+"""The broker's lifecycle with the controller: registration, unfencing, heartbeats and controlled shutdown (KIP-631).
 
-In a combined node the controller is in the same process. The requests do not cross a wire, but they are the same and are decided the same
-way, so that the metadata log of a combined node has the same records as that of a cluster.
+In a combined node the controller runs in the same process. The requests skip the network but are otherwise handled identically, so the
+metadata log of a combined node has the same records as that of a cluster.
 """
 
 from __future__ import annotations
@@ -27,18 +27,18 @@ from odradek.protocol.messages.broker_registration import BrokerRegistrationRequ
 
 log = logging.getLogger("odradek.broker.lifecycle")
 
-# A leaving broker is let go when the others know who leads its partitions now; more time means that its leaderships have nowhere to go.
+# Controlled shutdown completes once the other brokers know the new leaders. A longer wait means that leadership cannot be moved.
 LEAVING_S_MAX = 5.0
 LEAVING_PAUSE_S = 0.02
 CATCH_UP_PAUSE_S = 0.01
 REGISTRATION_PAUSE_S = 0.5
 _TRY_AGAIN = frozenset({ErrorCode.KAFKA_STORAGE_ERROR, ErrorCode.NOT_CONTROLLER, ErrorCode.REQUEST_TIMED_OUT})
-# A setting of 0 would be a node that does nothing else.
+# With an interval of 0, the node would do nothing but send heartbeats.
 HEARTBEAT_INTERVAL_MS_MIN = 10
 
 
 class BrokerLifecycle:
-    """Registration and heartbeats of one broker incarnation; `epoch` is -1 until it is registered. A subscriber of the metadata."""
+    """Registration and heartbeats of one broker incarnation; a metadata subscriber. `epoch` is -1 until the broker is registered."""
 
     def __init__(
         self,
@@ -69,7 +69,7 @@ class BrokerLifecycle:
         self._heartbeat_interval_ms = max(heartbeat_interval_ms, HEARTBEAT_INTERVAL_MS_MIN)
         self._directory_failure_timeout_ms = directory_failure_timeout_ms
         self._registration_timeout_ms = registration_timeout_ms
-        # Log directories that have failed since the registration, and until when the controller has to know of those that it does not yet.
+        # Log directories that failed since registration, and the deadline for reporting each one that is still unreported.
         self._failed_directories: list[Uuid] = []
         self._unreported: dict[Uuid, float] = {}
         self._news = asyncio.Event()
@@ -81,8 +81,8 @@ class BrokerLifecycle:
         """Register, catch up with the metadata, call `before_unfencing`, and wait until the controller has unfenced this broker.
 
         Raises:
-            RequestRefused: the controller does not take this broker.
-            StartRefused: it took the broker but leaves it fenced.
+            RequestRefused: the controller rejected the registration.
+            StartRefused: the broker was not registered and unfenced in time.
         """
         try:
             async with asyncio.timeout(self._registration_timeout_ms / 1000):
@@ -98,22 +98,22 @@ class BrokerLifecycle:
         log.info("broker registered", extra={"node": self._node_id, "broker_epoch": self.epoch})
 
     async def _is_unfenced(self) -> bool:
-        """Whether the controller lets this broker serve, which has to know all records up to its own registration for that.
+        """Whether the controller has unfenced this broker, which requires it to have applied its own registration record.
 
-        Records that clean up after the broker's last run stand before that one, so its offset can be above the epoch. Only the controller
-        knows it.
+        Records that clean up after the previous incarnation precede that record, so its offset can exceed the broker epoch. Only the
+        controller knows that offset.
         """
         heartbeat = await self._try_heartbeat(want_shut_down=False)
         if heartbeat is None or heartbeat.is_fenced:
             return False
-        # The record that says so may not be here yet. A client that is shown a cluster without brokers may let go of the only one it knows.
+        # Also wait for the unfencing record locally. A client that gets metadata without brokers may drop the only broker it knows.
         own = self._publisher.image.cluster.brokers.get(self._node_id)
         return own is not None and not own.is_fenced
 
     async def _register(self) -> int:
-        """The epoch of this incarnation.
+        """Register, and return the broker epoch.
 
-        After a crash the one before it may still be taken for alive, until its session ends. Or the controller has no room.
+        Retries while the session of a crashed incarnation is still active, or while the controller is out of disk space.
         """
         while True:
             try:
@@ -129,15 +129,15 @@ class BrokerLifecycle:
                 await asyncio.sleep(REGISTRATION_PAUSE_S)
 
     async def run(self) -> None:
-        """Send heartbeats until the broker leaves.
+        """Send heartbeats until controlled shutdown starts.
 
         Raises:
-            NodeMustEnd: the failure of a directory could not be reported for too long; others may wait for this node's replicas in vain.
+            NodeMustEnd: a failed log directory could not be reported in time, so other brokers may be waiting for its replicas.
         """
         while True:
             await self._sleep()
             if self._is_leaving:
-                # A heartbeat that does not want to leave takes a fenced broker back, and its leaderships with it.
+                # A regular heartbeat would unfence the broker again and return its leaderships.
                 return
             self._news.clear()
             unreported = list(self._unreported)
@@ -148,23 +148,23 @@ class BrokerLifecycle:
                 raise NodeMustEnd("the node ends: the controller did not accept in time that a log directory has failed")
 
     def report_failed_directory(self, directory: Uuid) -> None:
-        """A log directory has failed: the next heartbeat says so, and is sent now."""
+        """Report a failed log directory with an immediate heartbeat."""
         self._failed_directories.append(directory)
         self._unreported[directory] = asyncio.get_running_loop().time() + self._directory_failure_timeout_ms / 1000
         self._news.set()
 
     def on_metadata_update(self, delta: MetadataDelta, image: MetadataImage) -> None:
-        """A broker that leaves is let go when all others have said that they know of it: they need not wait for their next heartbeat."""
+        """Heartbeat immediately while another broker is in controlled shutdown, which waits for all brokers to apply its metadata."""
         others = (broker for broker in image.cluster.brokers.values() if broker.node_id != self._node_id)
         if any(broker.in_controlled_shutdown and not broker.is_fenced for broker in others):
             self._news.set()
 
     def hurry(self) -> None:
-        """There is something that the controller should hear now."""
+        """Send the next heartbeat now."""
         self._news.set()
 
     async def _sleep(self) -> None:
-        """Until the next heartbeat is due, or there is news."""
+        """Sleep until the next heartbeat is due or requested."""
         try:
             async with asyncio.timeout(self._heartbeat_interval_ms / 1000):
                 await self._news.wait()
@@ -172,7 +172,7 @@ class BrokerLifecycle:
             return
 
     async def leave(self) -> bool:
-        """Give leaderships away and be fenced; whether the controller agreed. Clients are served no longer after that."""
+        """Perform a controlled shutdown, and return whether the controller approved it. Clients are not served afterwards."""
         self._is_leaving = True
         with suppress(TimeoutError):
             async with asyncio.timeout(LEAVING_S_MAX):
@@ -185,7 +185,7 @@ class BrokerLifecycle:
         return False
 
     async def _try_heartbeat(self, *, want_shut_down: bool) -> BrokerHeartbeatResponse | None:
-        """Send a heartbeat; None if the controller did not take it, whose disk may be full. The next one may fare better."""
+        """Send a heartbeat. Returns None if the controller rejected it, for example because its disk is full."""
         try:
             return await self._heartbeat(want_fence=False, want_shut_down=want_shut_down)
         except RequestRefused as refusal:

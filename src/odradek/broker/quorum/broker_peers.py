@@ -1,4 +1,4 @@
-"""Requests to other brokers by their ids: where each listens is in the metadata."""
+"""Sends requests to other brokers by id, using the addresses in the metadata."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ ResponseType = TypeVar("ResponseType", bound=Message)
 
 @final
 class BrokerPeers:
-    """The other brokers, at the listener that is meant for brokers (`inter.broker.listener.name`)."""
+    """The other brokers, reached on the inter-broker listener (`inter.broker.listener.name`)."""
 
     __slots__ = ("_client", "_listener_name", "_metadata")
 
@@ -31,17 +31,17 @@ class BrokerPeers:
         response_type: type[ResponseType],
         timeout_s: float,
     ) -> ResponseType:
-        """As `PeerClient.request`, of the broker with this id.
+        """Send a request to a broker, as `PeerClient.request` does.
 
         Raises:
-            ConnectionRefusedError: nobody listens there, or no such broker is registered.
-            OSError: the connection cannot be made or ended, or there was no response in time.
-            ProtocolViolation: what came back is no response, or the node does not know the API.
+            ConnectionRefusedError: the broker refused the connection, or is not registered.
+            OSError: the connection failed or closed, or the request timed out.
+            ProtocolViolation: the response is malformed, or the broker does not support the API.
         """
         return await self._client.request(self.address_of(broker_id), api, make, response_type, timeout_s)
 
     def address_of(self, broker_id: int) -> Address:
-        """Where a broker listens for others.
+        """Return the address of a broker's inter-broker listener.
 
         Raises:
             ConnectionRefusedError: no such broker is registered.

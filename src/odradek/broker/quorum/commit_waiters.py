@@ -1,4 +1,4 @@
-"""Who waits until the quorum has committed what was appended for them."""
+"""Callers that wait for the quorum to commit their appends."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from odradek.base.quick_tuple import NamedTuple
 
 
 class _Waiter(NamedTuple):
-    """Somebody waits until everything below `end_offset` is committed."""
+    """Waits until all offsets below `end_offset` are committed."""
 
     end_offset: int
     done: asyncio.Future[None]
@@ -18,7 +18,7 @@ class _Waiter(NamedTuple):
 
 @final
 class CommitWaiters:
-    """In the order of their offsets, which is the one in which they came."""
+    """A queue of waiters. They arrive in offset order."""
 
     __slots__ = ("_waiters",)
 
@@ -26,20 +26,20 @@ class CommitWaiters:
         self._waiters: deque[_Waiter] = deque()
 
     async def until(self, end_offset: int) -> None:
-        """Wait for `end_offset`; raises what `fail` is given."""
+        """Wait until `end_offset` is committed. Raises the error passed to `fail`."""
         waiter = _Waiter(end_offset, asyncio.get_running_loop().create_future())
         self._waiters.append(waiter)
         await waiter.done
 
     def on_committed(self, offset: int) -> None:
-        """Everything below `offset` is committed."""
+        """Complete the waiters whose end offset is at most `offset`."""
         while self._waiters and self._waiters[0].end_offset <= offset:
             waiter = self._waiters.popleft()
             if not waiter.done.done():
                 waiter.done.set_result(None)
 
     def fail(self, error: BaseException) -> None:
-        """What they wait for may never come."""
+        """Fail all waiters, because their records may never be committed."""
         for waiter in self._waiters:
             if not waiter.done.done():
                 waiter.done.set_exception(error)

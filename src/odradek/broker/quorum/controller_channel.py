@@ -1,4 +1,4 @@
-"""The way to the active controller."""
+"""Interfaces for sending requests to the active controller."""
 
 from __future__ import annotations
 
@@ -10,20 +10,20 @@ if TYPE_CHECKING:
 
 
 class ControllerDoor(Protocol):
-    """The way to the controller for the node's own requests."""
+    """Sends the node's own requests to the controller."""
 
     async def decide(self, message: Message, api_version: int) -> Message:
-        """As `ControllerChannel.request`, with an error for all of the request raised."""
+        """Like `ControllerChannel.request`, but raises a top-level error as an exception."""
         ...
 
 
 class ControllerChannel(Protocol):
-    """Takes requests that only the controller can decide, wherever it runs."""
+    """Sends client requests to the active controller, local or remote."""
 
     async def request(self, message: Message, context: RequestContext) -> Message:
-        """The controller's response to `message`, once its records are committed."""
+        """Return the controller's response to `message` once its records are committed."""
         ...
 
 
 class ControllerLine(ControllerDoor, ControllerChannel, Protocol):
-    """Takes both: what clients ask for, and what the node itself needs."""
+    """Sends both client requests and the node's own requests."""

@@ -1,17 +1,17 @@
-"""Runs the controller of this node: decides at once, writes in groups, responds when what was decided is committed.
+"""Runs this node's controller: decides requests immediately, group-commits their records, and responds after the commit.
 
-A request is decided in the turn of the loop that brings it, on the metadata as of the last decision. Its records wait in `_staged` until
-the commit under way, if any, is through; then all that wait go into the log together and share one wait for the disk. After the commit,
-in the order of the decisions: the image is published, then the response leaves. A decision without records may rest on ones that are not
-committed yet, so it too waits for what was staged before it.
+A request is decided in the event loop turn in which it arrives, against metadata that includes all earlier decisions. Its records wait in
+`_staged` until the commit in progress has finished; then all staged records are appended together and share one fsync. After the commit, in
+decision order, each image is published and then its response is sent. A decision without records may depend on uncommitted ones, so it also
+waits for everything staged before it.
 
-While another node leads the quorum, nothing is decided here: what is committed is taken from the log and published. A node that wins the
-leadership becomes active when everything before it is committed, and one that loses it goes back to what it has published.
+A standby controller decides nothing: it replays committed records from the log and publishes them. A new quorum leader becomes active once
+all earlier records are committed, and a deposed one reverts to its last published image.
 
-What follows from time alone is done here as well: a record without content when the log was idle, and the fencing of silent brokers.
+The driver also runs periodic work: it writes a NoOpRecord when the log is idle, and fences brokers whose sessions have expired.
 
-When there is no room for the log, everything that waits for it is refused and forgotten, and the next request is decided on what is
-committed; the node serves on, and the log grows again as soon as it can. Any other error of the disk ends the node.
+If the log runs out of disk space, all staged decisions fail and are discarded, and the next request is decided against the committed
+metadata. The node keeps serving, and writes resume when space is available. Any other disk error stops the node.
 """
 
 from __future__ import annotations
@@ -56,18 +56,18 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("odradek.broker.controller_driver")
 
-# How long a controller that stops waits for brokers that stop, too.
+# How long a stopping controller waits for brokers that are shutting down too.
 OTHERS_LEAVING_S_MAX = 3.0
 OTHERS_LEAVING_PAUSE_S = 0.01
-# In which a signal to stop reaches the other nodes, and their brokers ask to be let go, if it is meant for the whole cluster.
+# Time for a cluster-wide stop signal to reach the other nodes, and for their brokers to request a controlled shutdown.
 OTHERS_SIGNAL_S = 0.1
-# Decisions that may wait for a commit. Requests beyond it are refused as retriable rather than kept without end.
+# The most decisions that may wait for a commit. Further requests fail with a retriable error.
 STAGED_MAX = 10_000
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ControllerTimes:
-    """How often the driver acts on its own; milliseconds, 0 for never."""
+    """The intervals of periodic work in milliseconds; 0 means never."""
 
     idle_interval_ms_max: int = 500
     broker_session_timeout_ms: int = 9_000
@@ -80,7 +80,7 @@ def _is_unclean_election(message: Message) -> bool:
 
 
 class ControllerDriver:
-    """The controller of one node: active while the node leads the quorum, else it follows what the active one decides."""
+    """The controller of one node: active while the node leads the quorum, and a standby otherwise."""
 
     def __init__(
         self,
@@ -103,7 +103,7 @@ class ControllerDriver:
         self._snapshots = SnapshotWriter(raft, clock, pool, snapshots)
         self._staged: deque[StagedDecision] = deque()
         self._next_offset = 0
-        # Everything below was given to the controller while it followed.
+        # The standby controller has replayed all records below this offset.
         self._followed_offset = 0
         self._followed_snapshots = 0
         self._committing: list[StagedDecision] = []
@@ -129,14 +129,14 @@ class ControllerDriver:
 
     @property
     def is_active(self) -> bool:
-        """Whether this node decides for the cluster now."""
+        """Whether this node is the active controller."""
         return self._active_epoch is not None and self._raft.node.is_leader and self._active_epoch == self._raft.node.epoch
 
     async def start(self) -> None:
-        """Take part in the quorum. When this returns, what the quorum has committed is published.
+        """Join the quorum. On return, the committed metadata has been published.
 
         Raises:
-            StartRefused: the log belongs to a release this one cannot follow.
+            StartRefused: the log has a metadata version that this release does not support.
             CorruptRecords: the log or its newest snapshot is damaged.
         """
         self._raft.on_change = self._work.set
@@ -151,7 +151,7 @@ class ControllerDriver:
         self._is_starting = False
 
     async def run(self) -> None:
-        """Commit what is staged and do what time calls for, until `stop`. A failure of the disk leaves as it is and ends the node."""
+        """Commit staged decisions and run periodic work until `stop`. A disk failure propagates and stops the node."""
         try:
             while self._is_running:
                 await self._wait_for_work()
@@ -161,9 +161,9 @@ class ControllerDriver:
                     continue
                 try:
                     self._act_on_time()
-                except Exception as error:  # a mistake in what time calls for costs nobody else anything
+                except Exception as error:  # a bug in periodic work must not affect requests
                     log.error("periodic work of the controller failed and is tried again", exc_info=error)
-                # What was staged while a commit failed for want of the leadership is refused together with what was to be committed.
+                # If a commit fails because leadership was lost, decisions staged meanwhile fail along with it.
                 while self._staged and self.is_active:
                     await self._commit_staged()
         except BaseException as error:
@@ -171,10 +171,10 @@ class ControllerDriver:
             raise
 
     async def decide(self, message: Message, api_version: int, principal: str = "") -> Message:
-        """Decide `message` of `principal` and return the response when its records are committed and applied on this node.
+        """Decide `message` for `principal`, and return the response once its records are committed and applied on this node.
 
         Raises:
-            RequestRefused: the request as a whole ends with an error; NOT_CONTROLLER where another node decides.
+            RequestRefused: the whole request failed; NOT_CONTROLLER if this controller is not active.
         """
         if self.before_unclean_election is not None and _is_unclean_election(message):
             await self.before_unclean_election()
@@ -190,7 +190,7 @@ class ControllerDriver:
         if self._raises_kraft_version(message, decision.response):
             await self._raft.upgrade()
             self._publish(MetadataUpdate(self._publisher.image, None))
-        # The snapshot file and the log hold one decision whole or not at all; larger ones than a batch do not exist (10,000 records).
+        # The log and snapshots hold a decision atomically. No decision is larger than one batch (10,000 records).
         staged = self._stage(decision.records)
         if staged is not None:
             await staged.outcome()
@@ -212,7 +212,7 @@ class ControllerDriver:
         return features.raises_kraft_version(cast("UpdateFeaturesRequest", request), response, self._raft.node.kraft_version)
 
     async def stop(self) -> None:
-        """Commit what is staged, then no more, and leave the quorum to the others."""
+        """Commit the staged decisions, stop accepting new ones, and resign from the quorum."""
         with suppress(TimeoutError):
             async with asyncio.timeout(OTHERS_LEAVING_S_MAX):
                 await self._see_others_off()
@@ -222,7 +222,7 @@ class ControllerDriver:
         self._is_running = False
         self._work.set()
         await self._raft.hand_over()
-        # What could not be committed any more: the node does not end before all its requests have.
+        # Fail what could not be committed, because the node waits for all its requests before it exits.
         self._refuse_waiting(RequestRefused(ErrorCode.NOT_CONTROLLER, "The controller of this node has stopped."))
         await self._snapshots.finish()
 
@@ -231,7 +231,7 @@ class ControllerDriver:
         return self._failure is None and not self._raft.without_majority.is_set()
 
     async def _see_others_off(self) -> None:
-        """Where a whole cluster stops, its last brokers can only be let go while a majority of the controllers is there."""
+        """Wait for brokers in controlled shutdown. When a whole cluster stops, they need a majority of the controllers to finish."""
         if not self._raft.node.is_whole_quorum:
             await asyncio.sleep(OTHERS_SIGNAL_S)
         while self._can_commit and any(
@@ -242,25 +242,25 @@ class ControllerDriver:
     # The quorum
 
     async def _follow_quorum(self) -> bool:
-        """Become active or stop being it, as the quorum says, and take in what others have committed; False if some of that has to wait."""
+        """Follow leadership changes and replay committed records. Returns False if the replay must be retried later."""
         if self._active_epoch is not None and not self.is_active:
             self._step_down()
         if self._active_epoch is None:
             try:
                 self._apply_committed()
             except NoDescriptors as error:
-                # What was read before counts; the rest is taken in when files can be opened again.
+                # The records read so far stay applied. The rest is replayed once file descriptors are available.
                 log.warning("metadata log waits for a file to be opened", extra={"reason": str(error)})
                 asyncio.get_running_loop().call_later(SHORTAGE_RETRY_S, self._work.set)
                 return False
-            # A leader that has committed a record of its own epoch has committed everything before. What the quorum has written about
-            # itself since then comes first.
+            # A leader that has committed a record of its own epoch has committed all earlier ones. Any later control records must be
+            # replayed first.
             if self._raft.node.has_committed_epoch and self._followed_offset == self._raft.node.log_end_offset:
                 await self._activate()
         return True
 
     def on_node_ended(self, node_id: int) -> None:
-        """A node's port refuses, so its process has ended, and the broker in it: its partitions need not wait for its session."""
+        """Fence a broker without waiting for its session to expire: its port refuses connections, so its process has ended."""
         if self.is_active:
             self._controller.on_broker_ended(node_id)
             self._last_session_check_ms = 0
@@ -278,7 +278,7 @@ class ControllerDriver:
             self.on_active()
 
     def _step_down(self) -> None:
-        """Another node decides from now on. What was decided here and did not get into the log in time may still be in it."""
+        """Become a standby. Decisions that were not committed in time fail, although their records may still be in the log."""
         log.info("controller is not active any more", extra={"epoch": self._active_epoch})
         self._active_epoch = None
         self._controller.go_back_to(self._publisher.image)
@@ -304,7 +304,7 @@ class ControllerDriver:
             self._snapshots.write_when_due(self._publisher.image)
 
     def _publish(self, update: MetadataUpdate) -> None:
-        """Tell what is committed. The level of the quorum stands in records of its own, which the controller does not see."""
+        """Publish committed metadata. `kraft.version` is added here because it is in control records, which the controller does not see."""
         kraft_version = self._raft.node.kraft_version
         image = update.image if update.image.kraft_version == kraft_version else replace(update.image, kraft_version=kraft_version)
         self._publisher.publish(update.delta, image)
@@ -331,7 +331,7 @@ class ControllerDriver:
         )
 
     def _stage(self, records: Sequence[MetadataRecord]) -> StagedDecision | None:
-        """Take a decision's records into the controller and queue them; what a response rests on, None when nothing is outstanding."""
+        """Apply a decision's records to the controller and queue them. Returns the decision that the response must wait for, if any."""
         if not records:
             return self._staged[-1] if self._staged else self._committing[-1] if self._committing else None
         before = self._controller.image
@@ -339,11 +339,11 @@ class ControllerDriver:
             update = self._controller.replay(
                 records, base_offset=self._next_offset, epoch=self._raft.node.epoch, append_time_ms=self._clock.now_ms()
             )
-            # The level that these records raise holds for them too: readers take the level first.
+            # A metadata version that these records raise applies to them too, because readers apply the version first.
             metadata_version = update.image.features.metadata_version_or_minimum
             values = list(encode_metadata_records(records, metadata_version))
         except Exception:
-            # What cannot be written must not be decided upon: the next offset would be another one in the log than here.
+            # Roll back records that cannot be written, or the controller's next offset would differ from the log's.
             self._controller.go_back_to(before)
             raise
         self._next_offset += len(records)
@@ -367,7 +367,7 @@ class ControllerDriver:
             self._refuse_staged(error)
             return
         except RequestRefused:
-            # The leadership is lost; `_follow_quorum` has the rest.
+            # Leadership was lost; `_follow_quorum` cleans up.
             self._work.set()
             return
         if not self._has_room:
@@ -382,11 +382,11 @@ class ControllerDriver:
         self._write_snapshot_when_due()
 
     def _make_way_for_quorum(self) -> None:
-        """Records of the quorum itself may have come into the log since the last commit: what was decided upon stands behind them."""
+        """Replay the decisions at later offsets if Raft control records were appended since the last commit."""
         base_offset = self._raft.node.log_end_offset
         if base_offset == self._next_offset - sum(len(staged.records) for staged in self._committing):
             return
-        # Nothing else is under way, so the metadata before the first of these decisions are those that are published.
+        # No other commit is in progress, so the published image is the state before the first of these decisions.
         self._controller.go_back_to(self._publisher.image)
         for staged in self._committing:
             staged.update = self._controller.replay(
@@ -396,7 +396,7 @@ class ControllerDriver:
         self._next_offset = base_offset
 
     def _refuse_staged(self, error: NoRoom) -> None:
-        """Nothing of what was decided since the last commit is in the log, nor ever will be."""
+        """Discard and fail all decisions since the last commit. None of their records is in the log."""
         if self._has_room:
             self._has_room = False
             log.error("metadata log has no room: changes are refused until there is", extra={"reason": str(error)})
@@ -420,7 +420,7 @@ class ControllerDriver:
         finally:
             if handle is not None:
                 handle.cancel()
-        # Only now: what happened while a commit was waited for has to be looked at, too.
+        # Clear only after waiting, so that events set during a commit are not lost.
         self._work.clear()
 
     def _delay_ms(self) -> int | None:
@@ -445,18 +445,18 @@ class ControllerDriver:
         if is_idle and self._is_kept_moving(now_ms):
             self._last_append_ms = now_ms
             self._stage([NoOpRecord()])
-        # Also where nothing is ever written again, as on a node that is alone and idle.
+        # Needed when no further records are written, as on an idle single node.
         self._write_snapshot_when_due()
 
     def _is_kept_moving(self, now_ms: int) -> bool:
-        """Whether something is written when there is nothing to write.
+        """Whether to write NoOpRecords while the log is idle.
 
-        Followers and observers measure by it how far behind they are (KIP-835). A node that is alone has none, and lets its disk sleep.
+        Followers and observers use them to measure their lag (KIP-835). A single node has neither, so its disk can stay idle.
         """
         return self._times.idle_interval_ms_max > 0 and self._raft.node.is_followed(now_ms)
 
     def _load(self) -> None:
-        """Bring the controller and the image to the committed end of the log."""
+        """Load the newest snapshot and replay the log up to the high watermark."""
         metadata_log = self._raft.log
         self._controller.begin(self._raft.node.kraft_version)
         loaded = snapshot_to_load(metadata_log)
@@ -485,7 +485,7 @@ class ControllerDriver:
         self._publisher.publish(MetadataDelta.of_everything(image, known=self._publisher.image), image)
 
     def _fail(self, error: BaseException) -> None:
-        """Nothing can be promised any more: waiting requests are refused, and no new one is taken."""
+        """After a fatal error, fail the waiting requests and reject new ones."""
         self._is_running = False
         self._failure = error
         self._refuse_waiting(RequestRefused(ErrorCode.NOT_CONTROLLER, "The controller of this node has failed."))

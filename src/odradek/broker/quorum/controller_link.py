@@ -1,8 +1,9 @@
-"""The way to the active controller, which may be the one of this node or of any other.
+"""Routes requests to the active controller, which may run on this node or on another.
 
-What clients ask for travels in envelopes (`requests.envelopes`), what this node itself has to say as it is.
-A request that meets no active controller waits: an election is over in moments, and clients should not see it. So does one whose connection
-broke before it was sent; one that was sent and got no response is not sent again, because its change may have been made.
+Client requests are forwarded in envelopes (`requests.envelopes`); the node's own requests are sent directly.
+
+A request waits while there is no active controller, because elections are short and clients should not see them. It also waits if the
+connection failed before it was sent. A request that was sent and got no response is not retried, because its change may have been applied.
 """
 
 from __future__ import annotations
@@ -28,17 +29,17 @@ if TYPE_CHECKING:
 
 ResponseType = TypeVar("ResponseType", bound=Message)
 
-# `controller.socket.timeout.ms` of Kafka's brokers, and their `request.timeout.ms`: how long a request looks for a controller.
+# How long a request waits for an active controller: Kafka's `controller.socket.timeout.ms` and `request.timeout.ms`.
 SEARCH_MS: Final = 30_000
 RESPONSE_TIMEOUT_S: Final = 30.0
 PAUSE_S: Final = 0.05
-# How soon a request that waits notices that another controller was elected.
+# How often a pending request checks whether another controller was elected.
 LOOK_AGAIN_S: Final = 0.25
 
 
 @final
 class ControllerLink:
-    """Takes requests that only the controller can decide."""
+    """Sends requests to the active controller."""
 
     __slots__ = ("_client", "_clock", "_driver", "_known_addresses", "_listener_names")
 
@@ -50,7 +51,7 @@ class ControllerLink:
         listener_names: tuple[str, ...],
         known_addresses: Mapping[int, Address],
     ) -> None:
-        """`listener_names` are those of controllers: what comes in there is for this node's controller and for no other."""
+        """`listener_names` are the controller listeners. Requests received on them go to the local controller and are never forwarded."""
         self._driver = driver
         self._client = client
         self._clock = clock
@@ -58,12 +59,12 @@ class ControllerLink:
         self._known_addresses = known_addresses
 
     async def request(self, message: Message, context: RequestContext) -> Message:
-        """The controller's response to a request that came from outside.
+        """Return the controller's response to a client request.
 
         Raises:
-            RequestRefused: the request as a whole ends with an error.
+            RequestRefused: the whole request failed.
         """
-        # A broker asks on behalf of clients, too: for a topic that one of them has mentioned.
+        # A broker also sends its own requests on a client's behalf, such as to auto-create a topic.
         api_version = context.api_version if context.api_key == message.API_KEY else message.VERSION_MAX
         if context.listener_name in self._listener_names:
             return await self._driver.decide(message, api_version, context.principal)
@@ -75,7 +76,7 @@ class ControllerLink:
         return await self._find_controller(message, api_version, forward, context.principal)
 
     async def decide(self, message: Message, api_version: int) -> Message:
-        """As `request`, for requests of the node itself: an error for all of it is raised wherever the controller runs."""
+        """Like `request`, for the node's own requests. A top-level error is raised whether the controller is local or remote."""
 
         async def forward(leader: KnownLeader) -> Message:
             response = await self._ask(leader, message, apis.response_type(message.API_KEY), api_version)
@@ -92,7 +93,7 @@ class ControllerLink:
     async def _find_controller(
         self, message: Message, api_version: int, forward: Callable[[KnownLeader], Awaitable[Message]], principal: str = ""
     ) -> Message:
-        """Have this node's controller decide, or `forward` to the one that is active, as soon as there is one."""
+        """Wait for an active controller, then call it directly if it is local, or through `forward`."""
         deadline_ms = self._clock.monotonic_ms() + SEARCH_MS
         while True:
             try:
@@ -111,11 +112,13 @@ class ControllerLink:
             await asyncio.sleep(PAUSE_S)
 
     async def _ask(self, leader: KnownLeader, message: Message, response_type: type[ResponseType], version_max: int) -> ResponseType:
-        """Raises:
-        ConnectionRefusedError: nobody listens there any more, and nothing was sent.
-        RequestRefused: nobody knows what became of the request.
+        """Send a request to a remote controller.
+
+        Raises:
+            ConnectionRefusedError: the connection was refused, so nothing was sent.
+            RequestRefused: the outcome of the request is unknown.
         """
-        # Requests to coordinators are driven by hand until they wait (`requests.same_turn`); what follows has to run in a task.
+        # Coordinator requests are driven manually until they first suspend (`requests.same_turn`), and the code below needs a task.
         await asyncio.sleep(0)
         address = controller_address(leader.leader_id, leader.endpoints, self._listener_names, self._known_addresses)
         request = self._client.request(
@@ -133,13 +136,13 @@ class ControllerLink:
             asking.cancel()
 
     async def _until_done_or_deposed(self, asking: asyncio.Future[ResponseType]) -> None:
-        """Wait for a response no longer than the controller that was asked is the active one.
+        """Wait for the response, but only until another controller is elected.
 
-        One that stands still or is cut off says nothing for as long as it takes, and a broker whose heartbeat waited for it would be taken
-        for dead by the next.
+        A controller that is paused or partitioned may not respond for a long time. Its successor would fence a broker whose heartbeat kept
+        waiting.
 
         Raises:
-            RequestRefused: another one was elected; nobody knows what became of the request.
+            RequestRefused: another controller was elected; the outcome of the request is unknown.
         """
         raft = self._driver.raft.node
         epoch = raft.epoch

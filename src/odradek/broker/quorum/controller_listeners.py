@@ -1,4 +1,4 @@
-"""Whether a request came in on a listener of the controller: a few APIs then speak of controllers and not of brokers (KIP-919)."""
+"""Detects requests on a controller listener, where some APIs describe controllers instead of brokers (KIP-919)."""
 
 from __future__ import annotations
 
@@ -12,5 +12,5 @@ if TYPE_CHECKING:
 
 
 def is_for_controller(settings: Settings, context: RequestContext) -> bool:
-    """Whether the client of `context` speaks to the node of `settings` as to a controller."""
+    """Whether the request arrived on a controller listener."""
     return context.listener_name in settings[CONTROLLER_LISTENER_NAMES]

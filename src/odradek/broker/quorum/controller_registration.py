@@ -1,7 +1,7 @@
-"""Introduces the controller of this node to the active one, so that clients can find controllers and know what they support (KIP-919).
+"""Registers this node's controller with the active controller, so that clients can discover controllers and their features (KIP-919).
 
-The active controller writes the registration into the metadata, and there it is looked for: as long as the metadata do not name this run of
-the node, it is sent again. A cluster whose `metadata.version` is too old for it gets it as soon as the version is raised.
+The registration is resent until the metadata contains this incarnation. If `metadata.version` is too old for controller registration, it is
+sent as soon as the version is raised.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ RETRY_PAUSE_S = 1.0
 
 @final
 class ControllerRegistration:
-    """The registration of one run of this node's controller. A subscriber of the metadata."""
+    """The registration of one controller incarnation; a metadata subscriber."""
 
     def __init__(
         self,
@@ -51,7 +51,7 @@ class ControllerRegistration:
             self._news.set()
 
     async def run(self) -> None:
-        """See to it that the metadata name this run, as long as the node lives."""
+        """Keep this incarnation registered until cancelled."""
         while True:
             await self._news.wait()
             self._news.clear()

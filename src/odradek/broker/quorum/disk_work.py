@@ -1,4 +1,4 @@
-"""Work on a disk that holds up all that was decided after it, done in the pool while the loop goes on serving."""
+"""Runs disk work that blocks all later Raft effects on the thread pool, so that the event loop keeps serving."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ from odradek.storage.errors import is_shortage
 
 Result = TypeVar("Result")
 
-# Between two attempts where there is no room, or no file descriptor.
+# The retry backoff when disk space or file descriptors run out.
 SHORTAGE_PAUSE_S: Final = 0.1
 
 
 @final
 class DiskWork:
-    """One work at a time. `go_on` is called after each; an error of the disk is raised inside `failing()`."""
+    """Runs one job at a time and calls `go_on` after each. Disk errors are raised inside `failing()`."""
 
     __slots__ = ("_failing", "_go_on", "_is_closed", "_loop", "_pool", "is_under_way")
 
@@ -32,13 +32,13 @@ class DiskWork:
         self.is_under_way = False
 
     def do(self, work: Callable[[], Result], then: Callable[[Result], None], *, is_patient: bool = False) -> None:
-        """Do `work`, then hand on what it gives. Patient work is done anew where it found no room."""
+        """Run `work` and pass its result to `then`. With `is_patient`, retry when disk space or file descriptors run out."""
         if not self._is_closed:
             self.is_under_way = True
             self._loop.run_in_executor(self._pool, work).add_done_callback(partial(self._on_done, work, then, is_patient))
 
     def close(self) -> None:
-        """Nobody wants to hear of the work any more."""
+        """Stop running jobs and callbacks."""
         self._is_closed = True
 
     def _on_done(self, work: Callable[[], Result], then: Callable[[Result], None], is_patient: bool, task: asyncio.Future[Result]) -> None:

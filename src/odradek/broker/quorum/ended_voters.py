@@ -1,4 +1,4 @@
-"""Voters whose processes have ended, as far as this node has noticed: their machine says that nobody listens at their port."""
+"""Tracks voters whose process has ended, as shown by a refused connection to their port."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import final
 
 @final
 class EndedVoters:
-    """`without_majority` is set while so many have ended that the others can neither commit nor elect anybody."""
+    """`without_majority` is set while too few voters remain to commit records or elect a leader."""
 
     __slots__ = ("_ended", "_voter_ids", "without_majority")
 
@@ -19,12 +19,12 @@ class EndedVoters:
         self.without_majority = asyncio.Event()
 
     def note_ended(self, node_id: int) -> None:
-        """The port of a node is closed."""
+        """Record that a node refused a connection."""
         self._ended.add(node_id)
         self._count()
 
     def note_alive(self, node_id: int) -> None:
-        """A node was heard of."""
+        """Record that a message arrived from a node."""
         if node_id in self._ended:
             self._ended.remove(node_id)
             self._count()

@@ -1,7 +1,7 @@
-"""When a node that stops has to fall silent: at the moment from which it is fenced, before anybody can ask it about the cluster again.
+"""Makes a stopping broker stop responding as soon as it is fenced, before it can serve another Metadata request.
 
-The response to Metadata would then hold no broker at all, where it was the only one. librdkafka takes that at its word: it lets go of the
-only broker that it knows and never comes back, not even when the node does. A request without a response is sent again.
+If it was the only broker, that response would list no brokers. librdkafka then drops the only broker it knows and never reconnects, even
+after the node restarts. A request that gets no response is retried instead.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from odradek.metadata.image import MetadataImage
 
 
 class Farewell:
-    """Listens to the metadata from the moment on at which the node begins to leave."""
+    """A metadata subscriber that is added when shutdown starts, and calls `fall_silent` once the broker is fenced."""
 
     def __init__(self, node_id: int, fall_silent: Callable[[], None]) -> None:
         self._node_id = node_id

@@ -1,4 +1,4 @@
-"""How other nodes reach this one where the settings do not say it."""
+"""The host name that this node advertises to other nodes when its settings specify none."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ from odradek.config.settings import Settings
 
 
 def registered_endpoints(settings: Settings, endpoints: Iterable[Endpoint], bound_ports: Mapping[str, int]) -> list[Endpoint]:
-    """As `reachable_endpoints`, for other nodes of the cluster."""
+    """Like `reachable_endpoints`, for other nodes of the cluster."""
     return reachable_endpoints(settings, endpoints, bound_ports, partial(machine_name, settings))
 
 
 def machine_name(settings: Settings) -> str:
-    """Its full name, as with Apache Kafka; `localhost` while every controller is said to be on the same machine."""
+    """Return the fully qualified host name, as Apache Kafka does, or `localhost` if every controller has a loopback address."""
     controllers = [*parse_voters(settings[CONTROLLER_QUORUM_VOTERS]).values()]
     controllers += parse_bootstrap_servers(settings[CONTROLLER_QUORUM_BOOTSTRAP_SERVERS])
     return LOCALHOST if all(is_loopback(one.host) for one in controllers) else full_name()
@@ -27,5 +27,5 @@ def machine_name(settings: Settings) -> str:
 
 @cache
 def full_name() -> str:
-    """Asked for once: where nobody answers, that takes seconds."""
+    """Cached, because the lookup takes seconds when DNS does not respond."""
     return socket.getfqdn()

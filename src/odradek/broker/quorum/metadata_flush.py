@@ -1,7 +1,7 @@
-"""Brings the metadata log to the disk, one flush at a time: what is appended while one is under way goes together into the next.
+"""Flushes the metadata log, one fsync at a time. Records appended during a flush share the next one.
 
-What was appended is in the log and cannot be refused any more, so a flush that finds no file descriptor waits until there is one. A flush
-during which the log was cut says nothing (`raft.log_cuts`), and another one follows it.
+Appended records can no longer be rejected, so a flush that cannot get a file descriptor retries until it can. If the log is truncated
+during a flush, its result is ignored (`raft.log_cuts`) and another flush follows.
 """
 
 from __future__ import annotations
@@ -19,13 +19,13 @@ from odradek.storage.errors import NoDescriptors
 
 log = logging.getLogger("odradek.broker.raft_driver")
 
-# How long a flush that found no file descriptor waits before it tries again.
+# The retry backoff when file descriptors run out.
 SHORTAGE_RETRY_S: Final = 0.2
 
 
 @final
 class MetadataFlush:
-    """`on_flushed` hears up to which offset the log is on the disk; an error of the disk is raised inside `failing()`."""
+    """`on_flushed` receives the offset up to which the log is durable. Disk errors are raised inside `failing()`."""
 
     __slots__ = ("_cuts", "_failing", "_is_closed", "_is_flushing", "_log", "_loop", "_on_flushed", "_pool")
 
@@ -48,12 +48,12 @@ class MetadataFlush:
         self._is_closed = False
 
     def begin(self) -> None:
-        """Bring all that was appended to the disk, as soon as the flush under way is over."""
+        """Flush all appended records, after the flush in progress if there is one."""
         if not self._is_flushing:
             self._flush()
 
     def close(self) -> None:
-        """Nobody wants to hear of a flush any more."""
+        """Ignore the results of flushes from now on."""
         self._is_closed = True
 
     def _flush(self) -> None:
@@ -96,7 +96,7 @@ class MetadataFlush:
         if is_current:
             self._on_flushed(end_offset)
         if self._is_flushing or self._cuts.is_pending:
-            # Whoever performs the cut begins anew.
+            # A pending truncation starts its own flush.
             return
         if not is_current or self._log.end_offset > end_offset:
             self._flush()

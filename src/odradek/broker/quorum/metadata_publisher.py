@@ -1,8 +1,9 @@
-"""What the cluster has agreed on: holds the newest committed image, and hands each change to those who act on it.
+"""Holds the latest committed metadata image and notifies subscribers of each change.
 
-Subscribers are called in the order they were added, the partition registry first, so that who comes later finds the partitions as the image
-says they are. One that fails is logged and does not keep the others from hearing; the image is the truth either way. mypyc compiles this
-module; it also runs as it stands.
+Subscribers are called in the order they were added. The partition registry is first, so later subscribers see partitions that match the
+image. An exception in one subscriber is logged, and affects neither the others nor the image.
+
+mypyc compiles this module.
 """
 
 from __future__ import annotations
@@ -17,10 +18,10 @@ log = logging.getLogger("odradek.broker.metadata_publisher")
 
 
 class MetadataSubscriber(Protocol):
-    """Who acts on changes of the metadata."""
+    """A listener for metadata changes."""
 
     def on_metadata_update(self, delta: MetadataDelta, image: MetadataImage) -> None:
-        """The cluster is now as `image` says; `delta` says what changed since the last call."""
+        """Called with the new `image` and the `delta` since the previous call."""
         ...
 
 
@@ -39,13 +40,13 @@ class MetadataPublisher:
         return self._image
 
     def add(self, subscriber: MetadataSubscriber) -> None:
-        """From now on `subscriber` hears of every change; of what already is, it hears at once."""
+        """Subscribe to all changes. If there already is an image, the subscriber receives it immediately."""
         self._subscribers.append(subscriber)
         if self._image is not EMPTY_IMAGE:
             self._notify(subscriber, MetadataDelta.of_everything(self._image), self._image)
 
     def publish(self, delta: MetadataDelta | None, image: MetadataImage) -> None:
-        """`image` is committed. Without a delta only its offset is new, which is nobody's business but the image's."""
+        """Publish a committed image. Without a delta only its offset has changed, and subscribers are not notified."""
         self._image = image
         if delta is None:
             return

@@ -1,7 +1,6 @@
-"""Producer ids for idempotent producers, taken from blocks that the controller hands out (KIP-730; `RPCProducerIdManager`).
+"""Producer ids for idempotent producers, taken from blocks that the controller allocates (KIP-730; `RPCProducerIdManager`).
 
-Ids of one block are given out from memory. The next block is fetched when the first request finds this one used up; requests that come
-meanwhile wait for the same block.
+Ids are assigned from memory. The first request that finds the block exhausted fetches the next one, and concurrent requests wait for it.
 """
 
 from __future__ import annotations
@@ -15,7 +14,7 @@ from odradek.protocol.messages.allocate_producer_ids import AllocateProducerIdsR
 
 
 class ProducerIdSource:
-    """Gives every caller another producer id."""
+    """Assigns unique producer ids."""
 
     __slots__ = ("_broker_epoch", "_controller", "_end", "_fetching", "_next", "_node_id")
 
@@ -28,10 +27,10 @@ class ProducerIdSource:
         self._fetching: asyncio.Lock | None = None
 
     async def next_id(self) -> int:
-        """An id that nobody in the cluster holds.
+        """Return a producer id that is unique in the cluster.
 
         Raises:
-            RequestRefused: the controller does not hand out a block now.
+            RequestRefused: the controller cannot allocate a block now.
         """
         while self._next == self._end:
             if self._fetching is None:

@@ -1,7 +1,7 @@
-"""Runs the replica of the metadata log that lives on this node: hands it events, and does what it decides, in its order.
+"""Runs this node's KRaft replica: feeds it events and performs its effects in order.
 
-Appending goes to the page cache and happens at once. What has to wait for the disk goes to the pool: the election file holds up every later
-effect, a flush none, so that the loop goes on serving. What is proposed while a flush is under way goes together into the next.
+Appends go to the page cache synchronously. Blocking disk I/O runs on the pool, so that the event loop keeps serving. Writing the quorum
+state file blocks all later effects, while a flush blocks none. Records proposed during a flush share the next one.
 """
 
 from __future__ import annotations
@@ -74,12 +74,12 @@ from odradek.storage.errors import NoRoom
 
 log = logging.getLogger("odradek.broker.raft_driver")
 
-# A voter that does not respond in this time is not waited for by a leader that goes.
+# How long a resigning leader waits for the voters to respond.
 HAND_OVER_S_MAX = 0.5
 
 
 class RaftDriver:
-    """The replica, its log, its election file, and the way to its peers."""
+    """Connects the Raft state machine to its log, its quorum state file and its peers."""
 
     def __init__(
         self,
@@ -109,17 +109,17 @@ class RaftDriver:
         self._tickets: dict[int, asyncio.Future[PeerResponse]] = {}
         self._ticket_numbers = count()
         self._refused_append: NoRoom | None = None
-        # Set when the others know that this leader goes.
+        # Set once the other voters have been notified of this leader's resignation.
         self._told: asyncio.Event | None = None
         self._failure: BaseException | None = None
-        # Called after every change of the leadership, of the high watermark, and when a snapshot took the place of the log.
+        # Called when the leader or the high watermark changes, and when a snapshot replaces the log.
         self.on_change: Callable[[], None] = _nothing
-        # Called with the id of a node that has ended, as often as somebody finds its port closed.
+        # Called with a node's id each time that node refuses a connection.
         self.on_ended: Callable[[int], None] = _nothing
         self._ended = EndedVoters(lambda: self._node.voter_ids)
-        # When this node last heard of each other one, on the clock that never jumps. A new leader would know of nobody who is silent.
+        # The monotonic time of the last message from each node. A new leader has no other information about silent nodes.
         self.heard_at_ms: dict[int, int] = {}
-        # How often a snapshot of the leader took the place of the log.
+        # The number of snapshots installed from the leader.
         self.installed_count = 0
 
     @classmethod
@@ -138,10 +138,10 @@ class RaftDriver:
         pool: Executor,
         rng: random.Random,
     ) -> RaftDriver:
-        """Make the replica from what is on disk. `static_voters` count only where neither log nor snapshot names voters.
+        """Create the replica from its files. `static_voters` apply only if neither the log nor a snapshot has a voter set.
 
         Raises:
-            StartRefused: nobody names the voters, nor a controller that could.
+            StartRefused: there is no voter set and no bootstrap controller.
         """
         history = quorum_history(metadata_log)
         if history.voters is None:
@@ -174,31 +174,29 @@ class RaftDriver:
 
     @property
     def high_watermark(self) -> int:
-        """Everything below is committed."""
+        """All records below this offset are committed."""
         return self._high_watermark
 
     @property
     def without_majority(self) -> asyncio.Event:
-        """Set while so many voters have ended that the others can neither commit nor elect anybody."""
+        """Set while too few voters remain to commit records or elect a leader."""
         return self._ended.without_majority
 
     @property
     def dialect(self) -> Dialect:
-        """How controllers of this cluster speak of it."""
+        """The cluster id and listener name used in Raft requests."""
         return self._peers.dialect
 
     def check(self) -> None:
-        """Raises:
-        StorageFailure, OSError or CorruptRecords: this replica has failed for good, with that error.
-        """
+        """Raise the replica's fatal error (StorageFailure, OSError or CorruptRecords), if it has one."""
         if self._failure is not None:
             raise self._failure
 
     async def start(self) -> None:
-        """Take part in the quorum; a node that is the whole quorum leads when this returns, and its log is committed.
+        """Join the quorum. If this node is the only voter, it is the leader on return and its log is committed.
 
         Raises:
-            StartRefused: the disk takes neither the election nor the leader's first record.
+            StartRefused: the quorum state or the leader's first record could not be written.
         """
         try:
             self._take(Started())
@@ -209,17 +207,17 @@ class RaftDriver:
             raise StartRefused(f"the quorum cannot be led from {self._log.directory}: {error}") from error
 
     async def commit(self, batches: Sequence[ProposedBatch]) -> int:
-        """Append `batches`, wait until they are committed; the high watermark then.
+        """Append `batches`, wait until they are committed, and return the high watermark.
 
         Raises:
-            RequestRefused: NOT_CONTROLLER, this node does not lead, or not long enough to know what became of them.
-            NoRoom: nothing of it is in the log, which goes on as if it had not been asked for.
-            StorageFailure: the disk failed; nothing more can be promised.
+            RequestRefused: NOT_CONTROLLER; this node is not the leader, or lost leadership and the outcome is unknown.
+            NoRoom: nothing was appended, and the log remains usable.
+            StorageFailure: the disk failed, which is fatal.
         """
         self.check()
         if not self._node.is_leader:
             raise RequestRefused(ErrorCode.NOT_CONTROLLER)
-        # What the quorum writes about itself may have been refused before.
+        # An earlier append of control records may have left an error here.
         self._refused_append = None
         self._take(BatchesProposed(tuple(batches)))
         refused, self._refused_append = self._refused_append, None
@@ -233,15 +231,15 @@ class RaftDriver:
         """Raise kraft.version so that voters can be added and removed, and wait until that is committed.
 
         Raises:
-            RequestRefused: NOT_CONTROLLER, this node does not lead, or not long enough.
+            RequestRefused: NOT_CONTROLLER; this node is not the leader, or lost leadership before the commit.
         """
         self._take(UpgradeRequested())
         await self._until_committed(self._node.log_end_offset)
 
     async def respond(self, request: PeerRequest) -> PeerResponse:
-        """What another replica gets for `request`, now or when there is something to say."""
+        """Return the response to another replica's request, which may wait for new data."""
         if isinstance(request, FetchRequest):
-            # A leader asks nobody who fetches from it.
+            # A leader sends no requests to its followers, so only their fetches show that they are alive.
             self._note_alive(request.replica.node_id)
         ticket = next(self._ticket_numbers)
         response: asyncio.Future[PeerResponse] = self._loop.create_future()
@@ -250,14 +248,14 @@ class RaftDriver:
         return await response
 
     def resign(self) -> None:
-        """Leave the leadership to another voter, if this node has it or may get it, and there is one."""
+        """Resign as leader or candidate, unless this node is the only voter."""
         if not self._node.is_whole_quorum:
             self._take(ResignRequested())
 
     async def hand_over(self) -> None:
-        """As `resign`, and wait a moment until the others have heard of it: they need not miss this leader first.
+        """Resign, and wait briefly until the other voters are notified, so that they need not wait for their fetch timeout.
 
-        This node does not stand for election any more. It takes no requests of others soon, and would lead a quorum that cannot reach it.
+        This node no longer runs for election: it is about to stop accepting requests, and would be a leader that the quorum cannot reach.
         """
         self.resign()
         if self._node.has_to_tell:
@@ -268,12 +266,12 @@ class RaftDriver:
         self._has_handed_over = True
 
     def on_snapshot_written(self, snapshot_id: SnapshotId) -> None:
-        """This node has a new snapshot; what it makes obsolete in the log is gone."""
+        """Notify the replica of a new local snapshot and the resulting log start offset."""
         outline = self._log.outline()
         self._take(SnapshotWritten(OffsetAndEpoch(*snapshot_id), outline.start))
 
     def abandon(self) -> None:
-        """Speak to nobody any more, and leave the log as a crash would."""
+        """Stop all communication, and leave the log unclosed as a crash would."""
         self._is_closed = True
         self._flush.close()
         self._disk.close()
@@ -284,10 +282,10 @@ class RaftDriver:
             self._timer.cancel()
 
     def close(self) -> None:
-        """Speak to nobody any more, and close the log.
+        """Stop all communication, and close the log.
 
         Raises:
-            OSError or StorageFailure: what is in the log may not be on the disk.
+            OSError or StorageFailure: the log may not be fully flushed.
         """
         self.abandon()
         self._log.close()
@@ -295,7 +293,7 @@ class RaftDriver:
     # Events and effects
 
     def _take(self, event: Event) -> None:
-        """Have the replica decide, and do what it decided as far as nothing has to be waited for."""
+        """Feed an event to the replica, and perform its effects until one has to wait for the disk."""
         if self._is_closed or self._failure is not None:
             return
         with self._failing():
@@ -324,7 +322,7 @@ class RaftDriver:
         self._ended.note_alive(node_id)
 
     def _perform(self) -> None:
-        # An effect may cause the next event: what follows from that comes after all that was decided before.
+        # An effect may trigger another event, whose effects must run after those already queued.
         if self._is_performing:
             return
         self._is_performing = True
@@ -381,20 +379,19 @@ class RaftDriver:
             self._timer = self._loop.call_later(delay_ms / 1000, self._on_deadline, deadline_ms)
 
     def _on_deadline(self, deadline_ms: int) -> None:
-        # Who has nobody to hand over to leads to the end: those who fetch from it wait for their responses.
+        # A leader without a successor keeps its timers running, because parked fetches wait for their responses.
         if not self._has_handed_over or self._node.is_leader:
             self._take(DeadlineReached(max(self._clock.monotonic_ms() - deadline_ms, 0)))
 
     @contextmanager
     def _failing(self) -> Iterator[None]:
-        """An error of the disk in here is the end of this replica."""
+        """Treat a disk error in this block as fatal for the replica."""
         try:
             yield
         except (OSError, StorageFailure, CorruptRecords) as error:
             self._fail(error)
 
     def _fail(self, error: BaseException) -> None:
-        """Nothing can be promised any more."""
         self._failure = error
         self._waiters.fail(error)
         self.on_change()
@@ -402,14 +399,14 @@ class RaftDriver:
     # The disk
 
     def _is_election_outdated(self) -> bool:
-        """Whether another state follows before anybody hears of this one: a node that is the whole quorum stands and is elected at once."""
+        """Whether a newer state replaces this one before any peer sees it, as when a single voter becomes candidate and then leader."""
         following = next((effect for effect in self._effects if not isinstance(effect, LeadershipChanged)), None)
         return isinstance(following, PersistElection)
 
     def _write_election(self, state: ElectionState) -> None:
-        """For want of room or descriptors it is written anew a moment later: nobody has heard of the vote yet.
+        """Persist the election state. No peer has seen the vote yet, so the write is retried if disk space or descriptors run out.
 
-        A node that is the whole quorum does so only at its start, which is refused instead.
+        A single voter writes it only at startup, which fails instead.
         """
         write = partial(self._quorum_state.write, state, self._node.kraft_version, self._node.voter_ids)
         self._disk.do(write, _nothing, is_patient=not self._node.is_whole_quorum)
@@ -423,7 +420,7 @@ class RaftDriver:
             self._refused_append = error
             self._decide(AppendRefused(base_offset))
             if self._node.is_leader and not self._node.has_committed_epoch:
-                # Without its first record a leader can commit nothing. Another may have the room.
+                # A leader cannot commit anything without its first record. Another voter may have disk space.
                 if self._node.is_whole_quorum:
                     raise
                 self.resign()
@@ -439,7 +436,7 @@ class RaftDriver:
         self._take(LogFlushed(min(end_offset, self._node.log_end_offset)))
 
     def _on_cut(self) -> None:
-        """What is left of the log has to be known to be on the disk; flushes of before do not count."""
+        """Flush the log after a truncation, because earlier flushes no longer count."""
         self._cuts.perform()
         self._flush.begin()
 
@@ -453,7 +450,7 @@ class RaftDriver:
 
         self._disk.do(partial(self._log.install_snapshot, snapshot_id), installed)
 
-    # Who waits
+    # Waiters
 
     async def _until_committed(self, end_offset: int) -> None:
         if self._high_watermark < end_offset:
@@ -461,7 +458,7 @@ class RaftDriver:
 
     def _on_committed(self, offset: int) -> None:
         if offset > self._log.end_offset:
-            # Decided together with an append for which there was no room; it comes again with the records.
+            # The corresponding append failed for lack of disk space. The high watermark advances again with the records.
             return
         self._high_watermark = offset
         self._log.advance_high_watermark(offset)
@@ -477,7 +474,7 @@ class RaftDriver:
 
     def _respond(self, ticket: int, response: PeerResponse) -> None:
         waiting = self._tickets.pop(ticket)
-        # Whoever has asked may have gone meanwhile.
+        # The requester may have disconnected.
         if not waiting.done():
             waiting.set_result(response)
 

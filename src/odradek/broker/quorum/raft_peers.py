@@ -1,4 +1,4 @@
-"""Carries what the replicas of the metadata log say to each other: as requests to other controllers, and as responses to theirs."""
+"""The network transport of KRaft: sends requests to other controllers and encodes the responses to theirs."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ Outcome = ResponseReceived | RequestFailed
 
 
 class Replica(Protocol):
-    """The replica on this node, as its peers see it."""
+    """The local replica, as the request handlers see it."""
 
     @property
     def dialect(self) -> Dialect: ...
@@ -34,10 +34,10 @@ class Replica(Protocol):
 
 
 async def respond(replica: Replica, message: Message, version: int) -> Message:
-    """The response of this node's replica to a request of another one.
+    """Return the local replica's response to a Raft request.
 
     Raises:
-        RequestRefused: the request is meant for another cluster or another partition.
+        RequestRefused: the request is for another cluster or another partition.
     """
     from odradek.raft.wire.codecs import CODEC_OF_MESSAGE
 
@@ -48,7 +48,7 @@ async def respond(replica: Replica, message: Message, version: int) -> Message:
 
 @final
 class RaftPeers:
-    """The other controllers, as this node reaches them. `request_timeout_ms` is `controller.quorum.request.timeout.ms`."""
+    """The client for the other controllers. `request_timeout_ms` is `controller.quorum.request.timeout.ms`."""
 
     __slots__ = ("_client", "_known_addresses", "_request_timeout_ms", "_tasks", "dialect")
 
@@ -60,13 +60,13 @@ class RaftPeers:
         self._tasks: set[asyncio.Task[Outcome]] = set()
 
     def send(self, effect: SendRequest, on_outcome: Callable[[Outcome], None]) -> None:
-        """Send a request; `on_outcome` gets what became of it, once, unless everything was closed before."""
+        """Send a request. `on_outcome` is called once with its outcome, unless `close` is called first."""
         task = asyncio.get_running_loop().create_task(self._exchange(effect))
         self._tasks.add(task)
         task.add_done_callback(partial(self._on_done, on_outcome))
 
     def close(self) -> None:
-        """Give up on every request."""
+        """Cancel all requests."""
         for task in self._tasks:
             task.cancel()
         self._client.close()

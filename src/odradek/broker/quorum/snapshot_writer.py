@@ -1,7 +1,7 @@
-"""Writes snapshots of the committed metadata in the pool, one at a time, and removes what they make obsolete.
+"""Writes snapshots of the committed metadata on the thread pool, one at a time, and deletes what they make obsolete.
 
-The order is what keeps every record readable: a snapshot is on disk before older ones are removed, and those are gone before the parts of
-the log that only they needed.
+The order keeps every record readable: a snapshot is durable before older snapshots are deleted, and those are deleted before the log
+segments that only they needed.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from odradek.raft.snapshot_schedule import SnapshotSchedule, SnapshotSettings, s
 
 log = logging.getLogger("odradek.broker.controller_driver")
 
-# What is to be removed: a snapshot or a path.
+# A snapshot id or a file path.
 Obsolete = TypeVar("Obsolete")
 
 
@@ -38,19 +38,19 @@ class SnapshotWriter:
         self._settings = settings
         self._schedule = SnapshotSchedule(settings, clock.monotonic_ms())
         self._task: asyncio.Future[int] | None = None
-        # The newest that this node wrote, or is writing.
+        # The newest snapshot that this node has written or is writing.
         self._snapshot_id = SnapshotId(0, 0)
 
     def on_records(self, size: int) -> None:
-        """The log has grown by `size` bytes."""
+        """Record that the log has grown by `size` bytes."""
         self._schedule.on_records(size)
 
     def on_start(self) -> None:
-        """The log has been read to its committed end."""
+        """Called once the log has been replayed up to the high watermark."""
         self._schedule.on_start(self._clock.monotonic_ms())
 
     def write_when_due(self, image: MetadataImage) -> None:
-        """Write a snapshot of `image`, the newest committed one, if it is time for that."""
+        """Write a snapshot of `image`, the latest committed image, if one is due."""
         now_ms = self._clock.monotonic_ms()
         if self._task is not None or not self._schedule.is_due(now_ms):
             return
@@ -62,7 +62,7 @@ class SnapshotWriter:
         self._task.add_done_callback(self._on_written)
 
     async def finish(self) -> None:
-        """Wait for what is under way in the pool."""
+        """Wait for the work in progress on the pool."""
         while self._task is not None:
             await asyncio.wait([self._task])
 
@@ -90,7 +90,7 @@ class SnapshotWriter:
         try:
             kept = metadata_log.snapshots()
         except OSError as refusal:
-            # The next snapshot looks again.
+            # Retried after the next snapshot.
             log.error("old metadata could not be removed", extra={"reason": str(refusal)})
             return
         obsolete = snapshots_to_delete(kept, metadata_log.size, self._settings, self._clock.now_ms())
@@ -109,7 +109,7 @@ class SnapshotWriter:
             self._remove(metadata_log.unlink, obsolete, lambda: None)
 
     def _remove(self, remove: Callable[[list[Obsolete]], int], obsolete: list[Obsolete], then: Callable[[], None]) -> None:
-        """Have files removed in the pool, and go on with `then`."""
+        """Delete files on the pool, then call `then`."""
 
         def done(task: asyncio.Future[int]) -> None:
             self._task = None

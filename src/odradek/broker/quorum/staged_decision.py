@@ -1,4 +1,4 @@
-"""A decision of the controller between the moment in which it was taken and the commit of its records."""
+"""A controller decision whose records are not committed yet."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ from odradek.metadata.record_codec import MetadataRecord
 
 @dataclass(slots=True)
 class StagedDecision:
-    """`values` are its `records`, encoded.
+    """A staged decision. `values` are its encoded `records`.
 
-    Everybody who waits for it has a future of his own. A request may be driven by hand up to where it waits and go on as a task from there
-    (`broker.requests.same_turn`), and asyncio refuses a future that a second one has begun to wait for meanwhile.
+    Each waiter gets its own future. A request may be driven manually until it suspends and then continue as a task
+    (`broker.requests.same_turn`), and asyncio rejects a future that a second coroutine has started to await in between.
     """
 
     records: Sequence[MetadataRecord]
@@ -26,7 +26,7 @@ class StagedDecision:
     waiting: list[asyncio.Future[None]] = field(default_factory=list)
 
     def outcome(self) -> asyncio.Future[None]:
-        """Done when it is committed, and failed when it never will be; for one caller."""
+        """Return a new future, for one caller, that completes when the decision is committed and fails if it is discarded."""
         committed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self.waiting.append(committed)
         return committed
@@ -40,5 +40,5 @@ class StagedDecision:
         for waiting in self.waiting:
             if not waiting.done():
                 waiting.set_exception(refusal)
-                # Nobody may be waiting any more; an exception that is never looked at would be logged as a mistake.
+                # Mark the exception as retrieved. The waiter may be gone, and asyncio would then log it.
                 waiting.exception()

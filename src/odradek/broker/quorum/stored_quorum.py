@@ -1,4 +1,4 @@
-"""What the files of the metadata log say when a node starts: who votes, at which protocol level, and which snapshot to begin with."""
+"""Reads the voter set, `kraft.version` and the initial snapshot from the metadata log at startup."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from odradek.raft.snapshot_files import BOOTSTRAP_SNAPSHOT, Snapshot, SnapshotId
 
 
 def quorum_history(metadata_log: MetadataLog) -> QuorumHistory:
-    """What the newest snapshot and the log behind it say about protocol level and voters."""
+    """Return `kraft.version` and the voter set, from the newest snapshot and the log after it."""
     history = QuorumHistory()
     newest = metadata_log.newest_snapshot()
     if newest is not None:
@@ -23,6 +23,6 @@ def quorum_history(metadata_log: MetadataLog) -> QuorumHistory:
 
 
 def snapshot_to_load(metadata_log: MetadataLog) -> tuple[SnapshotId, Snapshot] | None:
-    """The newest snapshot, if it holds more than the voters of a freshly formatted node."""
+    """Return the newest snapshot, unless it is the bootstrap snapshot, which holds only the initial voters."""
     newest = metadata_log.newest_snapshot()
     return None if newest is None or newest == BOOTSTRAP_SNAPSHOT else (newest, metadata_log.read_snapshot(newest))

@@ -1,4 +1,4 @@
-"""Writes values to a topic as a client does, through the broker that leads one of its partitions."""
+"""Produces values to a topic as a client does, through the leader of one of its partitions."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ TIMEOUT_S: Final = 10.0
 
 @final
 class TopicWriter:
-    """Each batch goes to the next partition that has a leader."""
+    """Distributes batches round-robin over the partitions that have a leader."""
 
     __slots__ = ("_brokers", "_clock", "_metadata", "_turn")
 
@@ -32,10 +32,10 @@ class TopicWriter:
         self._turn = 0
 
     async def write(self, name: str, values: Sequence[bytes]) -> None:
-        """Have `values` written.
+        """Produce `values` as one batch with acks=all.
 
         Raises:
-            OSError: that is not certain.
+            OSError: the write was not acknowledged.
         """
         topic = self._metadata.image.topics.by_name.get(name)
         led = [] if topic is None else [(index, it.leader) for index, it in topic.partitions.items() if it.leader != NO_LEADER]

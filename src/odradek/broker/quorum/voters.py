@@ -1,7 +1,6 @@
-"""The voters of the quorum as the settings describe them: all of a quorum with fixed members, and this node as a voter.
+"""Derives voters from the settings: the voter set of a static quorum, and this node as a voter.
 
-A quorum whose members can change (kraft.version 1) names them in its log, and `controller.quorum.voters` counts only where the log names
-none.
+A dynamic quorum (kraft.version 1) stores its voters in the log. `controller.quorum.voters` applies only if the log has none.
 """
 
 from __future__ import annotations
@@ -39,7 +38,7 @@ def static_voters(settings: Settings) -> VoterSet | None:
 
 
 def initial_voters(settings: Settings, text: str) -> VoterSet:
-    """The voters that a new quorum begins with, as `--initial-controllers` names them.
+    """The initial voters of a new quorum, parsed from `--initial-controllers`.
 
     Raises:
         SettingError: an entry is not of the form id@host:port:directory.
@@ -55,21 +54,21 @@ def initial_voters(settings: Settings, text: str) -> VoterSet:
 
 
 def bootstrap_controllers(settings: Settings) -> tuple[VoterEndpoint, ...]:
-    """Where to ask for the quorum while no voter is known: `controller.quorum.bootstrap.servers`."""
+    """The endpoints from `controller.quorum.bootstrap.servers`, used to discover the quorum while no voter is known."""
     name = settings[CONTROLLER_LISTENER_NAMES][0]
     addresses = parse_bootstrap_servers(settings[CONTROLLER_QUORUM_BOOTSTRAP_SERVERS])
     return tuple(VoterEndpoint(name, address.host, address.port) for address in addresses)
 
 
 def known_addresses(settings: Settings) -> dict[int, Address]:
-    """The controllers that `odradek.controller.addresses` names, which are dialled there and nowhere else."""
+    """The addresses from `odradek.controller.addresses`, which override those controllers' own endpoints."""
     return {node_id: Address(where.host, where.port) for node_id, where in parse_voters(settings[CONTROLLER_ADDRESSES]).items()}
 
 
 def controller_address(
     node_id: int, endpoints: Sequence[VoterEndpoint], listener_names: Sequence[str], known: Mapping[int, Address]
 ) -> Address:
-    """Where to reach a controller: where it is known to be, else at the first of its endpoints that has one of these names, else at any."""
+    """Return a controller's address: its entry in `known`, else its first endpoint in `listener_names`, else its first endpoint."""
     if node_id in known:
         return known[node_id]
     end = next((end for end in endpoints if end.name in listener_names), endpoints[0])

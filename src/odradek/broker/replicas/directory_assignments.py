@@ -1,7 +1,7 @@
-"""Reports to the controller in which log directories the replicas of this node lie (KIP-858, `AssignmentsManager.java`).
+"""Reports the log directory of each local replica to the controller (KIP-858, `AssignmentsManager.java`).
 
-A node with several directories chooses where a new log goes. What it chose is noted here when it differs from what the metadata says, and
-sent in one request with all that was noted meanwhile. What was not accepted is sent again.
+A broker with several log directories chooses where to create a log. Choices that differ from the metadata are queued here and sent in
+batches. Failed requests are retried.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from odradek.protocol.messages.assign_replicas_to_dirs import (
 
 log = logging.getLogger("odradek.broker.directory_assignments")
 
-# As many as Kafka puts into a request, which keeps one from being the whole work of a controller for long.
+# The same limit as Kafka's, so that one request does not occupy the controller for long.
 PARTITIONS_PER_REQUEST_MAX = 2_250
 RETRY_S = 1.0
 
@@ -34,7 +34,7 @@ Replica = tuple[Uuid, int]
 
 
 class DirectoryAssignments:
-    """What the controller does not know yet. `broker_epoch` gives the epoch of this broker's registration."""
+    """Directory assignments that the controller has not received yet. `broker_epoch` returns the current broker epoch."""
 
     def __init__(self, controller: ControllerDoor, broker_id: int, broker_epoch: Callable[[], int]) -> None:
         self._controller = controller
@@ -44,7 +44,7 @@ class DirectoryAssignments:
         self._work = asyncio.Event()
 
     def note(self, topic_id: Uuid, index: int, directory_id: Uuid) -> None:
-        """The replica lies in `directory_id`, which the metadata does not know."""
+        """Queue a report that the replica is in `directory_id`."""
         self._waiting[topic_id, index] = directory_id
         self._work.set()
 
@@ -56,7 +56,7 @@ class DirectoryAssignments:
             while self._waiting:
                 sent = dict(list(self._waiting.items())[:PARTITIONS_PER_REQUEST_MAX])
                 if await self._send(sent):
-                    # What was noted anew while the request was under way is sent anew.
+                    # Keep the assignments that changed while the request was in flight.
                     self._waiting = {replica: where for replica, where in self._waiting.items() if sent.get(replica) != where}
                 else:
                     await asyncio.sleep(RETRY_S)
@@ -74,7 +74,7 @@ class DirectoryAssignments:
             for topic in directory.topics:
                 for partition in topic.partitions:
                     if partition.error_code:
-                        # The topic was deleted meanwhile, or moved away: there is nothing left to report.
+                        # The topic was deleted or reassigned meanwhile, so there is nothing left to report.
                         log.debug("assignment of a replica was refused", extra={"index": partition.partition_index})
         return True
 

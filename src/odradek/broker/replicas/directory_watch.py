@@ -1,8 +1,8 @@
-"""What a node does when one of its log directories fails while it runs (`ReplicaManager#handleLogDirFailure`).
+"""Handles log directory failures at run time (`ReplicaManager#handleLogDirFailure`).
 
-The partitions in it are offline at once, and requests that wait for them end; the controller learns of it with the next heartbeat, which is
-sent now, and has others lead where there are others. The node goes on with the directories that are left. Without the one that holds the
-metadata log, or without any, it cannot, and ends.
+The directory's partitions go offline immediately, and requests that wait for them fail. An immediate heartbeat informs the controller,
+which moves leadership to other replicas where possible. The node continues with its remaining directories. It stops if it has lost the
+metadata log directory or its last directory.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from odradek.storage.directories.log_directory import LogDirectory
 
 
 class DirectoryWatch:
-    """Hears of failed directories (`LogDirectories.on_directory_failure`)."""
+    """The listener for `LogDirectories.on_directory_failure`."""
 
     def __init__(self, logs: LogDirectories, partitions: PartitionRegistry, lifecycle: BrokerLifecycle, *, metadata_directory: str) -> None:
         self._logs = logs
@@ -28,18 +28,18 @@ class DirectoryWatch:
         self._end: asyncio.Future[None] = self._loop.create_future()
 
     def on_failure(self, directory: LogDirectory) -> None:
-        """It has failed, in the midst of whatever was being done: act on it as soon as that is over."""
+        """Schedule the handling of a failure, which can be reported in the middle of any operation."""
         self._loop.call_soon(self._act, directory)
 
     async def run(self) -> None:
-        """Wait for a failure that the node cannot go on after.
+        """Wait for a fatal directory failure.
 
         Raises:
-            NodeMustEnd: there was one.
+            NodeMustEnd: the metadata log directory or the last log directory has failed.
         """
         for directory in self._logs.directories:
             if not directory.is_online:
-                # It failed between its opening and now.
+                # The directory failed after it was opened and before this watch started.
                 self._act(directory)
         await self._end
 

@@ -38,13 +38,13 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("odradek.broker.follower_fetchers")
 
-# A leader that stops or dies has a successor by then: only what lasts longer is worth a warning.
+# A stopped or crashed leader is replaced within this time, so only longer outages are logged as a warning.
 UNREACHED_MS_MIN: Final = 2_000
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FetcherParts:
-    """What every fetcher uses of its node."""
+    """The dependencies that all fetchers share."""
 
     node_id: int
     broker_epoch: Callable[[], int]
@@ -55,7 +55,7 @@ class FetcherParts:
     limits: FetchLimits
     throttle: ReplicationThrottle
     large_writes: LargeWrites
-    # For replicas whose leader has put the beginning of the log into the remote store.
+    # Initializes replicas whose leader has moved the start of its log to remote storage.
     tiered_start: TieredStart | None = None
     # `socket.connection.setup.timeout.ms`.
     connect_timeout_ms: int = 10_000
@@ -71,7 +71,7 @@ class FollowerFetchers:
         self._parts = parts
         self._tasks = tasks
         self._fetchers: dict[int, _Fetcher] = {}
-        # The leader and its epoch of each partition that is copied.
+        # The leader and leader epoch of each followed partition.
         self._followed: dict[tuple[bytes, int], tuple[int, int]] = {}
         parts.partitions.on_offline = self._on_offline
 
@@ -89,11 +89,11 @@ class FollowerFetchers:
                 self._follow(changed.id, index, (registration.leader, registration.leader_epoch) if follows else None)
 
     def lags(self) -> list[tuple[Partition, int]]:
-        """How many offsets each partition that is copied is behind the high watermark of its leader."""
+        """Return each followed partition's lag behind its leader's high watermark, in offsets."""
         return [lag for fetcher in self._fetchers.values() for lag in fetcher.session.lags()]
 
     def close(self) -> None:
-        """Fetch nothing any more."""
+        """Stop all fetchers."""
         for fetcher in self._fetchers.values():
             if fetcher.task is not None:
                 fetcher.task.cancel()
@@ -123,7 +123,7 @@ class FollowerFetchers:
 
 @final
 class _Fetcher:
-    """Copies from one broker for as long as it leads any partition of this node."""
+    """Fetches from one broker for as long as it leads any partition that this node follows."""
 
     def __init__(self, leader: int, parts: FetcherParts, tasks: Background) -> None:
         self.task: asyncio.Task[None] | None = None
@@ -133,12 +133,12 @@ class _Fetcher:
         self.session = LeaderSession(leader, parts.partitions, parts.limits, f"node-{parts.node_id}")
         self._copier = ReplicaCopier(self.session, parts.partitions, parts.throttle, parts.large_writes, self._on_written)
         self._connection: FrameConnection | None = None
-        # Something has happened that `run` has to look at.
+        # Wakes `run`.
         self._wake = asyncio.Event()
-        # When the request under way was sent, None while there is none.
+        # When the in-flight request was sent, or None if there is none.
         self._asked_ms: int | None = None
         self._is_connected = False
-        # The request under way does not name everything that is followed.
+        # Whether the in-flight request lacks a followed partition.
         self._is_outdated = False
         self._was_reached = True
         self._unreached_ms: int | None = None
@@ -162,13 +162,13 @@ class _Fetcher:
             self._connecting.reschedule(asyncio.get_running_loop().time())
 
     def follow(self, topic_id: bytes, index: int) -> None:
-        """Copy this partition from now on, or in another leader epoch."""
+        """Start following a partition, or follow it in a new leader epoch."""
         self.session.follow(topic_id, index)
         self._is_outdated = True
         self._wake.set()
 
     def leave(self, topic_id: bytes, index: int) -> None:
-        """Do not copy this partition any more."""
+        """Stop following a partition."""
         self.session.leave(topic_id, index)
         self._wake.set()
 
@@ -198,7 +198,7 @@ class _Fetcher:
             self._connecting = None
 
     async def _copy(self, connection: FrameConnection) -> None:
-        """Fetch over `connection` until it ends, is silent for too long, or the request under way lacks a partition."""
+        """Fetch over `connection` until it closes, a request times out, or the in-flight request lacks a partition."""
         self._is_outdated = False
         self.session.restart()
         self._ask(connection)
@@ -212,13 +212,13 @@ class _Fetcher:
                 self._is_outdated = False
                 self._ask(connection)
             elif self._is_outdated and not self._copier.is_writing:
-                # The leader may keep that request for `replica.fetch.wait.max.ms`, and reads no other behind it.
+                # Reconnect: the leader may park that request for `replica.fetch.wait.max.ms`, and reads no further request meanwhile.
                 return
 
     def _ask(self, connection: FrameConnection) -> bool:
-        """Send the next request; False if there is nothing to ask for before the session's `due_ms`.
+        """Send the next request. Returns False if there is nothing to fetch before the session's `due_ms`.
 
-        While something of the last response is being written, `_on_written` does that when it is over.
+        If the last response is still being written, `_on_written` sends the request afterwards.
         """
         parts = self._parts
         now_ms = parts.clock.monotonic_ms()
@@ -250,9 +250,9 @@ class _Fetcher:
             self._wake.set()
 
     def _on_written(self) -> None:
-        """A thread has written something of the last response."""
+        """Called when a thread has written part of the last response."""
         if not self._copier.is_writing:
-            # It was over with another one, and the next request is under way.
+            # An earlier callback already handled this write and sent the next request.
             return
         self._copier.finish(self._parts.clock.monotonic_ms())
         if not self._copier.is_writing and self._connection is not None and not self._ask(self._connection):
@@ -267,7 +267,7 @@ class _Fetcher:
     # Waiting
 
     async def _wait(self) -> bool:
-        """Wait until there is something to do here; True if the leader has not responded in time."""
+        """Wait for work. Returns True if the in-flight request has timed out."""
         now_ms = self._parts.clock.monotonic_ms()
         until_ms = self.session.due_ms() if self._asked_ms is None else self._asked_ms + int(self._parts.limits.response_timeout_ms)
         with suppress(TimeoutError):
@@ -300,10 +300,10 @@ class _Fetcher:
             self._was_reached = False
             log.warning("leader cannot be reached", extra={"leader": self._leader, "reason": reason})
 
-    # A log that has nothing of what was asked for
+    # Fetch offsets outside the leader's local log
 
     def _begin_behind_remote(self, partition: Partition, log_start_offset: int) -> None:
-        """What the partition wants is in the remote store. Everything else is copied on while it finds out where to begin."""
+        """Handle OFFSET_MOVED_TO_TIERED_STORAGE in a separate task, so that the other partitions keep replicating."""
         start = self._parts.tiered_start
         if start is None:
             log.error(

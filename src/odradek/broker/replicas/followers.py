@@ -1,4 +1,4 @@
-"""The followers of a partition that this node leads, on the node's clock."""
+"""The followers of a partition that this node leads: `InSyncReplicas` bound to the node's clock and metadata."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from odradek.replication.in_sync import FollowerProgress, InSyncReplicas
 
 @final
 class FollowerWatch:
-    """Begins to watch the followers of partitions that this node leads. `lag_max_ms` is `replica.lag.time.max.ms`."""
+    """Creates the follower state of partitions that this node leads. `lag_max_ms` is `replica.lag.time.max.ms`."""
 
     __slots__ = ("_clock", "_lag_max_ms", "_metadata", "_node_id")
 
@@ -24,7 +24,7 @@ class FollowerWatch:
         self._lag_max_ms = lag_max_ms
 
     def begin(self, registration: PartitionRegistration) -> Followers:
-        """The followers of a partition that this node leads from now on."""
+        """Create the follower state for a new leadership."""
         in_sync = InSyncReplicas(
             self._node_id,
             registration.replicas,
@@ -42,7 +42,7 @@ class FollowerWatch:
 
 @final
 class Followers:
-    """`in_sync` decides; this says when."""
+    """Wraps `in_sync`, which makes the decisions, and supplies the current time."""
 
     __slots__ = ("_clock", "_is_alive", "in_sync")
 
@@ -52,7 +52,6 @@ class Followers:
         self._clock = clock
 
     def on_fetch(self, replica: int, end_offset: int, broker_epoch: int, log_start_offset: int, *, log_end_offset: int) -> bool:
-        """As `InSyncReplicas.on_fetch`, now."""
         return self.in_sync.on_fetch(
             replica,
             end_offset,
@@ -70,9 +69,8 @@ class Followers:
         return None
 
     def low_watermark(self, log_start_offset: int) -> int:
-        """As `InSyncReplicas.low_watermark`, with the brokers that are not fenced."""
+        """`InSyncReplicas.low_watermark` over the unfenced brokers."""
         return self.in_sync.low_watermark(log_start_offset, self._is_alive)
 
     def end_offsets(self) -> list[int]:
-        """As `InSyncReplicas.end_offsets`, now."""
         return self.in_sync.end_offsets(self._clock.monotonic_ms())

@@ -1,8 +1,8 @@
-"""Proposes other in-sync sets to the controller: followers that fell behind leave, those that have caught up join (KIP-497).
+"""Sends AlterPartition requests that shrink the ISR for lagging followers and expand it for those that have caught up (KIP-497).
 
-One request is under way at a time, with every partition that needs a change (`AlterPartitionManager`). A set changes when its new
-registration comes with the metadata. A proposal without a response may have come into force, so it is repeated and not replaced: another
-one could leave out a replica that can be elected.
+One request is in flight at a time, and covers every partition that needs a change (`AlterPartitionManager`). The ISR changes when the new
+partition registration arrives with the metadata. A proposal that got no response may have been committed, so it is resent rather than
+replaced: a different one could omit a replica that is now electable.
 """
 
 from __future__ import annotations
@@ -40,13 +40,13 @@ INTERVAL_S: Final = 0.5
 SCANS_PER_LAG_TIME: Final = 8
 # The interval while this node leads no replicated partition. A topic change ends it early.
 ALONE_INTERVAL_S: Final = 10.0
-# The controller knows a newer registration, which is on its way here and settles the proposal.
+# The controller has a newer partition registration, which settles the proposal when it arrives.
 _OUTDATED: Final = frozenset({ErrorCode.INVALID_UPDATE_VERSION, ErrorCode.FENCED_LEADER_EPOCH, ErrorCode.NEW_LEADER_ELECTED})
 
 
 @final
 class InSyncProposals:
-    """Looks at every partition that this node leads, over and over."""
+    """Periodically checks the ISR of every partition that this node leads."""
 
     __slots__ = ("_broker_epoch", "_clock", "_controller", "_node_id", "_partitions", "_wake", "expansions_count", "shrinks_count")
 
@@ -59,17 +59,17 @@ class InSyncProposals:
         self._broker_epoch = broker_epoch
         self._clock = clock
         self._wake = asyncio.Event()
-        # Changes that came into force since the start; for metrics.
+        # Metrics: accepted ISR changes since startup.
         self.shrinks_count = 0
         self.expansions_count = 0
 
     def on_metadata_update(self, delta: MetadataDelta, image: MetadataImage) -> None:
-        """A partition may have other replicas from now on."""
+        """Trigger a full scan, because replica assignments may have changed."""
         if delta.topics.changed_topics:
             self._wake.set()
 
     async def run(self) -> None:
-        """Propose what has to change, until cancelled."""
+        """Propose ISR changes until cancelled."""
         replicated: list[Partition] = []
         incomplete: list[Partition] = []
         next_scan_ms = 0

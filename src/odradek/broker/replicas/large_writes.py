@@ -1,10 +1,10 @@
-"""Large writes to logs, in threads: a disk that is behind does not hold up the loop.
+"""Runs large log writes on threads, so that a busy disk does not block the event loop.
 
-The kernel lets a large write wait while it brings earlier ones of the same file to the disk: tenths of a second as a rule, seconds where
-the disk has more to do. All others stay with the loop, because a thread costs a tenth more: those that fit into a few pages, which
-hardly ever wait, and those that come while the disk rests.
+The kernel blocks a large write while it writes back earlier pages of the same file: usually for tenths of a second, and for seconds on a
+loaded disk. A thread adds about 10% overhead, so other writes stay on the event loop: those of a few pages, which rarely block, and those
+made while the disk is idle.
 
-mypyc compiles this module; it also runs as it stands.
+mypyc compiles this module.
 """
 
 from __future__ import annotations
@@ -19,20 +19,20 @@ from typing import Final, final
 from odradek.storage.log.tail import BegunWrite
 
 LARGE_WRITE_BYTES: Final = 256 << 10
-# One may be held up, and the others go on.
+# Several threads, so that one blocked write does not delay the others.
 THREADS_MAX: Final = 4
-# So long the loop waits for a write: most are over by then, and to come back to one costs more.
+# How long the event loop waits for a write. Most finish by then, and resuming later costs more.
 PATIENCE_S: Final = 0.001
 
 
 def write_threads() -> Executor:
-    """A pool that makes its threads when there is something large to write."""
+    """Create the pool. Its threads start on first use."""
     return ThreadPoolExecutor(THREADS_MAX, thread_name_prefix="odradek-write")
 
 
 @final
 class LargeWrite:
-    """One of them, until the loop has seen its end."""
+    """A background write whose completion the event loop has not observed yet."""
 
     __slots__ = ("_begun_s", "_is_left", "_patience_s", "_write")
 
@@ -43,15 +43,15 @@ class LargeWrite:
         self._is_left = False
 
     def is_over_soon(self) -> bool:
-        """Whether it is over; waits for it a little while it is new. If not, `on_over` will be called."""
+        """Whether the write has finished, waiting briefly if it has just started. If not, `on_over` will be called."""
         if not self._is_left and self._write.is_over_within(self._begun_s + self._patience_s - time.monotonic()):
             return True
-        # In this order: a thread that has not seen the first is seen by the second.
+        # The order matters: if the thread missed the flag, it has finished, and the check below sees that.
         self._is_left = True
         return self._write.is_over
 
     def do(self, on_over: Callable[[], None]) -> None:
-        """In a thread: write, and call `on_over` if nobody has waited so long."""
+        """Run the write on a thread, and call `on_over` if the event loop has stopped waiting."""
         self._write.run()
         if self._is_left:
             on_over()
@@ -59,7 +59,7 @@ class LargeWrite:
 
 @final
 class LargeWrites:
-    """Gives to `threads` what is written while `is_disk_busy`, if it has `bytes_min` or more."""
+    """Moves writes of at least `bytes_min` to `threads` while `is_disk_busy`."""
 
     __slots__ = ("_loop", "_patience_s", "_threads", "bytes_min", "is_disk_busy")
 
@@ -79,16 +79,16 @@ class LargeWrites:
         self.bytes_min = bytes_min
 
     def begin(self, write: BegunWrite, on_over: Callable[[], None]) -> LargeWrite:
-        """Have `write` done; the loop calls `on_over` if it did not see the end before."""
+        """Start `write`. `on_over` is called on the event loop unless the loop has already observed the completion."""
         begun = LargeWrite(write, self._patience_s)
 
         def tell() -> None:
-            with suppress(RuntimeError):  # the loop has ended, and whoever closes the log waits for the write
+            with suppress(RuntimeError):  # the loop is closed; closing the log waits for the write
                 self._loop.call_soon_threadsafe(on_over)
 
         try:
             self._threads.submit(begun.do, tell)
         except RuntimeError:
-            # The system has no thread to give.
+            # No thread could be started.
             write.run()
         return begun

@@ -1,11 +1,12 @@
-"""What a follower asks one leader for: its end of a fetch session, from which every request is written (KIP-227, `FetchSessionHandler`).
+"""The follower's side of a fetch session with one leader, which builds every Fetch request (KIP-227, `FetchSessionHandler`).
 
-The first request names all partitions. Once the leader has opened a session, a request names only those that have grown, are new or have
-another leader epoch, and the leader goes on with all others from where they were. A partition that could not be copied leaves the session
-for a while, so that it holds nobody up.
+The first request lists all partitions. Once the leader has opened a session, a request lists only partitions that have grown, are new or
+have a new leader epoch; the leader keeps the state of the others. A partition that fails to replicate leaves the session for a backoff
+period, so that it does not delay the others.
 
-Invariant: a partition that is not delayed is in the session, or named with the next request.
-mypyc compiles this module; it also runs as it stands.
+Invariant: a partition that is not delayed is either in the session or listed in the next request.
+
+mypyc compiles this module.
 """
 
 from __future__ import annotations
@@ -24,19 +25,18 @@ from odradek.protocol.api_keys import FETCH
 from odradek.replication.session_epochs import INITIAL_EPOCH, NO_SESSION, next_epoch
 from odradek.wire.frame_writing import finished_frame, write_unsigned_varint
 
-# The first that names followers by their epoch and leaders by their address. Later ones have nothing that a follower of topics needs.
+# The first version with both the follower's broker epoch and leader endpoints. Later versions add nothing for topic replication.
 FETCH_VERSION: Final = 16
 REPLICA_STATE_TAG: Final = 1
 REPLICA_STATE_SIZE: Final = 13
-# A leader often learns of its leadership a moment after its followers. Each further delay is twice as long, up to
-# `replica.fetch.backoff.ms`.
+# A leader often learns of its leadership slightly after its followers. The delay doubles up to `replica.fetch.backoff.ms`.
 FIRST_DELAY_MS: Final = 20
 NEVER: Final = -1
 
 
 @final
 class FetchLimits:
-    """What a follower asks for at once, and how long it waits: `replica.fetch.*` and `replica.socket.timeout.ms`."""
+    """A follower's fetch sizes and timeouts: `replica.fetch.*` and `replica.socket.timeout.ms`."""
 
     __slots__ = ("backoff_ms", "bytes_min", "partition_bytes_max", "response_bytes_max", "response_timeout_ms", "wait_max_ms")
 
@@ -51,7 +51,7 @@ class FetchLimits:
 
 @final
 class FollowedPartition:
-    """One partition that is copied. Epoch and offsets are those of the last request that named it."""
+    """A followed partition. The epochs and offsets are those of the last request that listed it."""
 
     __slots__ = (
         "delay_ms",
@@ -70,7 +70,7 @@ class FollowedPartition:
         self.topic_id = topic_id
         self.index = index
         self.leader_epoch: i64 = -1
-        # As the leader had it in its last response.
+        # From the leader's last response.
         self.leader_high_watermark: i64 = 0
         self.log_start_offset: i64 = -1
         self.log_end_offset: i64 = -1
@@ -83,7 +83,7 @@ class FollowedPartition:
 
 @final
 class LeaderSession:
-    """The partitions that this node copies from `leader`."""
+    """The partitions that this node replicates from `leader`."""
 
     __slots__ = (
         "_changed",
@@ -106,21 +106,21 @@ class LeaderSession:
         self._client_id = client_id.encode()
         self._correlation_id: i64 = 0
         self._followed: dict[tuple[bytes, int], FollowedPartition] = {}
-        # Of those: to be named with the next request, and out of the session for a while.
+        # Followed partitions to list in the next request, and those that are backing off outside the session.
         self._changed: dict[FollowedPartition, None] = {}
         self._delayed: dict[FollowedPartition, None] = {}
-        # What the leader still has in the session.
+        # Partitions to remove from the leader's session with the next request.
         self._forgotten: dict[tuple[bytes, int], None] = {}
         self._session_id: i64 = NO_SESSION
         self._epoch: i64 = INITIAL_EPOCH
 
     @property
     def is_needed(self) -> bool:
-        """Whether anything is copied from this leader."""
+        """Whether any partition is replicated from this leader."""
         return bool(self._followed)
 
     def follow(self, topic_id: bytes, index: int) -> None:
-        """Copy this partition, or take notice that its leader has begun a new epoch."""
+        """Start following a partition, or follow it in a new leader epoch."""
         followed = self._followed.get((topic_id, index))
         if followed is None:
             followed = self._followed[topic_id, index] = FollowedPartition(topic_id, index)
@@ -129,18 +129,18 @@ class LeaderSession:
         self._changed[followed] = None
 
     def leave(self, topic_id: bytes, index: int) -> None:
-        """Do not copy this partition any more."""
+        """Stop following a partition."""
         followed = self._followed.pop((topic_id, index), None)
         if followed is not None:
             self._delayed.pop(followed, None)
             self._take_out(followed)
 
     def find(self, topic_id: bytes, index: int) -> FollowedPartition | None:
-        """The partition, if it is copied from this leader."""
+        """Return the partition if it is replicated from this leader."""
         return self._followed.get((topic_id, index))
 
     def lags(self) -> list[tuple[Partition, int]]:
-        """How many offsets each partition is behind the high watermark of its leader."""
+        """Return each partition's lag behind the leader's high watermark, in offsets."""
         lags: list[tuple[Partition, int]] = []
         for followed in self._followed.values():
             partition = self._partitions.by_id(followed.topic_id, followed.index)
@@ -149,10 +149,11 @@ class LeaderSession:
         return lags
 
     def taken(self, followed: FollowedPartition, partition: Partition) -> None:
-        """What the leader had for the partition is in its log."""
+        """Record that the partition's fetched data has been applied to its log."""
         followed.delay_ms = FIRST_DELAY_MS
         log = partition.log
-        # A former leader may have to give up an epoch without a record: its log ends where it did, and the leader still has to hear of it.
+        # A former leader may truncate an epoch that has no records. Its log end offset is unchanged, but the leader needs the new last
+        # epoch.
         if (
             followed.log_end_offset != log.log_end_offset
             or followed.log_start_offset != log.log_start_offset
@@ -161,7 +162,7 @@ class LeaderSession:
             self._changed[followed] = None
 
     def delay(self, followed: FollowedPartition, now_ms: i64) -> None:
-        """Try this partition again a moment later."""
+        """Retry this partition after a backoff."""
         if followed in self._delayed:
             return
         followed.due_ms = now_ms + min(followed.delay_ms, self._limits.backoff_ms)
@@ -170,7 +171,7 @@ class LeaderSession:
         self._take_out(followed)
 
     def hold(self, followed: FollowedPartition, until_ms: i64) -> None:
-        """Do not fetch this partition before `until_ms`, though nothing is wrong with it."""
+        """Pause this partition until `until_ms`, without increasing its backoff."""
         followed.due_ms = until_ms
         self._delayed[followed] = None
         self._take_out(followed)
@@ -184,16 +185,16 @@ class LeaderSession:
     # The session
 
     def restart(self) -> None:
-        """Name everything anew: nobody knows what the leader has taken in."""
+        """Send a full fetch next, because the leader's session state is unknown."""
         self._epoch = INITIAL_EPOCH
 
     def accepted(self, session_id: i64) -> None:
-        """The leader has responded to the last request."""
+        """Advance the session after a successful response."""
         self._session_id = session_id
         self._epoch = INITIAL_EPOCH if session_id == NO_SESSION else next_epoch(int(self._epoch))
 
     def refused(self, error_code: i64) -> None:
-        """The leader does not go on with the session."""
+        """Reset the session after a top-level error."""
         if error_code == FETCH_SESSION_ID_NOT_FOUND:
             self._session_id = NO_SESSION
         self._epoch = INITIAL_EPOCH
@@ -201,11 +202,11 @@ class LeaderSession:
     # Requests
 
     def due_ms(self) -> int:
-        """When the first of the delayed partitions is to be tried again, -1 if there is none."""
+        """When the earliest delayed partition is due for a retry, or -1 if there is none."""
         return min([int(followed.due_ms) for followed in self._delayed], default=NEVER)
 
     def next_request(self, node_id: int, broker_epoch: int, now_ms: i64) -> bytes | None:
-        """The frame of the next request; None if there is nothing to ask for before `due_ms`."""
+        """Return the next request frame, or None if there is nothing to fetch before `due_ms`."""
         for followed in [followed for followed in self._delayed if followed.due_ms <= now_ms]:
             del self._delayed[followed]
             self._changed[followed] = None
@@ -218,7 +219,7 @@ class LeaderSession:
                     self._changed[followed] = None
         named = self._take_changed(now_ms)
         if len(self._delayed) == len(self._followed):
-            # A session without partitions would end, and its response would come at once.
+            # The leader would close a session without partitions and respond immediately.
             self._epoch = INITIAL_EPOCH
             return None
         forgotten = list(self._forgotten)
@@ -226,7 +227,7 @@ class LeaderSession:
         return self._frame(named, forgotten, node_id, broker_epoch, now_ms)
 
     def _take_changed(self, now_ms: i64) -> list[tuple[FollowedPartition, Partition]]:
-        """What is to be named now. A partition that this node does not have yet is delayed."""
+        """Return the partitions to list in this request. One that is not available locally yet is delayed."""
         named: list[tuple[FollowedPartition, Partition]] = []
         for followed in list(self._changed):
             partition = self._partitions.by_id(followed.topic_id, followed.index)
@@ -271,13 +272,13 @@ class LeaderSession:
         write_i32_be(out, i32(wait_ms))
         write_i32_be(out, i32(limits.bytes_min))
         write_i32_be(out, i32(limits.response_bytes_max))
-        # Read uncommitted: a follower copies what is there.
+        # READ_UNCOMMITTED: a follower replicates every record.
         out.append(0)
         write_i32_be(out, i32(self._session_id))
         write_i32_be(out, i32(self._epoch))
         self._write_named(out, named)
         _write_forgotten(out, forgotten)
-        # No rack: that is for consumers.
+        # An empty rack id, which only consumers set.
         write_unsigned_varint(out, 1)
         out.append(1)
         out.append(REPLICA_STATE_TAG)

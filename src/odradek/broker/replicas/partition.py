@@ -1,12 +1,14 @@
-"""One partition as this node holds it: its log, who leads it in which epoch, and how far its records are visible.
+"""A local replica of a partition: its log, its leader and leader epoch, and its high watermark.
 
-The registration comes from the metadata image and is never decided here. Of the rules of replication this class has those that a
-leader needs alone: it fences requests by leader epoch, refuses `acks=all` while too few replicas are in sync, and moves the high
-watermark by the rule of `replication.high_watermark`. The purgatory hears of every change under the partition itself as the key, and
-under its log of those that matter to who waits for records to be safe: many may, and most appends make none of them safe.
+The registration comes from the metadata image and is never changed here. This class implements the leader's local replication rules: it
+fences requests by leader epoch, rejects `acks=all` while the ISR is too small, and advances the high watermark as
+`replication.high_watermark` defines.
 
-Invariants: `is_leader` means that `leader_id` is this node; the leader epoch never goes back; the log start offset is never above
-the high watermark, nor that above the log end offset (the log holds these two).
+The purgatory is notified of every change with the partition as the key. Changes that can make records durable or committed are also
+reported with the log as the key: many requests may wait for those, and most appends complete none of them.
+
+Invariants: `is_leader` implies that `leader_id` is this node; the leader epoch never decreases; log start offset <= high watermark <= log
+end offset (enforced by the log).
 """
 
 from __future__ import annotations
@@ -31,7 +33,7 @@ if TYPE_CHECKING:
 
 @final
 class _LastRules:
-    """The partitions of a topic come one behind the other, and share theirs. To hash the settings would take longer than to make them."""
+    """Caches the last rules built, which the consecutive partitions of a topic share. Hashing the settings would cost more."""
 
     __slots__ = ("_last",)
 
@@ -50,7 +52,7 @@ _RULES: Final = _LastRules()
 
 @final
 class Partition:
-    """One replica on this node. `registration` is what the cluster agreed on last."""
+    """One replica on this node. `registration` is its latest committed state in the metadata."""
 
     __slots__ = (
         "_follow_up",
@@ -90,7 +92,7 @@ class Partition:
         purgatory: Purgatory,
         follow_up: Callable[[PartitionRegistration], Followers] | None = None,
     ) -> None:
-        """`follow_up` begins to watch the followers of a partition that this node leads; without it a partition has none."""
+        """`follow_up` creates the follower state when this node becomes the leader. Without it, no followers are tracked."""
         self.node_id = node_id
         self.topic = topic
         self.index = index
@@ -98,40 +100,40 @@ class Partition:
         self.log = log
         self.leader_id = NO_LEADER
         self.leader_epoch = NO_LEADER_EPOCH
-        # Where the log ended when this node began to lead; -1 while it follows.
+        # The log end offset when this node became the leader; -1 on a follower.
         self.leader_epoch_start_offset = -1
         self.is_leader = False
         self.is_stopped = False
-        # Whether others have the partition after it was stopped here; else it is deleted.
+        # For a stopped partition: whether it was reassigned to other brokers rather than deleted.
         self.has_moved = False
-        # What consumers and followers were given here since the partition was opened; for metrics.
+        # Metrics: fetches served since the partition was opened.
         self.fetches_count = 0
         self.fetched_bytes = 0
         self.replicated_bytes = 0
-        # Only while the requests that wait for the disk are refused.
+        # True only while `flush_refused` fails the requests that wait for an fsync.
         self.is_flush_refused = False
         self.registration: PartitionRegistration | None = None
         self.is_internal = is_internal_topic(topic)
         self.produce_rules = _RULES.of(log.configuration)
-        # Whether `acks=all` can be promised: `min.insync.replicas`, but never more than there are replicas.
+        # Whether `acks=all` is accepted: the ISR has `min.insync.replicas` members, capped at the replication factor.
         self.has_enough_in_sync = True
         self._in_sync_count = 1
         self._in_sync_min = 1
-        # While this node leads a partition with other replicas.
+        # Set while this node leads a partition that has other replicas.
         self.followers: Followers | None = None
-        # By producer id: that another broker is being asked about its transaction. A marker of the producer takes the guard away.
+        # Guards for transaction verifications in progress on another broker, by producer id. A transaction marker removes the guard.
         self._transaction_guards: dict[int, object] | None = None
         self._purgatory = purgatory
         self._follow_up = follow_up
 
     def configure(self, configuration: LogConfiguration) -> None:
-        """The topic's settings are now these."""
+        """Apply a new topic configuration."""
         log = self.log
         log.configuration = configuration
         self.produce_rules = _RULES.of(configuration)
         self._count_in_sync()
         if not configuration.remote_storage_enable and log.log_start_offset < log.local_log_start_offset <= log.high_watermark:
-            # Remote storage was disabled for the topic: what only the store had is not the log's any more.
+            # Remote storage was disabled for the topic, so records that exist only there are no longer part of the log.
             self.delete_records_before(log.local_log_start_offset)
 
     def __repr__(self) -> str:
@@ -142,27 +144,27 @@ class Partition:
         return self.log.topic_partition
 
     def guard_transaction(self, producer_id: int, guard: object) -> None:
-        """Another broker is being asked about the producer's transaction."""
+        """Record that the producer's transaction is being verified with another broker."""
         if self._transaction_guards is None:
             self._transaction_guards = {}
         self._transaction_guards[producer_id] = guard
 
     def take_guard(self, producer_id: int) -> object | None:
-        """The producer's guard, which is gone then; None if a marker or a new epoch has taken it away."""
+        """Remove and return the producer's guard. Returns None if a marker or a new leader epoch has removed it."""
         return None if self._transaction_guards is None else self._transaction_guards.pop(producer_id, None)
 
     # Roles
 
     def apply(self, registration: PartitionRegistration) -> None:
-        """Take over what the cluster has agreed on: lead or follow in `registration.leader_epoch`.
+        """Become the leader or a follower in `registration.leader_epoch`.
 
         Raises:
-            StorageFailure: the log could not be cut at a hole, or an earlier cut not be finished, so the partition cannot be used.
+            StorageFailure: truncating at a gap, or finishing an earlier truncation, failed; the partition cannot be used.
         """
         assert registration.leader_epoch >= self.leader_epoch, "the leader epoch of a partition never goes back"
         self.log.finish_cut()
         is_new_epoch = registration.leader_epoch > self.leader_epoch
-        # Before the controller has heard that this node was gone, it may lead still, as it did in the life before.
+        # Until the controller learns of a restart, this node may still be the leader from its previous incarnation.
         is_chosen_anew = is_new_epoch and self.registration is not None
         if is_new_epoch:
             self._finish_epoch()
@@ -179,20 +181,20 @@ class Partition:
         if not self.is_leader:
             self.leader_epoch_start_offset = -1
         elif is_new_epoch or self.leader_epoch_start_offset < 0:
-            # Even a re-elected leader opens its epoch in the log: a follower that holds the tail of the old leadership can only find
-            # where to truncate if the two have different numbers (KIP-101).
+            # A re-elected leader also adds its epoch to the log. A follower with the tail of the old leadership can find the truncation
+            # point only if the epochs differ (KIP-101).
             self.leader_epoch_start_offset = self.log.log_end_offset
             self.log.leader_epochs.assign(self.leader_epoch, self.log.log_end_offset)
         if self.is_leader:
             self.advance_high_watermark()
-        # Who waits here may wait for the wrong leader now, or in the wrong epoch.
+        # Waiting requests may now have the wrong leader or leader epoch.
         self._wake_waiting()
 
     def _close_hole(self) -> None:
-        """A power cut has taken records from the log, and left later ones. Their leader has them: fetch again all that comes behind.
+        """Handle a gap that a power loss left in the log. A follower truncates to it and refetches from the leader.
 
-        Otherwise the hole would be here for good, and in the eyes of clients as soon as this node leads. What it lacks when it is chosen
-        as the leader after the power cut, nobody has.
+        Otherwise the gap would be permanent, and visible to clients once this node leads. If this replica is elected after the power loss,
+        no other replica has the missing records.
         """
         hole_offset = self.log.hole_offset
         if not self.is_leader and hole_offset is not None:
@@ -211,21 +213,21 @@ class Partition:
             self.followers.in_sync.on_registration(registration.replicas, registration.isr)
 
     def _finish_epoch(self) -> None:
-        """Bring to the log what was staged under the registration that is about to go.
+        """Write the batches that were staged in the outgoing leader epoch.
 
-        A new epoch begins behind it, and its producers get a success: refused with NOT_LEADER_OR_FOLLOWER though it is in the log, a
-        record would come again.
+        The new epoch starts after them, and their producers get a success. NOT_LEADER_OR_FOLLOWER for a record that is in the log would
+        cause a duplicate.
         """
         try:
             self.log.write_staged()
         except StorageFailure:
-            # Who staged it learns of that at the end of the turn.
+            # The requests that staged them fail at the end of the turn.
             return
         if self.is_leader:
             self.advance_high_watermark()
 
     def stop(self, *, has_moved: bool = False) -> None:
-        """This node holds the partition no longer: nobody is served from it again. Where it `has_moved`, clients look for it elsewhere."""
+        """Stop serving the partition permanently. With `has_moved`, clients get an error that makes them look up the new leader."""
         self.has_moved = has_moved
         self.is_leader = False
         self.is_stopped = True
@@ -233,7 +235,7 @@ class Partition:
         self._wake_waiting()
 
     def lose_directory(self) -> None:
-        """The disk under the log has failed: requests that wait for the partition end."""
+        """Fail the waiting requests, because the log directory has failed."""
         self.is_leader = False
         self._wake_waiting()
 
@@ -242,7 +244,7 @@ class Partition:
         self._purgatory.complete(self)
 
     def refusal(self, current_leader_epoch: int, *, is_leader_required: bool) -> ErrorCode:
-        """Why a request that believes in `current_leader_epoch` (-1: in none) is not served here; NONE if it is."""
+        """Return the error for a request with `current_leader_epoch` (-1 skips the check), or NONE if it can be served."""
         if self.is_stopped:
             return ErrorCode.NOT_LEADER_OR_FOLLOWER if self.has_moved else ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
         if self.log.is_offline:
@@ -257,7 +259,7 @@ class Partition:
 
     @property
     def is_end_known(self) -> bool:
-        """False while a new leader does not know yet how much of its log is committed (KIP-207)."""
+        """False until a new leader's high watermark has reached the start of its epoch (KIP-207)."""
         return self.leader_epoch_start_offset <= self.log.high_watermark
 
     @property
@@ -266,12 +268,12 @@ class Partition:
         return self.log.high_watermark
 
     def consumer_end(self, is_read_committed: bool) -> int:
-        """The end of what a consumer sees; one that reads committed records only is held up by the first open transaction."""
+        """The end offset for a consumer: the last stable offset with read_committed, otherwise the high watermark."""
         return self.log.last_stable_offset if is_read_committed else self.log.high_watermark
 
     @property
     def low_watermark(self) -> int:
-        """The smallest log start offset over the live replicas: what is below is deleted everywhere."""
+        """The smallest log start offset of the live replicas. Records below it are deleted on all of them."""
         start = self.log.log_start_offset
         return start if self.followers is None else self.followers.low_watermark(start)
 
@@ -279,23 +281,23 @@ class Partition:
         registration = self.registration
         if registration is not None:
             wanted = self._in_sync_min = effective_min_in_sync(self.log.configuration.min_insync_replicas, len(registration.replicas))
-            # Of one replica the in-sync set is empty while it is fenced.
+            # The ISR of a single-replica partition is empty while its broker is fenced.
             self._in_sync_count = 1 if len(registration.replicas) == 1 else len(registration.isr)
             self.has_enough_in_sync = wanted <= 1 or len(registration.isr) >= wanted
 
     @property
     def _is_between_own_leaderships(self) -> bool:
-        """Whether nobody leads, and nobody but this only replica ever will: what it has taken nobody can take back."""
+        """Whether the partition is leaderless and this is its only replica, so that no other leader can truncate its records."""
         registration = self.registration
         return registration is not None and registration.leader == NO_LEADER and registration.replicas == (self.node_id,)
 
     @property
     def can_commit(self) -> bool:
-        """Whether what this node has taken as the leader can still become safe here."""
+        """Whether records that this node appended as the leader can still be committed here."""
         return self.is_leader or (self._is_between_own_leaderships and not self.is_stopped)
 
     def advance_high_watermark(self) -> bool:
-        """Move the high watermark to where the in-sync replicas allow; only the leader does, or an only replica. Whether it moved."""
+        """Advance the high watermark as far as the ISR allows, and return whether it moved. Only for the leader or the sole replica."""
         assert self.registration is not None
         assert self.is_leader or self._is_between_own_leaderships
         log = self.log
@@ -312,7 +314,7 @@ class Partition:
         return True
 
     def on_follower_fetch(self, replica: int, end_offset: int, broker_epoch: int, log_start_offset: int) -> None:
-        """A follower holds everything below `end_offset`: what is committed by that is shown to everybody who waits for it."""
+        """Record that a follower has all records below `end_offset`, and wake waiting requests if that commits any."""
         if self.followers is None or self.registration is None:
             return
         log_end_offset = self.log.log_end_offset
@@ -323,7 +325,7 @@ class Partition:
             self.log_start_moved()
 
     def note_fetch(self, size: int, *, is_follower: bool) -> None:
-        """A response with `size` bytes of records leaves."""
+        """Count a fetch response with `size` bytes of records."""
         self.fetches_count += 1
         if is_follower:
             self.replicated_bytes += size
@@ -331,7 +333,7 @@ class Partition:
             self.fetched_bytes += size
 
     def append_fetched(self, frame: bytes, start: int, end: int, leader_high_watermark: int) -> None:
-        """Take what the leader has written, in `frame[start:end]`, and how much of it is committed.
+        """Append the fetched batches in `frame[start:end]`, and apply the leader's high watermark.
 
         Raises:
             CorruptRecords, UnexpectedOffset or StorageFailure: as `Log.append_as_follower`.
@@ -341,20 +343,20 @@ class Partition:
         self.after_fetched(leader_high_watermark, has_grown=start < end)
 
     def after_fetched(self, leader_high_watermark: int, *, has_grown: bool) -> None:
-        """What the leader had is in the log; so much of it is committed."""
+        """Apply the leader's high watermark after the fetched batches have been written."""
         has_moved = self.log.advance_high_watermark(min(leader_high_watermark, self.log.log_end_offset))
         if has_moved or has_grown:
             self._wake_waiting()
 
     def after_append(self) -> None:
-        """The log has grown: show what may be seen to everybody who waits for it. Once per turn of the loop and partition."""
+        """Advance the high watermark and wake waiting requests after an append. Called once per partition and event loop turn."""
         if (self.is_leader or self._is_between_own_leaderships) and self.advance_high_watermark():
             self._purgatory.complete(self.log)
-        # A follower waits for the log end, which has moved even where the high watermark has not.
+        # Follower fetches wait for the log end offset, which has moved even if the high watermark has not.
         self._purgatory.complete(self)
 
     def flush_refused(self) -> None:
-        """The disk had no room for what a flush writes: who was promised that his records are on it cannot have that now."""
+        """Fail the requests that wait for an fsync, because the flush ran out of disk space."""
         self.is_flush_refused = True
         try:
             self._purgatory.complete(self.log)
@@ -362,7 +364,7 @@ class Partition:
             self.is_flush_refused = False
 
     def after_flush(self) -> None:
-        """The disk has the log, or has failed: nobody waits for that any more, whether the high watermark moves with it or not."""
+        """Wake waiting requests after a flush has succeeded or failed, whether or not the high watermark moves."""
         if self.can_commit and not self.log.is_offline:
             self.advance_high_watermark()
         self._wake_waiting()
@@ -374,11 +376,11 @@ class Partition:
     # The log start
 
     def delete_records_before(self, offset: int) -> bool:
-        """Forget everything below `offset`; False if that is gone already.
+        """Delete the records below `offset`. Returns False if they are already deleted.
 
         Raises:
             OffsetOutOfRange: `offset` is above the high watermark.
-            StorageFailure: the disk refused.
+            StorageFailure: the disk write failed.
         """
         has_moved = self.log.delete_records_before(offset)
         if has_moved:
@@ -386,7 +388,7 @@ class Partition:
         return has_moved
 
     def log_start_moved(self) -> None:
-        """Records were deleted here or by a follower: who waits for more behind one of them, or for that, has to hear of it."""
+        """Wake waiting fetches and DeleteRecords requests after the log start offset of this replica or a follower has moved."""
         self._purgatory.complete(self)
 
     # Epochs
@@ -404,5 +406,5 @@ class Partition:
         return registration is None or self.node_id not in registration.isr + registration.eligible_leader_replicas
 
     def end_of_epoch(self, leader_epoch: int) -> tuple[int, int]:
-        """The largest epoch not above `leader_epoch` that the log has, and the offset behind its last record; -1, -1 if none (KIP-320)."""
+        """Return the log's largest epoch not above `leader_epoch` and its end offset, or (-1, -1) if there is none (KIP-320)."""
         return self.log.leader_epochs.end_offset_for(leader_epoch, self.log.log_end_offset)

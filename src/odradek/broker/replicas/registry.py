@@ -1,12 +1,10 @@
-"""The partitions of this node, kept in step with the metadata.
+"""The partitions hosted on this node, kept in sync with the metadata.
 
-Each published image creates the partitions that name this node as a replica, hands changed registrations to those that exist,
-and drops those that are gone, together with their logs. What a topic's settings amount to is asked from whoever knows the
-node's own settings, and given to the logs whole.
+Each published image creates the partitions assigned to this node, passes changed registrations to existing ones, and deletes removed ones
+along with their logs. A callback merges topic and broker settings, and the logs receive the complete result.
 
-A partition whose directory cannot be read is not in the registry but among the offline ones: its clients hear of a storage
-error, and the other partitions are served (`ReplicaManager.scala`, `HostedPartition`). One for whose files there was no room is among
-them too, and is tried again.
+A partition whose directory cannot be read is tracked as offline: its clients get a storage error, and the other partitions are still served
+(`ReplicaManager.scala`, `HostedPartition`). A partition that could not be created for lack of disk space is offline too, and is retried.
 """
 
 from __future__ import annotations
@@ -33,7 +31,7 @@ from odradek.storage.log.log import Log
 
 log = logging.getLogger("odradek.broker.partitions")
 
-# What the metadata have where a directory belongs as long as none is known.
+# The placeholder ids that the metadata uses while a replica's directory is unknown.
 NO_DIRECTORIES = frozenset({UNASSIGNED_DIRECTORY, MIGRATING_DIRECTORY})
 
 
@@ -95,23 +93,23 @@ class PartitionRegistry:
     ) -> None:
         """`configuration_of(topic, image)` merges the topic's settings with those of the node.
 
-        `on_placement` gets the topic id, the index and the directory of a log that does not lie where the metadata says. `follow_up`
-        begins to watch the followers of a partition that this node leads.
+        `on_placement` receives the topic id, partition index and directory of a log whose directory differs from the metadata. `follow_up`
+        creates the follower state of a partition that this node leads.
         """
         self._node_id = node_id
         self._logs = logs
         self._purgatory = purgatory
         self._configuration_of = configuration_of
-        # By topic and index. The hot paths look for a topic by what is in the request: its name in UTF-8, or its id.
+        # By topic, then index. The fast paths look a topic up by the bytes in the request: its UTF-8 name or its id.
         self._by_name: dict[str, dict[int, Partition]] = {}
         self._by_encoded_name: dict[bytes, dict[int, Partition]] = {}
         self._by_id: dict[bytes, dict[int, Partition]] = {}
         self._offline: set[tuple[str, int]] = set()
-        # Those of the offline ones that only wait for room.
+        # The offline partitions that are only waiting for disk space.
         self._waiting: set[tuple[str, int]] = set()
         # Replicas of a running reassignment whose logs may be left from an earlier assignment. They are checked once there is a leader.
         self._maybe_stale: set[tuple[str, int]] = set()
-        # Where an operator wants replicas to lie that this node does not have yet.
+        # Directories that an operator has chosen for replicas that this node does not host yet.
         self.chosen_directories: dict[tuple[str, int], Uuid] = {}
         # Called with the topic id and index of a partition whose log directory has failed.
         self.on_offline: Callable[[bytes, int], None] | None = None
@@ -122,17 +120,17 @@ class PartitionRegistry:
     # Lookups
 
     def get(self, topic: str, index: int) -> Partition | None:
-        """The partition, if this node holds it and can use it."""
+        """Return the partition if it is hosted here and online."""
         partitions = self._by_name.get(topic)
         return None if partitions is None else partitions.get(index)
 
     def by_encoded_name(self, topic: bytes, index: int) -> Partition | None:
-        """As `get`, by the name in UTF-8."""
+        """Like `get`, by UTF-8 topic name."""
         partitions = self._by_encoded_name.get(topic)
         return None if partitions is None else partitions.get(index)
 
     def by_id(self, topic_id: bytes, index: int) -> Partition | None:
-        """The partition, if this node holds it and can use it."""
+        """Like `get`, by topic id."""
         partitions = self._by_id.get(topic_id)
         return None if partitions is None else partitions.get(index)
 
@@ -143,7 +141,7 @@ class PartitionRegistry:
         return sum(map(len, self._by_name.values()))
 
     def why_absent(self, topic: str, index: int, image: MetadataImage) -> ErrorCode:
-        """The error for a partition that `get` does not find, by what the cluster knows of it."""
+        """Return the error code for a partition that `get` does not find."""
         if (topic, index) in self._offline:
             return ErrorCode.KAFKA_STORAGE_ERROR
         if image.topics.partition(topic, index) is not None:
@@ -153,9 +151,9 @@ class PartitionRegistry:
     # Metadata
 
     def on_metadata_update(self, delta: MetadataDelta, image: MetadataImage) -> None:
-        """Bring the partitions in step with `image`; `delta` says what changed since the last call."""
+        """Create, update and delete partitions to match `image`."""
         is_first, self._image = self._image is EMPTY_IMAGE, image
-        # Gone topics first: the name of one may be the name of a new one in the same delta.
+        # Deletions come first, because the same delta may create a new topic with the same name.
         for topic_image in delta.topics.deleted_topics.values():
             for index in topic_image.partitions:
                 self._drop(topic_image.name, index)
@@ -170,7 +168,7 @@ class PartitionRegistry:
     # The disk
 
     def open_waiting(self) -> None:
-        """Try again to make the logs for which there was no room."""
+        """Retry creating the logs that failed for lack of disk space."""
         for topic_name, index in sorted(self._waiting):
             topic = self._image.topics.by_name.get(topic_name)
             registration = None if topic is None else topic.partitions.get(index)
@@ -184,7 +182,7 @@ class PartitionRegistry:
                 self._apply(partition, registration)
 
     def drop_failed(self) -> None:
-        """A log directory has failed: its partitions are offline, and whoever waits for them hears of it."""
+        """Take the partitions of failed log directories offline, and fail their waiting requests."""
         for partition in self:
             if partition.log.is_offline:
                 self._take_out(partition.topic, partition.index)
@@ -196,7 +194,7 @@ class PartitionRegistry:
     # Metadata, in detail
 
     def configure_topics(self, topics: Iterable[str], image: MetadataImage) -> None:
-        """The settings of `topics` changed: give their logs the new ones."""
+        """Apply the current configuration of `topics` to their logs."""
         for topic in topics:
             topic_image = image.topics.by_name.get(topic)
             if topic_image is None:
@@ -208,7 +206,7 @@ class PartitionRegistry:
                     partition.configure(configuration)
 
     def configure_all(self, image: MetadataImage) -> None:
-        """A setting of the node changed that topics inherit."""
+        """Reconfigure all logs after a change to a broker setting that topics inherit."""
         self.configure_topics(sorted(self._by_name), image)
 
     def _update_topic(self, topic: TopicDelta, image: MetadataImage, *, is_first: bool) -> None:
@@ -259,7 +257,7 @@ class PartitionRegistry:
         return self._node_id not in registration.isr + registration.eligible_leader_replicas
 
     def _is_out_of_reach(self, topic: TopicDelta, index: int, registration: PartitionRegistration, *, is_first: bool) -> bool:
-        """Whether the log lies in a failed directory, or may: made anew elsewhere, it would have forgotten its records."""
+        """Whether the log is, or may be, in a failed directory. Recreating it elsewhere would lose its records."""
         if not self._logs.has_failed_directory:
             return False
         held = self._logs.get(TopicPartition(topic.name, index))
@@ -267,7 +265,7 @@ class PartitionRegistry:
             return held.is_offline and held.topic_id == topic.id
         directory_id = registration.directory_of(self._node_id)
         if directory_id in NO_DIRECTORIES:
-            # A partition that is new while the node runs lies nowhere yet; one that the node has found at its start may.
+            # A partition created at run time has no log yet, but one that is seen at startup may have one.
             return is_first
         return not self._logs.is_online(directory_id)
 
@@ -278,7 +276,7 @@ class PartitionRegistry:
             if existing is not None and existing.topic_id is None:
                 existing.assign_topic_id(topic_id)
             elif existing is not None and existing.topic_id != topic_id:
-                # The topic was deleted and created again, and the log could not be taken away then.
+                # The topic was deleted and recreated, and the old log could not be removed at the time.
                 log.info("log of a former topic of this name is set aside", extra={"partition": str(name)})
                 self._logs.set_aside(name)
                 existing = None
@@ -286,14 +284,14 @@ class PartitionRegistry:
                 directory_id = self.chosen_directories.pop((topic, index), directory_id)
                 existing = self._logs.create(name, topic_id, configuration, directory_id)
                 if directory_id is not None and directory_id not in NO_DIRECTORIES and not self._logs.is_online(directory_id):
-                    # As with Apache Kafka: who takes a directory out of log.dirs does without what lies there.
+                    # As in Apache Kafka, removing a directory from log.dirs discards its contents.
                     log.warning(
                         "partition begins anew: its log lies in a directory that is not among log.dirs",
                         extra={"partition": str(name), "directory_id": uuid_to_text(directory_id)},
                     )
             else:
                 existing.configuration = configuration
-                # The same bytes, which all partitions of the topic share from now on.
+                # An equal value, so that all partitions of the topic share one object.
                 existing.topic_id = topic_id
         except StorageFailure as error:
             self._note_offline(topic, index, str(error))
@@ -318,7 +316,7 @@ class PartitionRegistry:
                 self._waiting.add((partition.topic, partition.index))
             return
         self.tell_placement(partition, registration)
-        # A node with ten thousand partitions would spend a twentieth of its start on text that nobody reads.
+        # With 10,000 partitions, building disabled log lines would take 5% of the startup time.
         if log.isEnabledFor(logging.INFO) and (partition.is_leader != was_leader or partition.leader_epoch != epoch_before):
             log.info(
                 "became leader" if partition.is_leader else "became follower",
@@ -331,7 +329,7 @@ class PartitionRegistry:
             )
 
     def tell_placement(self, partition: Partition, registration: PartitionRegistration) -> None:
-        """Have the controller hear where the log lies, if it does not know."""
+        """Report the log's directory to the controller if the metadata has a different one."""
         directory = self._logs.directory_of(partition.topic_partition)
         if self._on_placement is None or directory is None or directory.directory_id is None:
             return

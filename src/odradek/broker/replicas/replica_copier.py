@@ -1,9 +1,9 @@
-"""Works the fetch responses of one leader into the replicas of this node, as they lie in their frames.
+"""Applies one leader's Fetch responses to the local replicas, parsing the frames in place.
 
-The leader's bytes go into the log as they are. A log that has another tail than the leader's is cut where the two part, by leader epochs
-(KIP-101, KIP-595); one that ends before the leader's begins starts anew there, which takes another request and is the driver's to do.
+The leader's bytes are appended unchanged. A log that diverges from the leader's is truncated by leader epoch (KIP-101, KIP-595). A log that
+ends before the leader's log start offset restarts there; that takes another request, which the fetcher sends.
 
-mypyc compiles this module; it also runs as it stands.
+mypyc compiles this module.
 """
 
 from __future__ import annotations
@@ -36,17 +36,17 @@ log = logging.getLogger("odradek.broker.replica_copier")
 UUID_SIZE: Final = 16
 DIVERGING_EPOCH_TAG: Final = 0
 NO_EPOCH: Final = -1
-# How long a throttled partition waits that has had more than its rate: a window of the rate (`replication.quota.window.size.seconds`).
+# How long a throttled partition pauses after exceeding its rate: one quota window (`replication.quota.window.size.seconds`).
 THROTTLED_MS: Final = 1_000
-# Why a log did not take what was fetched.
+# The errors with which a log rejects fetched data.
 REFUSALS: Final = (StorageFailure, CorruptRecords, UnexpectedOffset)
-# The leader does not know the session, or not as far as this node does: the next request begins another.
+# The leader does not know the session or has another epoch for it. The next request opens a new session.
 SESSION_ERRORS: Final = frozenset({FETCH_SESSION_ID_NOT_FOUND, INVALID_FETCH_SESSION_EPOCH, FETCH_SESSION_TOPIC_ID_ERROR})
 
 
 @final
 class FetchedPartition:
-    """What a response has for one partition; its records are `frame[start:end]`."""
+    """One partition of a Fetch response. Its records are `frame[start:end]`."""
 
     __slots__ = ("diverging_end_offset", "diverging_epoch", "end", "error_code", "high_watermark", "index", "log_start_offset", "start")
 
@@ -54,7 +54,7 @@ class FetchedPartition:
         self.index = int(cursor.i32())
         self.error_code = cursor.i16()
         self.high_watermark: i64 = read_i64_be(cursor.data, cursor.take(8))
-        # The last stable offset, which every replica works out for itself.
+        # The last stable offset, which every replica computes itself.
         cursor.take(8)
         self.log_start_offset: i64 = read_i64_be(cursor.data, cursor.take(8))
         aborted = cursor.unsigned_varint()
@@ -62,7 +62,7 @@ class FetchedPartition:
             cursor.take(UUID_SIZE)
             cursor.skip_tagged_fields()
             aborted -= 1
-        # The preferred replica, which is for consumers.
+        # The preferred read replica, which only consumers use.
         cursor.take(4)
         size = max(0, cursor.unsigned_varint() - 1)
         self.start = cursor.take(size)
@@ -85,7 +85,7 @@ def _nobody_waits() -> None:
 
 @final
 class ReplicaCopier:
-    """Takes what `session` has asked for. Much of it is written to its log by a thread, if there are `large_writes`."""
+    """Applies the responses of `session`. With `large_writes`, large appends are written by a thread."""
 
     __slots__ = ("_large_writes", "_on_written", "_partitions", "_session", "_throttle", "_under_way", "moved_to_remote", "out_of_range")
 
@@ -97,26 +97,26 @@ class ReplicaCopier:
         large_writes: LargeWrites | None = None,
         on_written: Callable[[], None] = _nobody_waits,
     ) -> None:
-        """`on_written` is called when a thread has written something, for `finish`."""
+        """`on_written` is called when a background write completes, and should call `finish`."""
         self._session = session
         self._throttle = throttle
         self._partitions = partitions
         self._large_writes = large_writes
         self._on_written = on_written
         self._under_way: list[tuple[LargeWrite, FollowedPartition, Partition, FetchedPartition]] = []
-        # Replicas whose end the leader's log does not have any more, or not yet.
+        # Replicas whose fetch offset is outside the leader's log.
         self.out_of_range: list[FollowedPartition] = []
-        # Replicas that want what their leader has only in the remote store, with where its log begins.
+        # Replicas whose fetch offset is only in remote storage, with the leader's log start offset.
         self.moved_to_remote: list[tuple[Partition, int]] = []
 
     def take(self, frame: bytes, start: i64, end: i64, now_ms: i64) -> None:
-        """Work in the response in `frame[start:end]`.
+        """Apply the response in `frame[start:end]`.
 
         Raises:
-            ProtocolViolation: it is none, or the leader refuses the request as a whole.
+            ProtocolViolation: the response is malformed, or has a top-level error other than a session error.
         """
         cursor = FrameCursor(frame, start, end)
-        # The correlation id: one request is under way at a time.
+        # Skip the correlation id: only one request is in flight.
         cursor.take(4)
         cursor.skip_tagged_fields()
         # The throttle time.
@@ -145,11 +145,11 @@ class ReplicaCopier:
 
     @property
     def is_writing(self) -> bool:
-        """Whether something of the last response is not in its log yet: the next request would ask for it again."""
+        """Whether part of the last response is still being written. A request sent now would fetch it again."""
         return bool(self._under_way)
 
     def finish(self, now_ms: i64) -> None:
-        """Take notice of what threads have written."""
+        """Process the background writes that have completed."""
         under_way, self._under_way = self._under_way, []
         for each in under_way:
             write, followed, partition, fetched = each
@@ -158,14 +158,14 @@ class ReplicaCopier:
                 continue
             still_followed = self._session.find(followed.topic_id, followed.index)
             if still_followed is followed and partition.leader_epoch == followed.leader_epoch:
-                # Otherwise what was written was shown when that changed.
+                # Otherwise the leader change has already published the written records.
                 self._finish(followed, partition, fetched, now_ms)
 
     def _take_partition(self, frame: bytes, topic_id: bytes, fetched: FetchedPartition, now_ms: i64) -> None:
         followed = self._session.find(topic_id, fetched.index)
         partition = self._partitions.by_id(topic_id, fetched.index)
         if followed is None or partition is None or partition.leader_epoch != followed.leader_epoch:
-            # It has another leader meanwhile, or the same one anew: what it said before may not hold any more.
+            # The leader or its epoch has changed, so this result may be stale.
             return
         if partition.log.is_half_cut:
             self._finish_cut(followed, partition, now_ms)
@@ -195,7 +195,7 @@ class ReplicaCopier:
     def _finish(
         self, followed: FollowedPartition, partition: Partition, fetched: FetchedPartition, now_ms: i64, frame: bytes | None = None
     ) -> None:
-        """Have in the log what was fetched, which lies in `frame` or was left to a thread."""
+        """Apply a partition's result. Its records are in `frame`, or were written by a thread if `frame` is None."""
         try:
             if frame is None:
                 partition.log.write_staged()
@@ -217,7 +217,7 @@ class ReplicaCopier:
                 self._session.hold(followed, now_ms + THROTTLED_MS)
 
     def _finish_cut(self, followed: FollowedPartition, partition: Partition, now_ms: i64) -> None:
-        """The response is of no use: it was asked for from where the log ended before the cut."""
+        """Finish an interrupted truncation, and discard the result, which was fetched from the old log end offset."""
         try:
             partition.log.finish_cut()
         except StorageFailure as error:
@@ -231,7 +231,7 @@ class ReplicaCopier:
             log.error("copy of a partition failed", extra={"partition": str(partition.topic_partition), "reason": str(error)})
 
     def _cut(self, partition: Partition, fetched: FetchedPartition) -> None:
-        """The log goes on otherwise than the leader's from some epoch on."""
+        """Truncate the log to the offset at which it diverges from the leader's."""
         _, own_end = partition.end_of_epoch(int(fetched.diverging_epoch))
         end_offset = int(fetched.diverging_end_offset) if own_end < 0 else min(own_end, int(fetched.diverging_end_offset))
         log.info(

@@ -1,7 +1,7 @@
-"""Which replicas are copied no faster than an operator allows, while others lead or follow as fast as they can (KIP-73).
+"""Replication quotas: limits the replication rate of selected replicas and leaves the others unthrottled (KIP-73).
 
-`kafka-reassign-partitions --throttle` sets both sides of it: a rate for each broker, and for each topic the replicas that it is about. A
-replica that is in sync is never held back, for then producers would wait too (`ReplicaManager#shouldLeaderThrottle`).
+`kafka-reassign-partitions --throttle` sets a rate for each broker and a list of throttled replicas for each topic. A replica in the ISR is
+never throttled, because that would delay producers too (`ReplicaManager#shouldLeaderThrottle`).
 """
 
 from __future__ import annotations
@@ -23,14 +23,14 @@ ALL_PARTITIONS = "*"
 
 
 def rate_of(image: MetadataImage, node_id: int, setting: Setting[int]) -> int:
-    """What is set for the broker, or for all; such settings exist only while a cluster runs, in no file."""
+    """Return the broker's rate, or the cluster default. These settings are dynamic only, and never come from a file."""
     text = image.configs.of_broker(node_id).get(setting.name) or image.configs.of_cluster().get(setting.name)
     return setting.default if text is None else setting.parse(text)
 
 
 @final
 class ReplicationThrottle:
-    """One side of replication on the broker `node_id`; a subscriber of the metadata. `as_leader` and `as_follower` make the two."""
+    """The leader-side or follower-side throttle of broker `node_id`; a metadata subscriber."""
 
     __slots__ = ("_clock", "_node_id", "_partitions_by_topic", "_rate", "_rate_setting", "_replicas_setting")
 
@@ -42,23 +42,23 @@ class ReplicationThrottle:
         self._rate = rate
         self._clock = clock
         self._node_id = node_id
-        # Indexes of the partitions that are throttled here; None is all of them.
+        # The throttled partition indexes on this broker; None means all.
         self._partitions_by_topic: dict[str, frozenset[int] | None] = {}
 
     @classmethod
     def as_leader(cls, clock: Clock, node_id: int, settings: Settings) -> ReplicationThrottle:
-        """What this broker sends to followers."""
+        """Create the throttle for data sent to followers."""
         rate = _rate_limit(LEADER_REPLICATION_THROTTLED_RATE, settings)
         return cls(LEADER_REPLICATION_THROTTLED_RATE, LEADER_REPLICATION_THROTTLED_REPLICAS, rate, clock, node_id)
 
     @classmethod
     def as_follower(cls, clock: Clock, node_id: int, settings: Settings) -> ReplicationThrottle:
-        """What this broker fetches from leaders."""
+        """Create the throttle for data fetched from leaders."""
         rate = _rate_limit(FOLLOWER_REPLICATION_THROTTLED_RATE, settings)
         return cls(FOLLOWER_REPLICATION_THROTTLED_RATE, FOLLOWER_REPLICATION_THROTTLED_REPLICAS, rate, clock, node_id)
 
     def on_metadata_update(self, delta: MetadataDelta, image: MetadataImage) -> None:
-        """Take over what is set for this broker and for topics."""
+        """Apply changes to the rate and to the topics' throttled replicas."""
         if not delta.configs.changed:
             return
         self._rate.limit = rate_of(image, self._node_id, self._rate_setting)
@@ -80,7 +80,7 @@ class ReplicationThrottle:
         return bool(self._partitions_by_topic)
 
     def may_copy(self, partition: Partition, follower: int) -> bool:
-        """Whether `follower` may have more records of the partition now."""
+        """Whether `follower` may receive more records of the partition now."""
         if not self._is_throttled(partition) or (partition.registration is not None and follower in partition.registration.isr):
             return True
         return not self._rate.is_exceeded(self._clock.monotonic_ms())
@@ -90,7 +90,7 @@ class ReplicationThrottle:
         return self.may_copy(partition, self._node_id)
 
     def on_copied(self, partition: Partition, size: int) -> None:
-        """So many bytes of the partition were sent, or have come."""
+        """Count `size` bytes of the partition as sent or received."""
         if size > 0 and self._is_throttled(partition):
             self._rate.record(size, self._clock.monotonic_ms())
 

@@ -1,10 +1,10 @@
-"""How a follower begins whose leader has put the log's beginning into the remote store (`TierStateMachine`, KIP-405, KIP-1023).
+"""Initializes a follower whose leader has moved the start of its log to remote storage (`TierStateMachine`, KIP-405, KIP-1023).
 
-The leader responds with OFFSET_MOVED_TO_TIERED_STORAGE. The follower does not copy what lies in the store: it asks the leader where its
-local log begins, takes leader epochs and producers as they were there from the segment before it, and fetches from there on. With
-`follower.fetch.last.tiered.offset.enable`, an empty replica begins where the store ends instead, which is later, and copies less.
+The leader responds with OFFSET_MOVED_TO_TIERED_STORAGE. The follower does not replicate tiered records. It requests the leader's local log
+start offset, restores the leader epochs and producer state from the preceding remote segment, and fetches from that offset. With
+`follower.fetch.last.tiered.offset.enable`, an empty replica starts after the last tiered offset instead, and so copies less.
 
-Nothing here is changed before all of it is there. What fails is tried again with the follower's next fetch.
+The log is not changed until all of this state has been retrieved. A failure is retried with the follower's next fetch.
 """
 
 from __future__ import annotations
@@ -50,19 +50,19 @@ class LeaderOffset(NamedTuple):
 
 
 class StateAtEnd(NamedTuple):
-    """What a segment in the store says of the log up to its end."""
+    """The log's leader epochs and producer state at the end of a remote segment."""
 
     leader_epochs: list[EpochStart]
     producers: list[ProducerEntry]
 
 
 class LeaderRefused(OdradekError):
-    """The leader has no response to what a follower has to know; the next fetch finds out why."""
+    """The leader returned an error. The follower's next fetch handles the cause."""
 
 
 @final
 class TieredStart:
-    """Begins the replicas of the node `node_id` that cannot begin with the first record."""
+    """Initializes the replicas of node `node_id` that cannot start at the first record."""
 
     __slots__ = ("_begins_at_last_tiered", "_brokers", "_logs", "_node_id", "_pool", "_store", "_timeout_s", "_under_way")
 
@@ -77,7 +77,7 @@ class TieredStart:
         timeout_s: float,
         begins_at_last_tiered: Callable[[], bool],
     ) -> None:
-        """`pool` may wait for the store. `begins_at_last_tiered` is `follower.fetch.last.tiered.offset.enable`."""
+        """`pool` runs the blocking store reads. `begins_at_last_tiered` is `follower.fetch.last.tiered.offset.enable`."""
         self._node_id = node_id
         self._brokers = brokers
         self._logs = logs
@@ -88,11 +88,11 @@ class TieredStart:
         self._under_way: set[Partition] = set()
 
     def is_under_way(self, partition: Partition) -> bool:
-        """Whether the partition is being begun just now."""
+        """Whether the partition is being initialized."""
         return partition in self._under_way
 
     async def begin(self, partition: Partition, leader_log_start_offset: int) -> bool:
-        """Let the log of `partition` go on where the local one of its leader begins; False if that has to be tried again."""
+        """Restart the log of `partition` after the tiered records. Returns False if that must be retried."""
         self._under_way.add(partition)
         leader_epoch = partition.leader_epoch
         try:
@@ -108,7 +108,7 @@ class TieredStart:
         finally:
             self._under_way.discard(partition)
         if partition.is_stopped or partition.is_leader or partition.leader_epoch != leader_epoch or partition.log.is_offline:
-            # What the leader has said held for its leadership.
+            # The leader's responses were valid only for that leader epoch.
             return False
         begins = segment.end_offset + 1
         partition.log.begin_behind_remote(begins, leader_log_start_offset, state.leader_epochs, state.producers)
@@ -123,7 +123,7 @@ class TieredStart:
         return True
 
     async def _first_offset(self, partition: Partition) -> LeaderOffset:
-        """Where to begin to copy."""
+        """Return the offset at which to start replicating."""
         if self._begins_at_last_tiered() and partition.log.log_end_offset == 0:
             pending = await self._list_offset(partition, EARLIEST_PENDING_UPLOAD_TIMESTAMP)
             if pending.offset >= 0:
@@ -131,7 +131,7 @@ class TieredStart:
         return await self._list_offset(partition, EARLIEST_LOCAL_TIMESTAMP)
 
     async def _segment_before(self, partition: Partition, first: LeaderOffset) -> RemoteSegment:
-        """The segment in the store that ends before `first`, in the history of the leader."""
+        """Return the remote segment that precedes `first` in the leader's epoch history."""
         epoch, offset = first.leader_epoch, first.offset - 1
         if epoch > 0:
             earlier_epoch, end_offset = await self._end_of_epoch(partition, epoch - 1)
@@ -159,7 +159,7 @@ class TieredStart:
         return LeaderOffset(found.offset, found.leader_epoch)
 
     async def _end_of_epoch(self, partition: Partition, leader_epoch: int) -> tuple[int, int]:
-        """The greatest epoch of the leader's log up to `leader_epoch`, and where it ended."""
+        """Return the leader's largest epoch not above `leader_epoch`, and its end offset."""
         question = OffsetForLeaderPartition(partition.index, partition.leader_epoch, leader_epoch)
         topics = [OffsetForLeaderTopic(topic=partition.topic, partitions=[question])]
         response = await self._brokers.request(
@@ -180,11 +180,11 @@ def _check(error_code: int) -> None:
 
 
 def _state_at_end(store: SegmentStore, segment: RemoteSegment) -> StateAtEnd:
-    """Read what lies beside the batches of `segment`; waits for the store.
+    """Read the leader epoch checkpoint and producer snapshot of `segment`. Blocks on the store.
 
     Raises:
-        StoreError: the store did not give it.
-        CorruptCheckpoint or CorruptSnapshot: it gave something else.
+        StoreError: the read failed.
+        CorruptCheckpoint or CorruptSnapshot: the data is corrupt.
     """
     epochs = parse_epoch_checkpoint(store.read_index(segment, IndexType.LEADER_EPOCH), str(segment))
     return StateAtEnd(epochs, decode_snapshot(store.read_index(segment, IndexType.PRODUCER_SNAPSHOT)))
