@@ -1,7 +1,7 @@
-"""CreateAcls and DeleteAcls: entries of the access control list, as the controller writes them down (`AclControlManager`).
+"""CreateAcls and DeleteAcls on the controller (`AclControlManager`).
 
-Each entry stands for itself: one that cannot be is refused, and the others are made. An entry that is there already is made again without a
-record. What entries mean is in `security`.
+Each ACL is handled independently: an invalid one is rejected, and the others are created. Creating an existing ACL succeeds without a
+record. The `security` package evaluates ACLs.
 """
 
 from __future__ import annotations
@@ -37,14 +37,14 @@ _UNKNOWN: Final = "UNKNOWN"
 # The most ACLs that one DeleteAcls response lists. An ACL is listed once for each filter that matches it.
 MATCHES_MAX: Final = 10 * RECORDS_PER_REQUEST_MAX
 
-# All that makes an entry what it is; two with the same are one.
+# The fields that identify an ACL, used to detect duplicates.
 _Content = tuple[int, str, int, str, str, int, int]
 
 
 def decide_create_acls(
     image: MetadataImage, request: CreateAclsRequest, rng: random.Random
 ) -> Decision[MetadataRecord, CreateAclsResponse]:
-    """A record for each new entry.
+    """Return one record for each new ACL.
 
     Raises:
         RequestRefused: POLICY_VIOLATION, the request would write too many records.
@@ -77,7 +77,7 @@ def decide_create_acls(
 
 
 def decide_delete_acls(image: MetadataImage, request: DeleteAclsRequest) -> Decision[MetadataRecord, DeleteAclsResponse]:
-    """Every entry that one of the filters means is gone; each filter has all that it means in its result.
+    """Delete every ACL that matches a filter. Each filter's result lists all its matches.
 
     Raises:
         RequestRefused: POLICY_VIOLATION, the request would write too many records or list too many matches.
@@ -123,7 +123,7 @@ class _AclIndex:
 
 
 def filter_of(asked: DeleteAclsFilter | DescribeAclsRequest) -> AclFilter | None:
-    """The filter as `security` has it; None if it asks for something that this release does not know."""
+    """Convert a request's filter to an `AclFilter`. Returns None if it has a code that this release does not know."""
     try:
         return AclFilter(
             resource=ResourceKind(asked.resource_type_filter),
@@ -139,7 +139,7 @@ def filter_of(asked: DeleteAclsFilter | DescribeAclsRequest) -> AclFilter | None
 
 
 def _refusal(creation: AclCreation) -> Refusal | None:
-    """Why there can be no such entry, in the order in which Kafka looks."""
+    """Validate a new ACL, in the same order as Kafka."""
     if creation.resource_type == ResourceKind.CLUSTER and creation.resource_name != CLUSTER_NAME:
         return _invalid(f"The only valid name for the CLUSTER resource is {CLUSTER_NAME}")
     if not creation.resource_name:

@@ -1,7 +1,7 @@
-"""What a controller writes when it becomes the active one (`ActivationRecordsGenerator.java`).
+"""The records that a controller writes when it becomes active (`ActivationRecordsGenerator.java`).
 
-Into an empty log go the records the cluster was formatted with, wrapped in a transaction so that a crash midway leaves nothing half done.
-In a log that ends inside a transaction of a former controller, that transaction is aborted: its author is gone.
+An empty log gets the bootstrap records, wrapped in a metadata transaction so that a crash cannot leave them partly applied. If the log ends
+inside a previous controller's transaction, that transaction is aborted.
 """
 
 from __future__ import annotations
@@ -38,9 +38,9 @@ NOTHING_CHOSEN: Mapping[str, int] = MappingProxyType({})
 
 
 def bootstrap_records(metadata_version: int = METADATA_VERSION_LATEST, chosen: Mapping[str, int] = NOTHING_CHOSEN) -> list[MetadataRecord]:
-    """What a new cluster at `metadata_version` is formatted with: its own level first, then the features in the order of their names.
+    """Return the bootstrap records for `metadata_version`: metadata.version first, then the other features by name.
 
-    `chosen` are levels of features that somebody wants to have instead of those that follow from the version. Level 0 has no record.
+    `chosen` overrides the default feature levels of that version. Level 0 has no record.
     """
     levels = default_levels(metadata_version) | dict(chosen)
     names = [
@@ -53,10 +53,10 @@ def bootstrap_records(metadata_version: int = METADATA_VERSION_LATEST, chosen: M
 def activation_records(
     image: MetadataImage, bootstrap: Sequence[MetadataRecord], *, is_transaction_open: bool, defaults: TopicDefaults
 ) -> list[MetadataRecord]:
-    """The first records of a new active controller; none when there is nothing to put right.
+    """Return the first records of a newly active controller, which may be none.
 
     Raises:
-        StartRefused: the bootstrap records name no metadata.version, or one this release does not know.
+        StartRefused: the bootstrap records have no metadata.version, or one that this release does not support.
     """
     if image.features.metadata_version is not None:
         return [AbortTransactionRecord(reason=ABORT_REASON)] if is_transaction_open else []
@@ -79,7 +79,7 @@ def activation_records(
 
 
 def min_insync_replicas_record(defaults: TopicDefaults) -> ConfigRecord:
-    """The cluster-wide min.insync.replicas that eligible leader replicas need."""
+    """The cluster-wide min.insync.replicas record, which eligible leader replicas (ELR) require."""
     return ConfigRecord(
         resource_type=ResourceType.BROKER,
         resource_name=CLUSTER_DEFAULT,

@@ -1,8 +1,8 @@
-"""Brokers and controllers as the controller sees them: registration, heartbeats, fencing, leaving (KIP-631).
+"""Broker and controller registration, heartbeats, fencing and controlled shutdown on the controller (KIP-631).
 
-A broker is one incarnation after another, each with the epoch that is the offset of its registration. Until it has caught up with that
-record it stays fenced. While it runs it sends heartbeats; who is silent for a session is fenced. Sessions are not in the log: a new
-controller gives every broker a full session from its own start.
+Each broker incarnation has a broker epoch, derived from the log offset of its registration. The broker stays fenced until it has caught up
+with that record, and is fenced again if it sends no heartbeat for a session timeout. Sessions are not stored in the log: a newly active
+controller gives every broker a full session.
 """
 
 from __future__ import annotations
@@ -42,18 +42,18 @@ from odradek.protocol.messages.broker_registration import BrokerRegistrationRequ
 from odradek.protocol.messages.controller_registration import ControllerRegistrationRequest, ControllerRegistrationResponse
 from odradek.protocol.messages.unregister_broker import UnregisterBrokerRequest, UnregisterBrokerResponse
 
-# How often the sessions of brokers are looked at, so that a silent one is fenced soon after its end.
+# How often sessions are checked per session timeout, so that a broker is fenced soon after its session expires.
 LOOKS_PER_SESSION: Final = 8
 
 
 def look_interval_ms(session_ms: int) -> int:
-    """How long a controller waits between two looks."""
+    """Return the interval between session checks."""
     return max(session_ms // LOOKS_PER_SESSION, 1)
 
 
 @dataclass(slots=True)
 class BrokerSession:
-    """What the controller remembers of a live broker. `controlled_shutdown_offset` is -1 unless it is leaving."""
+    """The in-memory state of a live broker. `controlled_shutdown_offset` is -1 unless it is in controlled shutdown."""
 
     epoch: int
     last_contact_ms: int
@@ -62,7 +62,7 @@ class BrokerSession:
 
 
 class BrokerSessions:
-    """The sessions of all brokers that spoke to this controller, by id."""
+    """The sessions of all brokers that are in contact with this controller, by id."""
 
     __slots__ = ("_awaited_id", "_sessions", "_standstill", "timeout_ms")
 
@@ -70,14 +70,14 @@ class BrokerSessions:
         self.timeout_ms = timeout_ms
         self._sessions: dict[int, BrokerSession] = {}
         self._standstill = Standstill(look_interval_ms(timeout_ms), 0)
-        # The only broker of the cluster, until it is heard of for the first time.
+        # The cluster's only broker, until its first contact.
         self._awaited_id: int | None = None
 
     def start(self, image: MetadataImage, now_ms: int, *, starting_node_id: int | None) -> None:
-        """A controller takes over: every broker in service gets a full session to be heard in.
+        """Give every unfenced broker a full session when this controller becomes active.
 
-        All but the broker of `starting_node_id`, which is only now being started: whoever was registered under its id is gone, and waiting
-        for that one's session to run out would keep a node that crashed from serving for as long.
+        The exception is `starting_node_id`, which is just starting. Its previous incarnation is gone, and waiting for that session to
+        expire would delay a crashed node's restart.
         """
         self._standstill = Standstill(look_interval_ms(self.timeout_ms), now_ms)
         self._sessions = {
@@ -88,12 +88,12 @@ class BrokerSessions:
         self._awaited_id = starting_node_id if list(image.cluster.brokers) == [starting_node_id] else None
 
     def is_live(self, broker: BrokerRegistration, now_ms: int) -> bool:
-        """Whether this incarnation was heard of within a session."""
+        """Whether this incarnation has an unexpired session."""
         session = self._sessions.get(broker.node_id)
         return session is not None and session.epoch == broker.epoch and now_ms - session.last_contact_ms < self.timeout_ms
 
     def touch(self, broker_id: int, epoch: int, now_ms: int) -> BrokerSession:
-        """The broker was heard of now."""
+        """Record a contact with the broker, and return its session."""
         self._awaited_id = None
         session = self._sessions.get(broker_id)
         if session is None or session.epoch != epoch:
@@ -102,9 +102,9 @@ class BrokerSessions:
         return session
 
     def look(self, now_ms: int) -> None:
-        """Called every `look_interval_ms`: what this controller could not hear is no silence of the brokers.
+        """Extend the sessions by any time for which this controller was stalled. Called every `look_interval_ms`.
 
-        A lone node that fenced itself after a standstill would tell its clients that there is no broker, and some of them never ask again.
+        Otherwise a single node could fence itself after a pause and report no brokers, from which some clients never recover.
         """
         deaf_ms = self._standstill.look(now_ms)
         if deaf_ms == 0:
@@ -116,9 +116,9 @@ class BrokerSessions:
         self._sessions.pop(broker_id, None)
 
     def stale_broker(self, image: MetadataImage, now_ms: int) -> BrokerRegistration | None:
-        """An unfenced broker that was silent for a whole session; one at a time, so that a batch stays small.
+        """Return an unfenced broker whose session has expired. Brokers are fenced one at a time to keep batches small.
 
-        The only broker is not one while it starts: nobody could take over its partitions, and its registration fences it anyway.
+        A cluster's only broker is exempt while it starts: no broker could take over its partitions, and registration fences it anyway.
         """
         for broker in image.cluster.brokers.values():
             if not broker.is_fenced and broker.node_id != self._awaited_id and not self.is_live(broker, now_ms):
@@ -126,7 +126,7 @@ class BrokerSessions:
         return None
 
     def lowest_active_offset(self, image: MetadataImage) -> int | None:
-        """How far the slowest active broker has applied the metadata; None when none is active."""
+        """Return the lowest metadata offset of the active brokers, or None if none is active."""
         offsets = [
             session.metadata_offset
             for broker_id, session in self._sessions.items()
@@ -136,7 +136,7 @@ class BrokerSessions:
 
 
 def checked_broker(image: MetadataImage, broker_id: int, broker_epoch: int) -> BrokerRegistration:
-    """The registration that a broker claims to be.
+    """Return the broker's registration, after checking its epoch.
 
     Raises:
         RequestRefused: BROKER_ID_NOT_REGISTERED or STALE_BROKER_EPOCH.
@@ -151,7 +151,7 @@ def checked_broker(image: MetadataImage, broker_id: int, broker_epoch: int) -> B
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BrokerDecisions:
-    """Decisions about brokers on top of one image. `next_offset` is where the next record will stand in the log."""
+    """Decides broker requests against one image. `next_offset` is the log offset of the next record."""
 
     image: MetadataImage
     leadership: Leadership
@@ -162,10 +162,10 @@ class BrokerDecisions:
     now_ms: int
 
     def register(self, request: BrokerRegistrationRequest) -> Decision[MetadataRecord, BrokerRegistrationResponse]:
-        """A broker introduces itself, anew or again.
+        """Register a new broker incarnation, or re-register the current one.
 
         Raises:
-            RequestRefused: it belongs to another cluster, its id is taken, or it cannot do what the cluster has agreed on.
+            RequestRefused: the cluster id differs, the broker id is in use, or the broker does not support a finalized feature level.
         """
         if request.cluster_id != self.cluster_id:
             raise RequestRefused(
@@ -196,14 +196,14 @@ class BrokerDecisions:
             record.broker_epoch = self.next_offset
         records.append(record)
         self.sessions.touch(request.broker_id, record.broker_epoch, self.now_ms)
-        # The clean-up may be long; as long as the registration comes last, a controller that dies midway only makes the broker try again.
+        # The cleanup can be large. Because the registration comes last, a controller failure midway only makes the broker retry.
         return Decision(records=records, response=BrokerRegistrationResponse(broker_epoch=record.broker_epoch), is_atomic=False)
 
     def heartbeat(self, request: BrokerHeartbeatRequest, *, registration_offset: int) -> Decision[MetadataRecord, BrokerHeartbeatResponse]:
-        """A broker says that it runs, how far it has read, and what it wants to be.
+        """Handle a heartbeat, which carries the broker's metadata offset and its desired state.
 
         Raises:
-            RequestRefused: it is unknown or has registered again since.
+            RequestRefused: the broker is not registered, or its epoch is stale.
         """
         broker = checked_broker(self.image, request.broker_id, request.broker_epoch)
         session = self.sessions.touch(broker.node_id, broker.epoch, self.now_ms)
@@ -212,18 +212,18 @@ class BrokerDecisions:
         records, is_fenced, should_shut_down = self._next_state(broker, session, request, is_caught_up=is_caught_up)
         records += self._directory_records(broker, request)
         if should_shut_down:
-            # It said goodbye: its next incarnation need not wait until the silence has lasted a session.
+            # After a controlled shutdown, the next incarnation need not wait for the session to expire.
             self.sessions.forget(broker.node_id)
         response = BrokerHeartbeatResponse(is_caught_up=is_caught_up, is_fenced=is_fenced, should_shut_down=should_shut_down)
         return Decision(records=records, response=response)
 
     def fence_stale(self) -> list[MetadataRecord]:
-        """The records that fence one broker whose session has run out."""
+        """Return the records that fence one broker whose session has expired."""
         stale = self.sessions.stale_broker(self.image, self.now_ms)
         return [] if stale is None else self.leadership.on_fenced(stale)
 
     def unregister(self, request: UnregisterBrokerRequest) -> Decision[MetadataRecord, UnregisterBrokerResponse]:
-        """An operator says that a broker will not come back.
+        """Permanently remove a broker's registration at an operator's request.
 
         Raises:
             RequestRefused: BROKER_ID_NOT_REGISTERED.
@@ -239,7 +239,7 @@ class BrokerDecisions:
     def _next_state(
         self, broker: BrokerRegistration, session: BrokerSession, request: BrokerHeartbeatRequest, *, is_caught_up: bool
     ) -> tuple[list[MetadataRecord], bool, bool]:
-        """The records of the step the broker takes, whether it is fenced then, and whether it may stop."""
+        """Return the records of the broker's state transition, whether it is then fenced, and whether it may shut down."""
         if broker.is_fenced:
             if request.want_shut_down:
                 return [], True, True
@@ -338,9 +338,9 @@ _NO_DIRECTORIES: list[Uuid] = []
 
 
 def _has_succeeded(existing: BrokerRegistration, request: BrokerRegistrationRequest) -> bool:
-    """Whether `request` proves that the process of `existing` has ended, however short ago it was heard of.
+    """Whether `request` proves that the process of `existing` has ended, however recent its last heartbeat.
 
-    One process at a time can hold the lock of a log directory and listen on a port. Apache Kafka waits for the end of the session.
+    Only one process at a time can lock a log directory and listen on a port. Apache Kafka waits for the session to expire instead.
     """
     listeners = {end.name: (end.host, end.port) for end in request.listeners}
     has_same_listeners = listeners == {end.name: (end.host, end.port) for end in existing.listeners.values()}
@@ -350,10 +350,10 @@ def _has_succeeded(existing: BrokerRegistration, request: BrokerRegistrationRequ
 def decide_register_controller(
     image: MetadataImage, request: ControllerRegistrationRequest
 ) -> Decision[MetadataRecord, ControllerRegistrationResponse]:
-    """A controller introduces itself, so that clients can find controllers (KIP-919).
+    """Register a controller, so that clients can discover it (KIP-919).
 
     Raises:
-        RequestRefused: the cluster's metadata.version does not know such registrations yet.
+        RequestRefused: the cluster's metadata.version does not support controller registration.
     """
     if image.features.metadata_version_or_minimum < CONTROLLER_REGISTRATION_SINCE:
         raise RequestRefused(ErrorCode.UNSUPPORTED_VERSION, "The current MetadataVersion is too old to support controller registrations.")

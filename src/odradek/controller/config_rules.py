@@ -1,7 +1,7 @@
-"""What may be set for a topic, a group, a broker or a metrics subscription, by the controller's rules.
+"""The controller's validation of topic, group, broker and client metrics configs.
 
-What is set for a broker was checked by that broker before it came here, because only the broker knows its file. The bounds and defaults of
-topics and groups are those of the node the controller runs on, as they are while it runs (KAFKA-18928).
+A broker validates its own configs before it forwards them, because only it knows its properties file. Bounds and defaults for topics and
+groups come from the current settings of the controller's node, including dynamic ones (KAFKA-18928).
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from odradek.protocol.messages.create_topics import CreatableTopicConfigs
 
 
 class ConfigRules:
-    """What may be set, on a controller with the static settings `static`. Asked when topics are made and when settings are changed."""
+    """Validates configs when topics are created and configs are altered. `static` holds the controller's static settings."""
 
     __slots__ = ("_node_id", "_static")
 
@@ -34,11 +34,11 @@ class ConfigRules:
         self._node_id = node_id
 
     def complaint(self, image: MetadataImage, topic: str, overrides: Mapping[str, str]) -> Refusal | None:
-        """Why a new topic cannot have these settings; None when it can."""
+        """Validate the configs of a new topic. Returns the error, or None."""
         return self.refusal(image, ConfigResource(ResourceType.TOPIC, topic), overrides)
 
     def effective(self, image: MetadataImage, overrides: Mapping[str, str]) -> list[CreatableTopicConfigs]:
-        """Every setting a topic with `overrides` has, by name, as CreateTopics returns it."""
+        """Return all effective configs of a topic with `overrides`, as CreateTopics reports them."""
         layers = (
             (image.configs.of_broker(self._node_id), ConfigSource.DYNAMIC_BROKER),
             (image.configs.of_cluster(), ConfigSource.DYNAMIC_DEFAULT_BROKER),
@@ -51,7 +51,7 @@ class ConfigRules:
         ]
 
     def refusal(self, image: MetadataImage, resource: ConfigResource, after: Mapping[str, str]) -> Refusal | None:
-        """Why `resource` cannot have the settings `after`; None when it can."""
+        """Validate `after` as the new configs of `resource`. Returns the error, or None."""
         try:
             return self._refusal(image, resource, after)
         except SettingError as error:
@@ -92,7 +92,7 @@ class ConfigRules:
         return None
 
     def _broker_settings(self, image: MetadataImage) -> Settings:
-        """The settings of this node as they are while it runs."""
+        """This node's static settings merged with its dynamic configs."""
         cluster, _ = applicable(image.configs.of_cluster(), is_per_broker=False)
         own, _ = applicable(image.configs.of_broker(self._node_id), is_per_broker=True)
         return merged_settings(self._static, cluster, own)

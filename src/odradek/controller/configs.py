@@ -1,10 +1,10 @@
-"""Changes of stored settings, as the controller decides them: IncrementalAlterConfigs and AlterConfigs.
+"""IncrementalAlterConfigs and AlterConfigs on the controller.
 
-Every resource of a request stands for itself: it gets its records and NONE, or no record and its error. A record says what a setting is
-afterwards, so appending to a list writes the whole list (`ConfigurationControlManager`). What may be set is in `config_rules`.
+Each resource in a request succeeds or fails on its own, and a failed one gets no records. A record holds the resulting value, so appending
+to a list writes the whole list (`ConfigurationControlManager`). `config_rules` validates the result.
 
-While eligible leader replicas are in use (KIP-966), `min.insync.replicas` of the cluster cannot be removed, single brokers cannot have
-their own, and a change forgets which replicas were eligible under the old number.
+While eligible leader replicas (ELR, KIP-966) are enabled, the cluster-wide `min.insync.replicas` cannot be removed, brokers cannot override
+it, and changing it clears the ELRs.
 """
 
 from __future__ import annotations
@@ -35,16 +35,16 @@ from odradek.protocol.messages.incremental_alter_configs import (
 )
 
 ELIGIBLE_LEADER_REPLICAS = "eligible.leader.replicas.version"
-# The length of a value is written in 16 bits by old readers of the log.
+# Older readers of the log store a value's length in 16 bits.
 VALUE_LENGTH_MAX = 32_767
 
-# Lists of other resources cannot be appended to: Kafka's controller does not know the types of their settings.
+# APPEND and SUBTRACT work only for these resource types, because Kafka's controller does not know the config types of the others.
 SETTINGS_BY_TYPE: Mapping[int, Mapping[str, Setting[object]]] = {ResourceType.TOPIC: TOPIC_SETTINGS, ResourceType.BROKER: BROKER_SETTINGS}
 
 
 @dataclass(frozen=True, slots=True)
 class Operation:
-    """One change of one setting, as IncrementalAlterConfigs asks for it."""
+    """One IncrementalAlterConfigs operation on one config."""
 
     name: str
     kind: int
@@ -54,7 +54,7 @@ class Operation:
 def decide_incremental_alter_configs(
     image: MetadataImage, request: IncrementalAlterConfigsRequest, rules: ConfigRules
 ) -> Decision[MetadataRecord, IncrementalAlterConfigsResponse]:
-    """The records of every resource whose changes are all allowed, and a result for each.
+    """Return records for every resource whose operations are all valid, and a result for each resource.
 
     Raises:
         RequestRefused: POLICY_VIOLATION, the request would write too many records.
@@ -85,7 +85,7 @@ def decide_incremental_alter_configs(
 def decide_alter_configs(
     image: MetadataImage, request: AlterConfigsRequest, rules: ConfigRules
 ) -> Decision[MetadataRecord, AlterConfigsResponse]:
-    """As `decide_incremental_alter_configs`, but what a resource does not name is removed from it.
+    """Like `decide_incremental_alter_configs`, but configs that the request omits are removed from the resource.
 
     Raises:
         RequestRefused: POLICY_VIOLATION, the request would write too many records.
@@ -126,7 +126,7 @@ def _request_refusal(resource: ConfigResource, counts: Mapping[ConfigResource, i
 
 
 class _Change:
-    """Gathers the records of one request."""
+    """Collects the records of one request."""
 
     __slots__ = ("_image", "_records", "_rules")
 
@@ -136,7 +136,7 @@ class _Change:
         self._records: list[ConfigRecord] = []
 
     def alter(self, resource: ConfigResource, operations: Sequence[Operation]) -> Refusal | None:
-        """Carry out `operations`, all of them or none."""
+        """Apply `operations` atomically."""
         before = self._image.configs.of(resource.type, resource.name)
         records = []
         for operation in operations:
@@ -147,7 +147,7 @@ class _Change:
         return self._take(resource, before, records)
 
     def replace(self, resource: ConfigResource, after: Mapping[str, str | None]) -> Refusal | None:
-        """Make `after` all that is set for `resource`, or change nothing."""
+        """Atomically replace all configs of `resource` with `after`."""
         before = self._image.configs.of(resource.type, resource.name)
         records = []
         for name, value in after.items():
@@ -185,7 +185,7 @@ class _Change:
         return self._image.features.level(ELIGIBLE_LEADER_REPLICAS) > 0
 
     def records(self, is_validation: bool) -> list[MetadataRecord]:
-        """Everything to write; nothing when the request only asked whether it could be."""
+        """Return the records to write, or none for a validate-only request."""
         if len(self._records) > RECORDS_PER_REQUEST_MAX:
             raise too_many_records()
         if is_validation:
@@ -231,7 +231,7 @@ def _changed_list(elements: list[str], operands: Sequence[str], *, is_append: bo
 
 
 def _records_of(resource: ConfigResource, name: str, before: str | None, after: str | None) -> list[ConfigRecord]:
-    # KAFKA-14136: a broker has to hear of a value that stayed the same, because what it points to (a key store) may have changed.
+    # KAFKA-14136: a broker must be notified of an unchanged value too, because the file it refers to (a keystore) may have changed.
     return [_record(resource, name, after)] if before != after or resource.type == ResourceType.BROKER else []
 
 

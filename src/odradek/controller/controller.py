@@ -1,9 +1,9 @@
-"""The controller: decides about the cluster, and is changed by nothing but the records it decided on.
+"""The controller's state machine: it decides requests, and its state changes only by replaying records.
 
-`decide` reads the image as of the last record that was written, committed or not, and returns records and a response. The driver
-writes the records, gives them to `replay`, and sends the response when they are committed; so the next decision already sees the last
-one, and nobody outside sees it before it is safe. A driver that cannot write must not go on from there, for what was replayed is ahead of
-the log: it goes back to the last image that is in it (`go_back_to`), or ends.
+`decide` reads the image as of the last replayed record, committed or not, and returns records and a response. The driver passes the records
+to `replay`, writes them, and sends the response once they are committed. The next decision therefore sees the previous one, but clients see
+it only after the commit. If a write fails, the replayed state is ahead of the log, so the driver must revert to the last image in the log
+(`go_back_to`) or stop.
 
 Only the broker sessions (`BrokerSessions`) and the reported log ends (`UncleanRecovery`) are not records. Each new active controller
 rebuilds them.
@@ -94,7 +94,7 @@ class ControllerSettings:
     broker_session_timeout_ms: int = 9_000
     fences_ended_brokers: bool = True
     unclean_recovery_timeout_ms: int = TIMEOUT_MS_DEFAULT
-    # Without an authorizer there is no access control list to change.
+    # ACL requests are rejected without an authorizer.
     has_authorizer: bool = False
     elections: ElectionTimes = field(default_factory=ElectionTimes)
     tokens: TokenRules = field(default_factory=TokenRules)
@@ -102,9 +102,9 @@ class ControllerSettings:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Situation:
-    """What a decision may know beside its request: the time, where its first record will stand, and in which version it was asked.
+    """The inputs of a decision besides its request: the time, the offset of its first record, and the request's API version.
 
-    `obstacle_to_dynamic_voters` says why the quorum cannot raise kraft.version now; None if it can.
+    `obstacle_to_dynamic_voters` is the reason why the quorum cannot raise kraft.version now, or None.
     """
 
     now_ms: int
@@ -112,14 +112,14 @@ class Situation:
     kraft_version: int
     api_version: int
     obstacle_to_dynamic_voters: str | None = None
-    # The calendar's time, and who asks, as `User:anna`.
+    # The wall-clock time, and the requesting principal, such as `User:anna`.
     wall_ms: int = 0
     principal: str = ANONYMOUS
 
 
 @dataclass(frozen=True, slots=True)
 class MetadataUpdate:
-    """One step of the metadata: the image after it, and what changed. `delta` is None when only offsets moved."""
+    """A new image and the delta that led to it. `delta` is None if only the offset has changed."""
 
     image: MetadataImage
     delta: MetadataDelta | None
@@ -171,20 +171,20 @@ class Controller:
         return self._image
 
     def begin(self, kraft_version: int) -> None:
-        """Start from nothing, in a quorum that works at `kraft_version`."""
+        """Reset to an empty image, in a quorum at `kraft_version`."""
         self._image = replace(EMPTY_IMAGE, kraft_version=kraft_version)
 
     @property
     def has_open_transaction(self) -> bool:
-        """Whether records were read that are not in force yet; a log cannot begin with such an image."""
+        """Whether a metadata transaction is open. A snapshot must not be taken of such an image."""
         return self._transactions.is_open
 
     def decide(self, request: Message, situation: Situation) -> ControllerDecision:
-        """What `request` comes to.
+        """Return the records and the response for `request`.
 
         Raises:
-            RequestRefused: the whole request ends with one error.
-            Misuse: controllers do not decide such requests.
+            RequestRefused: the whole request failed.
+            Misuse: the request is not one that a controller handles.
         """
         decide = self._decide_by_name.get(request.NAME)
         if decide is None:
@@ -192,10 +192,10 @@ class Controller:
         return decide(request, situation)
 
     def activate(self, bootstrap: Sequence[MetadataRecord], now_ms: int, *, is_starting: bool = True) -> list[MetadataRecord]:
-        """This controller becomes the active one; the records with which it begins. `is_starting` says whether its node has just begun.
+        """Become the active controller, and return the activation records. `is_starting` is whether the node has just started.
 
         Raises:
-            StartRefused: the cluster was formatted for another release.
+            StartRefused: the cluster was formatted with an unsupported metadata.version.
         """
         self._sessions.start(self._image, now_ms, starting_node_id=self._settings.node_id if is_starting else None)
         self._elections.start(now_ms)
@@ -208,10 +208,10 @@ class Controller:
         )
 
     def on_time_passed(self, situation: Situation) -> list[MetadataRecord]:
-        """The records that the passing of time alone calls for: a silent broker is fenced, or elections are due."""
+        """Return the records of periodic work: fencing a broker whose session has expired, leader elections and token expiry."""
         self._sessions.look(situation.now_ms)
         fencing = self._brokers(situation).fence_stale()
-        # An election has to see who was fenced, so it waits for the next time.
+        # Elections must see the fencing, so they wait for the next call.
         if fencing:
             return fencing
         elections = self._elections.due(self._image, Leadership(self._image, self._settings.topic_defaults), situation.now_ms)
@@ -226,15 +226,15 @@ class Controller:
         return self.recovery.elections(self._image, Leadership(self._image, self._settings.topic_defaults), now_ms)
 
     def on_broker_ended(self, broker_id: int) -> None:
-        """The process of a broker is gone: it need not be waited for. `on_time_passed` fences it, unless it has registered anew."""
+        """Expire the session of a broker whose process has ended. `on_time_passed` fences it unless it has registered again."""
         if self._settings.fences_ended_brokers:
             self._sessions.forget(broker_id)
 
     def replay(self, records: Sequence[MetadataRecord], *, base_offset: int, epoch: int, append_time_ms: int) -> MetadataUpdate:
-        """Take records in that now stand in the log from `base_offset` on.
+        """Apply records whose log offsets start at `base_offset`.
 
         Raises:
-            Misuse: the records contradict the metadata they are about.
+            Misuse: the records are inconsistent with the current metadata.
         """
         delta: MetadataDelta | None = None
         for index, written in enumerate(records):
@@ -255,7 +255,7 @@ class Controller:
         return MetadataUpdate(self._image, delta)
 
     def go_back_to(self, image: MetadataImage) -> None:
-        """Forget everything that was replayed behind `image`: it did not get into the log. Who was heard of lately stays known."""
+        """Revert to `image`, because the records replayed after it did not reach the log. Broker sessions are kept."""
         self._image = image
         self._collisions = TopicNameCollisions(image.topics.by_name)
         self._registration_offset_by_broker = {
@@ -263,7 +263,7 @@ class Controller:
         }
 
     def load_snapshot(self, records: Sequence[MetadataRecord], *, end_offset: int, epoch: int, append_time_ms: int) -> MetadataUpdate:
-        """Start from a snapshot instead of from nothing."""
+        """Replace the state with a snapshot."""
         delta = MetadataDelta(replace(EMPTY_IMAGE, kraft_version=self._image.kraft_version))
         for record in records:
             delta.replay(record)
@@ -311,7 +311,7 @@ class Controller:
 
     def _heartbeat(self, request: Message, situation: Situation) -> ControllerDecision:
         heartbeat = cast("BrokerHeartbeatRequest", request)
-        # After a snapshot the offset of the registration is not known; the broker epoch is close to it, and never above.
+        # A snapshot does not store the registration's offset. The broker epoch is close to it, and never above it.
         offset = self._registration_offset_by_broker.get(heartbeat.broker_id, heartbeat.broker_epoch)
         return _widened(self._brokers(situation).heartbeat(heartbeat, registration_offset=offset))
 
@@ -397,5 +397,5 @@ class Controller:
 
 
 def _widened(decision: Decision[MetadataRecord, AnyMessage]) -> ControllerDecision:
-    # A frozen decision about one message is one about a message; `Decision` cannot say so, being generic over both ends of a method.
+    # The cast is safe because a `Decision` is frozen, but its type parameters cannot be declared covariant.
     return cast(ControllerDecision, decision)

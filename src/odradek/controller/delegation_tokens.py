@@ -1,6 +1,7 @@
-"""Delegation tokens: made for a user, renewed, and ended (KIP-48, KIP-900, `DelegationTokenControlManager`).
+"""Creates, renews and expires delegation tokens (KIP-48, KIP-900, `DelegationTokenControlManager`).
 
-The metadata log has no secrets: whoever shows the hmac of a token's id has been given the token. Times are those of the calendar.
+The metadata log stores no secrets: a client proves that it holds a token by presenting the HMAC of the token id. Timestamps are wall-clock
+times.
 """
 
 from __future__ import annotations
@@ -23,15 +24,15 @@ from odradek.protocol.messages.renew_delegation_token import RenewDelegationToke
 from odradek.security.client_identity import USER_TYPE
 from odradek.security.sasl.tokens import token_hmac
 
-# The release that brought tokens into the metadata log, by the level of its metadata.version.
+# The first metadata.version that stores tokens in the metadata log.
 TOKENS_SINCE: Final = 14
 
 
 @final
 class TokenDecisions:
-    """Decides for `principal`, whose right to ask has been looked at already.
+    """Decides token requests of `principal`, which has already been authorized.
 
-    Every method raises RequestRefused.
+    Every method can raise RequestRefused.
     """
 
     def __init__(self, image: MetadataImage, rules: TokenRules, principal: str, now_ms: int) -> None:
@@ -46,7 +47,7 @@ class TokenDecisions:
         self._secret_key = rules.secret_key
 
     def create(self, request: CreateDelegationTokenRequest, token_id: str) -> Decision[MetadataRecord, CreateDelegationTokenResponse]:
-        """A token for whom the request names, or else for who asks."""
+        """Create a token for the owner in the request, or else for the requester."""
         if any(renewer.principal_type != USER_TYPE for renewer in request.renewers):
             raise RequestRefused(ErrorCode.INVALID_PRINCIPAL_TYPE)
         lifetime_ms = self._rules.lifetime_ms_max
@@ -84,7 +85,7 @@ class TokenDecisions:
         return Decision(_records(renewed), RenewDelegationTokenResponse(expiry_timestamp_ms=renewed.expiration_timestamp_ms))
 
     def expire(self, request: ExpireDelegationTokenRequest) -> Decision[MetadataRecord, ExpireDelegationTokenResponse]:
-        """Another end; a negative period is now."""
+        """Change a token's expiry time. A negative period removes the token immediately."""
         token = self._of(request.hmac)
         if request.expiry_time_period_ms < 0:
             removal = RemoveDelegationTokenRecord(token_id=token.token_id)
@@ -110,7 +111,7 @@ class TokenDecisions:
 
 
 def owner_of(request: CreateDelegationTokenRequest, principal: str) -> str:
-    """Whose token `principal` asks for."""
+    """Return the owner of the token that `principal` requests."""
     if not request.owner_principal_type or not request.owner_principal_name:
         return principal
     return f"{request.owner_principal_type}:{request.owner_principal_name}"

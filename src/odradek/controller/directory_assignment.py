@@ -1,7 +1,7 @@
-"""AssignReplicasToDirs: a broker with several log directories says in which of them its replicas lie (KIP-858).
+"""AssignReplicasToDirs: a broker with several log directories reports which one holds each replica (KIP-858).
 
-Where a broker has one directory the controller knows by itself. Where it has several, the broker chooses when it makes the log, and tells:
-only then can the controller know whom the failure of a directory concerns (`ReplicationControlManager#handleAssignReplicasToDirs`).
+For a broker with one directory, the controller assigns it. With several, the broker chooses when it creates the log and reports the choice.
+The controller needs it to know which replicas a directory failure affects (`ReplicationControlManager#handleAssignReplicasToDirs`).
 """
 
 from __future__ import annotations
@@ -29,10 +29,10 @@ from odradek.protocol.messages.assign_replicas_to_dirs import (
 def decide_assign_replicas_to_dirs(
     image: MetadataImage, leadership: Leadership, request: AssignReplicasToDirsRequest
 ) -> Decision[MetadataRecord, AssignReplicasToDirsResponse]:
-    """A change for every partition that lies elsewhere than was known; each has a result of its own.
+    """Return a record for every replica whose directory has changed, and a result for each partition.
 
     Raises:
-        RequestRefused: the broker is unknown or has registered again since, or the cluster is too old for directory ids.
+        RequestRefused: the broker is not registered, its epoch is stale, or metadata.version does not support directory ids.
     """
     if image.features.metadata_version_or_minimum < DIRECTORY_IDS_SINCE:
         raise RequestRefused(ErrorCode.UNSUPPORTED_VERSION, "Directory assignment is not supported yet.")
@@ -69,7 +69,7 @@ def _assign(
                 lost.add((topic.topic_id, index))
         result.topics.append(topic_result)
     if lost:
-        # It has failed meanwhile, and the replicas in it with it.
+        # The directory has failed meanwhile, so these replicas are offline.
         records.extend(leadership.on_replicas_lost(broker.node_id, lost))
     return result
 

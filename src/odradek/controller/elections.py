@@ -1,4 +1,4 @@
-"""ElectLeaders: an operator moves leadership back to the preferred replicas, or takes a leader that may lack records (KIP-460)."""
+"""ElectLeaders: preferred or unclean leader elections that an operator requests (KIP-460)."""
 
 from __future__ import annotations
 
@@ -28,10 +28,10 @@ def is_unclean(request: ElectLeadersRequest) -> bool:
 def decide_elect_leaders(
     image: MetadataImage, leadership: Leadership, recovery: UncleanRecovery, request: ElectLeadersRequest
 ) -> Decision[MetadataRecord, ElectLeadersResponse]:
-    """One change for every partition that can get another leader. Asked for all, those that need none are not spoken of.
+    """Return a record for every partition that gets a new leader. A request for all partitions omits those that need no election.
 
     Raises:
-        RequestRefused: INVALID_REQUEST, there is no such kind of election.
+        RequestRefused: INVALID_REQUEST, the election type is unknown.
     """
     election = ELECTION_BY_CODE.get(request.election_type)
     if election is None:

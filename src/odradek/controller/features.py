@@ -1,7 +1,7 @@
-"""UpdateFeatures: raise or lower the levels at which the cluster works (KIP-584; `FeatureControlManager`).
+"""UpdateFeatures: upgrades or downgrades the cluster's finalized feature levels (KIP-584; `FeatureControlManager`).
 
-A level is possible when every registered node supports it. Going back is possible where no record would lose its meaning. Nothing is
-changed unless every update of the request can be made.
+A level is allowed if every registered node supports it. A downgrade is allowed if it loses no metadata. The updates of a request are
+applied atomically.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ UNSUPPORTED = VersionRange(0, 0)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FeatureUpdates:
-    """Decisions about levels on top of one image."""
+    """Decides feature updates against one image."""
 
     image: MetadataImage
     node_id: int
@@ -48,7 +48,7 @@ class FeatureUpdates:
     obstacle_to_dynamic_voters: str | None = None
 
     def decide(self, request: UpdateFeaturesRequest, api_version: int) -> Decision[MetadataRecord, UpdateFeaturesResponse]:
-        """All updates, or none with the reason of the first that cannot be made."""
+        """Apply all updates, or none and return the first error."""
         proposed = {update.feature: update.max_version_level for update in request.feature_updates}
         records: list[MetadataRecord] = []
         for update in request.feature_updates:
@@ -85,7 +85,7 @@ class FeatureUpdates:
         return [FeatureLevelRecord(name=name, feature_level=level)]
 
     def _update_kraft_version(self, level: int, current: int) -> list[MetadataRecord] | Refusal:
-        """No record of the metadata says this level: the quorum writes its own (`raises_kraft_version`)."""
+        """kraft.version has no metadata record: the quorum writes a control record for it (`raises_kraft_version`)."""
         if level < current:
             return _invalid(f"Invalid update version {level} for feature {KRAFT_VERSION}. Can't downgrade the version of this feature.")
         if level > current and self.obstacle_to_dynamic_voters is not None:
@@ -133,14 +133,14 @@ class FeatureUpdates:
         return [FeatureLevelRecord(name=METADATA_VERSION, feature_level=level)]
 
     def _cluster_wide_min_insync_replicas(self) -> list[MetadataRecord]:
-        # Eligible leaders are counted against one number for the cluster: it has to stand in the log, not in each node's file.
+        # ELR needs one min.insync.replicas for the whole cluster, so it must be in the log and not in each node's file.
         if MIN_INSYNC_REPLICAS.name in self.image.configs.of_cluster():
             return []
         return [min_insync_replicas_record(self.defaults)]
 
 
 def raises_kraft_version(request: UpdateFeaturesRequest, response: Message, kraft_version: int) -> bool:
-    """Whether a request that was granted has the quorum raise its level, beside all that the records say."""
+    """Whether a successful request also requires the quorum to raise kraft.version."""
     assert isinstance(response, UpdateFeaturesResponse), f"{response.NAME} is no response to UpdateFeatures"
     if request.validate_only or response.error_code != ErrorCode.NONE:
         return False

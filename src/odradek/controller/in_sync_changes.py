@@ -1,6 +1,6 @@
-"""AlterPartition: a leader proposes another in-sync set for its partitions (KIP-497, KIP-903).
+"""AlterPartition: a leader proposes a new ISR for its partitions (KIP-497, KIP-903).
 
-A proposal is refused in the order in which Apache Kafka's controller refuses it (`ReplicationControlManager#validateAlterPartitionData`).
+Proposals are validated in the same order as in Apache Kafka (`ReplicationControlManager#validateAlterPartitionData`).
 """
 
 from __future__ import annotations
@@ -27,10 +27,10 @@ UNKNOWN_BROKER_EPOCH = -1
 def decide_alter_partition(
     image: MetadataImage, leadership: Leadership, request: AlterPartitionRequest
 ) -> Decision[MetadataRecord, AlterPartitionResponse]:
-    """A change for every proposal that is taken; each partition has a result of its own.
+    """Return a record for every accepted proposal, and a result for each partition.
 
     Raises:
-        RequestRefused: the broker is unknown or has registered again since.
+        RequestRefused: the broker is not registered, or its epoch is stale.
     """
     checked_broker(image, request.broker_id, request.broker_epoch)
     records: list[MetadataRecord] = []
@@ -70,7 +70,7 @@ def _decide(
         records.append(record)
         registration = registration.changed_by(record)
         if record.leader not in (LEADER_UNCHANGED, broker_id):
-            # This was what a move of replicas waited for, and the leader is none of those that stay. It has to wait for the metadata.
+            # This change completed a reassignment that removes the leader, which must now wait for the new metadata.
             return AlterPartitionResponsePartitionData(partition_index=index, error_code=ErrorCode.NEW_LEADER_ELECTED)
     return AlterPartitionResponsePartitionData(
         partition_index=index,
@@ -91,7 +91,7 @@ def _refusal(
     listed: int,
 ) -> ErrorCode:
     if proposal.leader_epoch > registration.leader_epoch or proposal.partition_epoch > registration.partition_epoch:
-        # The leader has heard of what this controller has not: another one is active.
+        # The leader has newer metadata than this controller, so another controller is active.
         return ErrorCode.NOT_CONTROLLER
     if proposal.leader_epoch < registration.leader_epoch:
         return ErrorCode.FENCED_LEADER_EPOCH

@@ -25,7 +25,7 @@ from odradek.replication.high_watermark import effective_min_in_sync
 
 
 class PlacedPartition(NamedTuple):
-    """One partition where it stands."""
+    """A partition with its topic and index."""
 
     topic: TopicImage
     partition_index: int
@@ -33,7 +33,7 @@ class PlacedPartition(NamedTuple):
 
 
 class Leadership:
-    """Decides about leaders on top of one image."""
+    """Decides leader and ISR changes against one image."""
 
     __slots__ = ("_defaults", "_image")
 
@@ -46,18 +46,18 @@ class Leadership:
         return any(partition.registration.leader == broker_id for partition in self.partitions())
 
     def on_fenced(self, broker: BrokerRegistration) -> list[MetadataRecord]:
-        """The broker may serve no longer: its leaderships go elsewhere, then it is fenced."""
+        """Move the broker's leaderships elsewhere, then fence it."""
         records = self._updates(removed=broker.node_id)
         records.append(BrokerRegistrationChangeRecord(broker_id=broker.node_id, broker_epoch=broker.epoch, fenced=SWITCH_ON))
         return records
 
     def on_unfenced(self, broker: BrokerRegistration) -> list[MetadataRecord]:
-        """The broker serves from now on, and leads what nobody else could lead."""
+        """Unfence the broker, and elect it for the leaderless partitions that it can lead."""
         change = BrokerRegistrationChangeRecord(broker_id=broker.node_id, broker_epoch=broker.epoch, fenced=SWITCH_OFF)
         return [change, *self._updates(added=broker.node_id)]
 
     def on_controlled_shutdown(self, broker: BrokerRegistration) -> list[MetadataRecord]:
-        """The broker wants to leave: it is marked, and gives its leaderships away."""
+        """Mark the broker as in controlled shutdown, and move its leaderships elsewhere."""
         records: list[MetadataRecord] = []
         if not broker.in_controlled_shutdown:
             records.append(
@@ -84,11 +84,11 @@ class Leadership:
         return self._updates(removed=broker_id, unclean=None if was_clean_shutdown else broker_id, is_lost=is_lost)
 
     def on_unregistered(self, broker_id: int) -> list[MetadataRecord]:
-        """The broker is forgotten by an operator."""
+        """Remove an unregistered broker from all ISRs and leaderships."""
         return self._updates(removed=broker_id)
 
     def on_directories_offline(self, broker: BrokerRegistration, directories: Collection[Uuid]) -> list[MetadataRecord]:
-        """Log directories of the broker have failed: what lies in them is led by others or by nobody; the broker goes on with the rest."""
+        """Remove the replicas in failed log directories from their ISRs and leaderships. The broker keeps its other directories."""
         failed = [directory for directory in broker.directories if directory in directories]
         if not failed:
             return []
@@ -102,11 +102,11 @@ class Leadership:
         return [*self._updates(removed=broker.node_id, only=lies_there), change]
 
     def on_replicas_lost(self, broker_id: int, partitions: Collection[tuple[Uuid, int]]) -> list[MetadataRecord]:
-        """The broker's replicas of `partitions`, by topic id and index, lie in a directory that has failed."""
+        """Handle the broker's replicas of `partitions` (topic id and index) being in a failed directory."""
         return self._updates(removed=broker_id, only=lambda partition: (partition.topic.id, partition.partition_index) in partitions)
 
     def assigned(self, topic: TopicImage, partition_index: int, broker_id: int, directory: Uuid) -> PartitionChangeRecord | None:
-        """The change when the broker's replica is found to lie in `directory`; None when that was known."""
+        """Return the change that assigns the broker's replica to `directory`, or None if nothing changes."""
         change = self.change_of(topic, partition_index)
         change.directory_by_broker[broker_id] = directory
         return change.build()
@@ -114,14 +114,14 @@ class Leadership:
     def resynced(
         self, topic: TopicImage, partition_index: int, in_sync: tuple[int, ...], recovery_state: int
     ) -> PartitionChangeRecord | None:
-        """The change when the leader's in-sync set is `in_sync`; None when that was known."""
+        """Return the change that sets the ISR to `in_sync`, or None if nothing changes."""
         change = self.change_of(topic, partition_index, self.election_of(topic))
         change.target_isr = in_sync
         change.target_recovery_state = recovery_state
         return change.build()
 
     def elected(self, topic: TopicImage, partition_index: int, election: Election) -> PartitionChangeRecord | None:
-        """The change that an election asked for by an operator comes to; None when nobody can be elected."""
+        """Return the change for an election of the given type, or None if it changes nothing."""
         return self.change_of(topic, partition_index, election).build()
 
     def recovered(self, topic: TopicImage, partition_index: int, leader: int) -> PartitionChangeRecord | None:
@@ -136,7 +136,7 @@ class Leadership:
         return [broker for broker, directory in placed if self._is_acceptable(broker, directory, None, (None, None))]
 
     def change_of(self, topic: TopicImage, partition_index: int, election: Election = Election.ONLINE) -> PartitionChange:
-        """A change of one partition that is worked out yet."""
+        """Return a builder for a change to one partition."""
         return PartitionChange(
             topic.id,
             partition_index,
@@ -147,11 +147,11 @@ class Leadership:
         )
 
     def election_of(self, topic: TopicImage) -> Election:
-        """How far elections of the topic may go by themselves."""
+        """Return the election type that the topic allows for automatic elections."""
         return Election.UNCLEAN if self._defaults.is_unclean_election_enabled(self._image, topic.name) else Election.ONLINE
 
     def _min_in_sync(self, topic: TopicImage) -> int:
-        # A topic with one replica cannot ask for two; as in Apache Kafka, its first partition speaks for all.
+        # Capped at the replication factor, which is taken from the first partition, as in Apache Kafka.
         return effective_min_in_sync(self._defaults.min_insync_replicas(self._image, topic.name), len(topic.partitions[0].replicas))
 
     @property
@@ -168,11 +168,11 @@ class Leadership:
         is_lost: Callable[[PartitionRegistration], bool] | None = None,
     ) -> list[MetadataRecord]:
         rules = self._rules(removed=removed, added=added, unclean=unclean)
-        # A topic's settings are asked once: a node that starts is elected in thousands of its partitions.
+        # Cache each topic's settings: a starting node is elected for thousands of its partitions.
         settings_of: dict[Uuid, tuple[int, Election]] = {}
 
         def worked_out(topic: TopicImage, index: int, registration: PartitionRegistration) -> tuple[Any, ...] | None:
-            """What the record of the partition says beside its index; None if it needs none."""
+            """Return the fields of the partition's change record other than its index, or None if it needs no record."""
             lost_replica = removed if is_lost is not None and is_lost(registration) else None
             if lost_replica is None and not _is_affected(registration, removed, added, unclean):
                 return None
@@ -187,7 +187,7 @@ class Leadership:
 
         records: list[MetadataRecord] = []
         for topic in self._image.topics.by_id.values():
-            # Most partitions are in the state of the one before: what was worked out for that is said again.
+            # Most partitions have the same state as the previous one, so its result is reused.
             known: PartitionRegistration | None = None
             said: tuple[Any, ...] | None = None
             for index, registration in topic.partitions.items():

@@ -32,7 +32,7 @@ LEADER_EPOCH_BUMP_ON_SHRINK_UNTIL = 12
 
 
 class Election(Enum):
-    """How far an election may go."""
+    """The type of a leader election."""
 
     PREFERRED = "preferred"
     ONLINE = "online"
@@ -55,7 +55,7 @@ class PartitionChangeRules:
 
 
 class PartitionChange:
-    """Works out one change. Use once: set the target, call `build`."""
+    """A single-use builder: set the targets, then call `build`."""
 
     def __init__(
         self,
@@ -85,7 +85,7 @@ class PartitionChange:
         self._record = PartitionChangeRecord(topic_id=topic_id, partition_id=partition_index)
 
     def build(self) -> PartitionChangeRecord | None:
-        """The record of the change; None when nothing changes."""
+        """Return the change record, or None if nothing changes."""
         self._complete_move()
         self._settle_eligible_leaders()
         self._elect()
@@ -100,9 +100,10 @@ class PartitionChange:
         return None if _says_nothing(self._record) else self._record
 
     def _complete_move(self) -> None:
-        """Let the replicas go that are to go, once those that are to come are in sync.
+        """Complete a reassignment once the replicas being added are in the ISR.
 
-        Where more go than come, everybody who stays has to be: else fewer would hold the records than before.
+        If more replicas are removed than added, all remaining replicas must be in the ISR, or the records would have fewer copies than
+        before.
         """
         if not self.target_adding and not self.target_removing:
             return
@@ -119,7 +120,7 @@ class PartitionChange:
         if len(self.target_isr) >= self._min_insync_replicas:
             self._target_elr = ()
             return
-        # Whoever falls out of the in-sync set while it is below its minimum stays eligible: no record was acknowledged without it since.
+        # A replica that leaves an ISR below min.insync.replicas stays eligible, because no record can be committed without it from then on.
         candidates = sorted({*self._target_elr, *self._registration.isr})
         if self._rules.compares_logs:
             # A removed replica deletes its log. Kafka keeps it eligible, and can elect it empty after a reassignment has added it again.
@@ -136,7 +137,7 @@ class PartitionChange:
             self.target_isr = (leader,)
             self._target_elr = tuple(broker for broker in self._target_elr if broker != leader)
         if is_unclean:
-            # It may be eligible and still lack records, where others are in sync that are away.
+            # Even an ELR member may lack records if the ISR still has other members that are down.
             self._record.isr = [leader]
             if self._registration.leader_recovery_state != RECOVERING:
                 self._record.leader_recovery_state = RECOVERING
@@ -188,7 +189,7 @@ class PartitionChange:
         return broker if self._is_acceptable(broker) else None
 
     def _state_eligible_leaders(self) -> None:
-        # An unclean election makes one replica the truth: what the others hold above its log is void, so nobody stays eligible.
+        # An unclean election makes the new leader's log authoritative and invalidates any records past it, so the ELR is cleared.
         if self._record.isr is not None or not self._rules.is_elr_enabled:
             self._target_elr = ()
         if self._target_elr != self._registration.eligible_leader_replicas:
@@ -205,7 +206,7 @@ class PartitionChange:
             self.target_recovery_state = RECOVERING
 
     def _bump_epoch_on_removal(self) -> None:
-        # A replica that is none any more has to hear that from its leader's epoch, whoever leads.
+        # Removing a replica must bump the leader epoch, even if the leader stays the same.
         if self._record.leader == LEADER_UNCHANGED and not set(self._registration.replicas) <= set(self.target_replicas):
             self._record.leader = self._registration.leader
 

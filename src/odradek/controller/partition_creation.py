@@ -1,4 +1,4 @@
-"""CreatePartitions: more partitions for a topic that exists (`ReplicationControlManager#createPartitions`). Fewer is never possible."""
+"""CreatePartitions: adds partitions to an existing topic (`ReplicationControlManager#createPartitions`). The count never shrinks."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from odradek.protocol.messages.create_partitions import (
 def decide_create_partitions(
     image: MetadataImage, request: CreatePartitionsRequest, rng: random.Random
 ) -> Decision[MetadataRecord, CreatePartitionsResponse]:
-    """The new partitions of every topic that can grow, and a result for every topic in the request."""
+    """Return records for the new partitions, and a result for every topic in the request."""
     records: list[MetadataRecord] = []
     results: list[CreatePartitionsTopicResult] = []
     count_by_name = Counter(topic.name for topic in request.topics)
@@ -95,7 +95,7 @@ def _new_partitions(
     if assignments is None:
         placed = place_partitions(image, count, replication_factor, rng)
         if isinstance(placed, Refusal) and placed.message is not None:
-            # Here Kafka gives the reason without saying first what it was trying to do.
+            # For this API, Kafka omits the prefix of the message.
             return Refusal(placed.code, placed.message.split(": ", 1)[1])
         return placed
     new: list[PartitionRegistration] = []

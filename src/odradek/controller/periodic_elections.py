@@ -1,6 +1,6 @@
-"""Elections that the controller holds by the clock.
+"""The controller's periodic leader elections.
 
-Leadership goes back to preferred replicas, and partitions that only an unclean election can revive get one
+Leadership moves back to preferred replicas, and leaderless partitions that allow it get an unclean election
 (`QuorumController#registerElectPreferred`, `#registerElectUnclean`).
 """
 
@@ -16,15 +16,15 @@ from odradek.controller.partition_change import Election
 from odradek.metadata.image import MetadataImage
 from odradek.metadata.record_codec import MetadataRecord
 
-# As many as Kafka's controller holds at once, so that other requests need not wait long. It goes on with the rest soon after.
+# Kafka's limit per round, which keeps other requests from waiting long. The remaining elections follow shortly.
 ELECTIONS_AT_ONCE_MAX: Final = 1_000
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ElectionTimes:
-    """How often the controller looks for partitions to elect in; None is never.
+    """The intervals between periodic elections; None disables them.
 
-    A broker gets its leaderships back when more than `imbalance_percentage_max` of them are elsewhere.
+    A broker gets its preferred leaderships back when other brokers hold more than `imbalance_percentage_max` of them.
     """
 
     preferred_interval_ms: int | None = 300_000
@@ -33,7 +33,7 @@ class ElectionTimes:
 
 
 class PeriodicElections:
-    """When which elections are due. Kafka counts from the moment in which a controller becomes active, and so does this."""
+    """Schedules the periodic elections. As in Kafka, the intervals start when the controller becomes active."""
 
     __slots__ = ("_next_preferred_ms", "_next_unclean_ms", "_times")
 
@@ -42,12 +42,12 @@ class PeriodicElections:
         self._next_preferred_ms = self._next_unclean_ms = 0
 
     def start(self, now_ms: int) -> None:
-        """The controller has become active."""
+        """Start the intervals."""
         self._next_preferred_ms = now_ms + (self._times.preferred_interval_ms or 0)
         self._next_unclean_ms = now_ms + self._times.unclean_interval_ms
 
     def due(self, image: MetadataImage, leadership: Leadership, now_ms: int) -> list[MetadataRecord]:
-        """The changes of the elections that are due now; of one kind at a time, for both may concern the same partition."""
+        """Return the records of the due elections. Only one type runs per call, because both may affect the same partition."""
         if now_ms >= self._next_unclean_ms:
             records = _elected(leadership, self._without_leader(leadership), Election.UNCLEAN)
             if len(records) < ELECTIONS_AT_ONCE_MAX:

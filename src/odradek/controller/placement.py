@@ -1,9 +1,9 @@
-"""Which brokers hold the replicas of new partitions (`StripedReplicaPlacer.java`).
+"""Rack-aware replica placement for new partitions (`StripedReplicaPlacer.java`).
 
-Racks take turns, and so do the brokers of a rack, each partition beginning one further than the last: replicas and leaderships are spread
-evenly, no two replicas of a partition share a broker, and they share a rack only when there are fewer racks than replicas. The first
-replica, which will lead, is never a fenced broker; fenced ones are used only where a rack has no other left. Placement is no protocol:
-any other spread would be as good to clients.
+Racks are used round-robin, as are the brokers within a rack, and each partition starts one position later than the previous one. Replicas
+and leaders are spread evenly. Replicas of a partition never share a broker, and share a rack only if there are fewer racks than replicas.
+The first replica, the preferred leader, is never a fenced broker; fenced brokers are used only when a rack has no others left. Placement is
+not part of the protocol, so clients do not depend on this algorithm.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from odradek.metadata.cluster import BrokerRegistration, ClusterImage
 
 @dataclass(frozen=True, slots=True)
 class UsableBroker:
-    """A broker that may be given replicas."""
+    """A broker that can be assigned replicas."""
 
     id: int
     rack: str | None
@@ -26,11 +26,11 @@ class UsableBroker:
 
 
 class PlacementRefused(Exception):
-    """The replication factor cannot be had; the text says why. Never leaves the controller."""
+    """The replication factor cannot be satisfied. Used only within the controller."""
 
 
 def usable_brokers(brokers: Iterable[BrokerRegistration]) -> list[UsableBroker]:
-    """Brokers with at least one directory that takes new replicas, and not on their way out."""
+    """Return the brokers that have an uncordoned log directory and are not in controlled shutdown."""
     return [
         UsableBroker(broker.node_id, broker.rack, broker.is_fenced)
         for broker in brokers
@@ -46,7 +46,7 @@ def has_uncordoned_directory(broker: BrokerRegistration) -> bool:
 
 
 def directory_for_new_replica(cluster: ClusterImage, broker_id: int) -> Uuid:
-    """Where a new replica lies: nothing is open on a broker with one directory; one with several chooses itself and tells (KIP-858)."""
+    """Return the broker's only directory, or UNASSIGNED if it has several and reports its own choice later (KIP-858)."""
     broker = cluster.brokers.get(broker_id)
     return broker.directories[0] if broker is not None and len(broker.directories) == 1 else UNASSIGNED_DIRECTORY
 
@@ -73,7 +73,7 @@ def place_replicas(
 
 
 class _Ring:
-    """Brokers that take turns: each partition starts one broker further."""
+    """A round-robin list of brokers. Each partition starts one broker later."""
 
     __slots__ = ("_broker_ids", "_start", "_taken", "_turn")
 
@@ -84,7 +84,7 @@ class _Ring:
         self._turn = 0
 
     def next(self, turn: int) -> int | None:
-        """The next broker of this ring in partition number `turn`; None when all were used."""
+        """Return the next broker for partition number `turn`, or None if all have been used."""
         if self._turn != turn:
             self._turn = turn
             self._taken = 0
@@ -100,7 +100,7 @@ class _Ring:
 
 
 class _Rack:
-    """The brokers of one rack, those in service before the fenced ones."""
+    """The brokers of one rack, unfenced ones first."""
 
     __slots__ = ("fenced", "in_service")
 
@@ -114,7 +114,7 @@ class _Rack:
 
 
 class _Stripes:
-    """Racks that take turns."""
+    """A round-robin list of racks."""
 
     __slots__ = ("_in_service_count", "_offset", "_racks", "_rng", "_turn", "_turns_until_shuffle")
 
@@ -138,7 +138,7 @@ class _Stripes:
         rack_to_skip: int | None = rack_of_leader
         while len(replicas) < replication_factor:
             if rack_index == rack_to_skip:
-                # The leader's rack has had its turn in the first round.
+                # The leader already represents its rack in the first round.
                 rack_to_skip = None
             else:
                 broker_id = self._racks[rack_index].next(self._turn)
@@ -150,7 +150,7 @@ class _Stripes:
         return tuple(replicas)
 
     def _shuffle_when_all_had_a_turn(self) -> None:
-        # Without it every broker would always be followed by the same neighbour, and one broken broker would load only that one.
+        # Without shuffling, each broker would always have the same next replica, which would take all its load when it fails.
         if self._turns_until_shuffle == 0 and self._in_service_count > 1:
             self._rng.shuffle(self._racks)
             for rack in self._racks:

@@ -1,6 +1,6 @@
-"""AllocateProducerIds: a block of producer ids for one broker (KIP-730).
+"""AllocateProducerIds: allocates a block of producer ids to a broker (KIP-730).
 
-A block is never given twice; what a broker does not use is lost.
+A block is never allocated twice, so ids that a broker does not use are lost.
 """
 
 from __future__ import annotations
@@ -21,10 +21,10 @@ PRODUCER_ID_MAX = 2**63 - 1
 def decide_allocate_producer_ids(
     image: MetadataImage, request: AllocateProducerIdsRequest
 ) -> Decision[MetadataRecord, AllocateProducerIdsResponse]:
-    """The next block.
+    """Allocate the next block.
 
     Raises:
-        RequestRefused: the broker is unknown or has registered again since, or no ids are left.
+        RequestRefused: the broker is not registered, its epoch is stale, or no ids are left.
     """
     checked_broker(image, request.broker_id, request.broker_epoch)
     start = image.producer_ids.next_producer_id or 0

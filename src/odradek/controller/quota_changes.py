@@ -1,6 +1,6 @@
-"""AlterClientQuotas: limits of users, client ids and addresses, as the controller writes them down (`ClientQuotaControlManager`).
+"""AlterClientQuotas: quotas for users, client ids and IP addresses, on the controller (`ClientQuotaControlManager`).
 
-An entity gets all of its changes or none. A limit that stays as it is needs no record. What a limit does is in `security.quotas`.
+The changes to one entity are atomic. An unchanged quota needs no record. `security.quotas` enforces the quotas.
 """
 
 from __future__ import annotations
@@ -26,14 +26,14 @@ from odradek.protocol.messages.alter_client_quotas import (
 )
 from odradek.security.quota_keys import CLIENT_ID, IP, OF_ADDRESSES, OF_CLIENTS, USER, Range
 
-# What a whole number may be beside one: the wire has only numbers with fractions.
+# The tolerance for integer quotas, because the protocol carries all values as doubles.
 FRACTION_MAX: Final = 1e-6
 
 
 def decide_alter_client_quotas(
     image: MetadataImage, request: AlterClientQuotasRequest
 ) -> Decision[MetadataRecord, AlterClientQuotasResponse]:
-    """The records of every entity whose changes are all allowed, and a result for each entity.
+    """Return records for every entity whose changes are all valid, and a result for each entity.
 
     Raises:
         RequestRefused: POLICY_VIOLATION, the request would write too many records.
@@ -80,7 +80,7 @@ def _changes(entry: AlterClientQuotasRequestEntryData, current: Mapping[str, flo
 
 
 def _keys_of(entry: AlterClientQuotasRequestEntryData) -> Mapping[str, Range] | Refusal:
-    """The limits that such an entity can have, or why there is none like it."""
+    """Return the quota keys that are valid for the entity, or the error if the entity is invalid."""
     names: dict[str, str | None] = {}
     for part in entry.entity:
         if part.entity_type in names:
@@ -102,7 +102,7 @@ def _keys_of(entry: AlterClientQuotasRequestEntryData) -> Mapping[str, Range] | 
 def _value_refusal(operation: OpData, keys: Mapping[str, Range]) -> Refusal | None:
     if operation.key not in keys:
         return _invalid(f"Invalid configuration key {operation.key}")
-    # Written so that no comparison holds for what is not a number.
+    # Negated so that NaN is rejected too.
     if not operation.value > 0:
         return _invalid(f"Quota {operation.key} must be greater than 0")
     whole = keys[operation.key]
@@ -115,7 +115,7 @@ def _value_refusal(operation: OpData, keys: Mapping[str, Range]) -> Refusal | No
 
 
 def _is_address(name: str | None) -> bool:
-    """Names of machines are not looked up: another node would find other addresses."""
+    """Host names are not resolved, because other nodes could resolve them differently."""
     if name is None:
         return True
     try:

@@ -1,7 +1,7 @@
-"""AlterPartitionReassignments: replicas move to other brokers, or become more or fewer (KIP-455, KIP-860).
+"""AlterPartitionReassignments: moves replicas to other brokers or changes the replication factor (KIP-455, KIP-860).
 
-A partition that moves has its old and its new replicas, and says which of them are to come and which to go. `PartitionChange` ends the move
-as soon as everybody who stays is in sync. Taking a move back needs a replica in sync that was there before
+During a reassignment, a partition has both its old and its new replicas, and lists those being added and removed. `PartitionChange`
+completes the reassignment once the target replicas are in the ISR. Cancelling it requires one of the original replicas to be in the ISR
 (`ReplicationControlManager#alterPartitionReassignments`).
 """
 
@@ -31,10 +31,10 @@ from odradek.protocol.messages.alter_partition_reassignments import (
 def decide_alter_partition_reassignments(
     image: MetadataImage, leadership: Leadership, request: AlterPartitionReassignmentsRequest
 ) -> Decision[MetadataRecord, AlterPartitionReassignmentsResponse]:
-    """A change for every partition that can be moved as asked; each has a result of its own.
+    """Return a record for every valid reassignment, and a result for each partition.
 
     Raises:
-        RequestRefused: POLICY_VIOLATION, these are more changes than one request may make.
+        RequestRefused: POLICY_VIOLATION, the request would write too many records.
     """
     records: list[MetadataRecord] = []
     response = AlterPartitionReassignmentsResponse(
@@ -59,7 +59,7 @@ def decide_alter_partition_reassignments(
 def _decide(
     image: MetadataImage, leadership: Leadership, name: str, asked: ReassignablePartition, *, may_change_count: bool
 ) -> PartitionChangeRecord | Refusal | None:
-    """None when the partition is already as asked."""
+    """Returns None if the partition already has the requested assignment."""
     topic = image.topics.by_name.get(name)
     if topic is None:
         return Refusal(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"Unable to find a topic named {abbreviated(name)}.")
@@ -86,7 +86,7 @@ def _move(
     adding = tuple(sorted(set(wanted) - set(registration.replicas)))
     change = leadership.change_of(topic, index)
     change.target_replicas = wanted + removing
-    # Where a move is replaced by another, what the first one has begun and the second one wants as well goes on.
+    # When a reassignment replaces another, the work that both have in common continues.
     change.target_removing = removing or change.target_removing
     change.target_adding = adding or change.target_adding
     return change.build()

@@ -1,7 +1,7 @@
-"""AlterUserScramCredentials: passwords of users for SCRAM are set and deleted (KIP-554, `ScramControlManager`).
+"""AlterUserScramCredentials: sets and deletes users' SCRAM credentials (KIP-554, `ScramControlManager`).
 
-All that is asked for one user happens, or nothing. Passwords never come here, only what a client has salted. One request may have a
-password for each mechanism, which Kafka takes for the same change twice, though its documentation does it.
+The changes for one user are atomic. The controller receives only salted passwords. One request may set a credential for each mechanism;
+Kafka rejects that as a duplicate, although its documentation shows it.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ TWICE = Refusal(ErrorCode.DUPLICATE_RESOURCE, "A user credential cannot be alter
 def decide_alter_user_scram_credentials(
     image: MetadataImage, request: AlterUserScramCredentialsRequest
 ) -> Decision[MetadataRecord, AlterUserScramCredentialsResponse]:
-    """One result for each user."""
+    """Return the records, and one result for each user."""
     changes: list[Change] = [*request.deletions, *request.upsertions]
     refusals: dict[str, Refusal] = {}
     records: dict[ScramKey, UserScramCredentialRecord | RemoveUserScramCredentialRecord] = {}

@@ -1,4 +1,4 @@
-"""How long delegation tokens live, and the end of those whose time is over. Every controller looks for them; few ever make one."""
+"""Delegation token lifetimes and expiry. Every controller checks for expired tokens, but few ever create one."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from odradek.protocol.internal_records.metadata import RemoveDelegationTokenReco
 @final
 @dataclass(frozen=True, slots=True)
 class TokenRules:
-    """The settings `delegation.token.*`. Without a secret there are no tokens."""
+    """The `delegation.token.*` settings. Tokens are disabled without a secret key."""
 
     secret_key: str | None = None
     expiry_ms: int = 86_400_000
@@ -22,6 +22,6 @@ class TokenRules:
 
 
 def expired_tokens(image: MetadataImage, now_ms: int) -> list[MetadataRecord]:
-    """The records that take away what nobody can use any more."""
+    """Return the records that remove expired tokens."""
     tokens = image.delegation_tokens.tokens.values()
     return [RemoveDelegationTokenRecord(token_id=token.token_id) for token in tokens if token.expiration_timestamp_ms < now_ms]

@@ -1,8 +1,8 @@
-"""CreateTopics: which topics can be made, and the records that make them (`ReplicationControlManager#createTopics`).
+"""CreateTopics: validates new topics and builds their records (`ReplicationControlManager#createTopics`).
 
-Refusals come in Kafka's order, because a client sees only the first: duplicates in the request, the reserved name, the total of
-partitions, the name, a collision, an existing topic, null configs, the configs themselves, the assignment or the placement. One topic
-refused does not keep the others from being made. The records of one request are one atomic batch: each topic, its configs, its
+A client sees only the first error, so the checks run in Kafka's order: duplicates in the request, the reserved name, the total partition
+count, the name, a collision, an existing topic, null configs, the configs themselves, and the assignment or placement. An invalid topic
+does not prevent the others from being created. The records of a request form one atomic batch: each topic, then its configs and its
 partitions.
 """
 
@@ -50,7 +50,7 @@ USE_DEFAULT = -1
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CreateTopics:
-    """One request's surroundings."""
+    """The context for deciding one CreateTopics request."""
 
     image: MetadataImage
     defaults: TopicDefaults
@@ -61,10 +61,10 @@ class CreateTopics:
     _effective_by_overrides: dict[frozenset[tuple[str, str]], list[CreatableTopicConfigs] | Refusal] = field(default_factory=dict)
 
     def decide(self, request: CreateTopicsRequest) -> Decision[MetadataRecord, CreateTopicsResponse]:
-        """The records of all topics that can be made, and a result for every topic in the request.
+        """Return the records of all valid topics, and a result for every topic in the request.
 
         Raises:
-            RequestRefused: POLICY_VIOLATION, the request asks for too many partitions, or all it asks for makes too many records.
+            RequestRefused: POLICY_VIOLATION, the request has too many partitions or would write too many records.
         """
         count_by_name = Counter(topic.name for topic in request.topics)
         candidates = [topic for topic in request.topics if count_by_name[topic.name] == 1 and topic.name != METADATA_TOPIC_NAME]
@@ -106,18 +106,18 @@ class CreateTopics:
         return self._new_topic(topic.name, overrides, partitions, effective)
 
     def _effective(self, name: str, overrides: Mapping[str, str]) -> list[CreatableTopicConfigs] | Refusal:
-        """The effective configs of a new topic, or why it cannot have these."""
+        """Return the effective configs of a new topic, or the validation error."""
         key = frozenset(overrides.items())
         effective = self._effective_by_overrides.get(key)
         if effective is None:
             refusal = self.configs.complaint(self.image, name, overrides)
             effective = self.configs.effective(self.image, overrides) if refusal is None else refusal
-            # A request for a thousand topics mostly asks a thousand times for the same configs.
+            # The topics of a large request usually all have the same configs.
             self._effective_by_overrides[key] = effective
         return effective
 
     def _name_refusal(self, name: str) -> Refusal | None:
-        # A colliding topic may be the topic itself; that it exists is then the better error, as in Kafka.
+        # A topic collides with itself, so check for existence first, as Kafka does.
         if name in self.image.topics.by_name:
             return Refusal(ErrorCode.TOPIC_ALREADY_EXISTS, f"Topic '{name}' already exists.")
         complaint = topic_name_complaint(name)
@@ -200,7 +200,7 @@ class _NewTopic:
 def place_partitions(
     image: MetadataImage, partition_count: int, replication_factor: int, rng: random.Random
 ) -> list[PartitionRegistration] | Refusal:
-    """New partitions on brokers that the controller chooses."""
+    """Create partitions on brokers that the controller chooses."""
     brokers = usable_brokers(image.cluster.brokers.values())
     try:
         placed = place_replicas(partition_count, replication_factor, brokers, rng)
@@ -212,7 +212,7 @@ def place_partitions(
 def assigned_partition(
     image: MetadataImage, partition_index: int, broker_ids: Sequence[int], replication_factor: int | None
 ) -> PartitionRegistration | Refusal:
-    """A new partition on the brokers a client chose; `replication_factor` is that of its neighbours, None for the first one."""
+    """Create a partition with a manual assignment. `replication_factor` is that of the other partitions, or None for the first."""
     complaint = assignment_complaint(image, broker_ids, replication_factor)
     if complaint is None and not _active(image, broker_ids):
         complaint = (
@@ -225,7 +225,7 @@ def assigned_partition(
 
 
 def new_partition(image: MetadataImage, replicas: tuple[int, ...], isr: tuple[int, ...]) -> PartitionRegistration:
-    """A partition before its first change, led by the first replica that is in sync."""
+    """Return the initial state of a partition, led by its first ISR member."""
     assert isr, "a partition needs a live replica"
     return PartitionRegistration(
         replicas=replicas,
@@ -243,7 +243,7 @@ def _active(image: MetadataImage, broker_ids: Sequence[int]) -> tuple[int, ...]:
 
 
 def assignment_complaint(image: MetadataImage, broker_ids: Sequence[int], replication_factor: int | None) -> str | None:
-    """Why a partition cannot have its replicas on `broker_ids`; None if it can."""
+    """Validate a manual replica assignment. Returns the error message, or None."""
     if not broker_ids:
         return "The manual partition assignment includes an empty replica list."
     previous: int | None = None

@@ -1,4 +1,4 @@
-"""What a topic gets when nobody says otherwise, resolved from the topic, the cluster-wide and the static settings in this order."""
+"""Resolves topic settings from the topic's configs, the cluster-wide defaults and the static settings, in that order."""
 
 from __future__ import annotations
 
@@ -20,17 +20,17 @@ class TopicDefaults:
     static_unclean_leader_election_enable: bool = False
 
     def min_insync_replicas(self, image: MetadataImage, topic: str) -> int:
-        """How many replicas must be in sync before a record is acknowledged."""
+        """Return the topic's `min.insync.replicas`."""
         value = _resolved(image, topic, MIN_INSYNC_REPLICAS)
         return self.static_min_insync_replicas if value is None else MIN_INSYNC_REPLICAS.parse(value)
 
     def is_unclean_election_enabled(self, image: MetadataImage, topic: str) -> bool:
-        """Whether a replica that is not complete may lead when no other is left."""
+        """Return the topic's `unclean.leader.election.enable`."""
         value = _resolved(image, topic, UNCLEAN_LEADER_ELECTION_ENABLE)
         return self.static_unclean_leader_election_enable if value is None else UNCLEAN_LEADER_ELECTION_ENABLE.parse(value)
 
 
 def _resolved(image: MetadataImage, topic: str, setting: Setting[object]) -> str | None:
-    """The broker's settings of these two have the names of the topic's."""
+    """Both settings have the same name at the broker level as at the topic level."""
     value = image.configs.of_topic(topic).get(setting.name)
     return image.configs.of_cluster().get(setting.name) if value is None else value

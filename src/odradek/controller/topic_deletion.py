@@ -20,7 +20,7 @@ KNOWS_DELETION_DISABLED = 3
 def decide_delete_topics(
     image: MetadataImage, request: DeleteTopicsRequest, *, is_enabled: bool, api_version: int
 ) -> Decision[MetadataRecord, DeleteTopicsResponse]:
-    """One removal for every topic that exists and was named once.
+    """Return a removal record for every existing topic that the request lists exactly once.
 
     Raises:
         RequestRefused: `delete.topic.enable` is off.
@@ -35,7 +35,7 @@ def decide_delete_topics(
 
 
 class _Deletion:
-    """Gathers results and removals of one request."""
+    """Collects the results and records of one request."""
 
     __slots__ = ("_image", "_name_by_id", "records", "results")
 

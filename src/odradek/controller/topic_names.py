@@ -1,7 +1,7 @@
-"""What a topic may be called.
+"""Topic name validation.
 
-Names end up in directory names and in metric names. The second makes `.` and `_` the same character, so two topics that differ only there
-are refused (`org.apache.kafka.common.internals.Topic`).
+Topic names appear in directory names and metric names. Metric names treat `.` and `_` as the same character, so a name that differs from an
+existing one only in those is rejected (`org.apache.kafka.common.internals.Topic`).
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ _LEGAL_NAME = re.compile(r"[a-zA-Z0-9._-]+", re.ASCII)
 
 
 def topic_name_complaint(name: str) -> str | None:
-    """What is wrong with `name`, in the words clients know; None when nothing is."""
+    """Return Kafka's error message for an invalid topic name, or None if it is valid."""
     if not name:
         return "Topic name is invalid: the empty string is not allowed"
     if name in (".", ".."):
@@ -43,7 +43,7 @@ def is_internal_topic(name: str) -> bool:
 
 
 class TopicNameCollisions:
-    """Existing names by their form with every `.` as `_`; names with neither character cannot collide and are not kept."""
+    """Existing topic names, keyed by the name with `.` replaced by `_`. Names with neither character cannot collide and are omitted."""
 
     __slots__ = ("_names_by_form",)
 
@@ -53,14 +53,14 @@ class TopicNameCollisions:
             self._add(name)
 
     def colliding_with(self, name: str) -> str | None:
-        """An existing topic, perhaps `name` itself, that cannot stand beside `name`."""
+        """Return an existing topic that collides with `name`, which may be `name` itself."""
         if "." not in name and "_" not in name:
             return None
         names = self._names_by_form.get(_form(name))
         return min(names) if names else None
 
     def follow(self, delta: TopicsDelta) -> None:
-        """Take in what a committed change of the topics did."""
+        """Apply topic creations and deletions."""
         for deleted in delta.deleted_topics.values():
             names = self._names_by_form.get(_form(deleted.name))
             if names is not None:

@@ -1,19 +1,19 @@
-"""The high watermark: the offset below which every replica that counts holds every record.
+"""The high watermark: the offset below which every in-sync replica has every record.
 
-It is the smallest log end offset over the replicas in sync (the larger of two sets while a change of the set is pending), never
-goes back, and does not move at all while fewer replicas are in sync than the topic asks for: what `acks=1` wrote in that time
-stays invisible until the set has recovered (`Partition.scala`, since 4.0 whatever the feature levels). A node that is alone in
-sync follows its own log end; the rule is the same one.
+It is the smallest log end offset in the ISR (the maximal ISR while a change is pending), and never decreases. It does not advance while the
+ISR is smaller than `min.insync.replicas`, so records written with `acks=1` in that time stay invisible until the ISR recovers
+(`Partition.scala`; since Kafka 4.0, regardless of feature levels). By the same rule, a leader that is the only ISR member uses its own log
+end offset.
 """
 
 from __future__ import annotations
 
 
 def next_high_watermark(current: int, log_end_offsets_in_sync: list[int], *, in_sync_count: int, replicas_min_in_sync: int) -> int:
-    """The high watermark after a log end moved.
+    """Return the high watermark after a log end offset has moved.
 
-    `log_end_offsets_in_sync` has the leader's own and those of every follower that counts; `replicas_min_in_sync` is effective,
-    that is, not more than there are replicas.
+    `log_end_offsets_in_sync` includes the leader and every follower that counts. `replicas_min_in_sync` is the effective value, capped at
+    the replication factor.
     """
     if in_sync_count < replicas_min_in_sync:
         return current
@@ -25,5 +25,5 @@ def next_high_watermark(current: int, log_end_offsets_in_sync: list[int], *, in_
 
 
 def effective_min_in_sync(replicas_min_in_sync: int, replicas_count: int) -> int:
-    """How many replicas have to be in sync. A topic with one replica cannot ask for two."""
+    """Return `min.insync.replicas` capped at the replication factor."""
     return min(replicas_min_in_sync, replicas_count)

@@ -18,7 +18,7 @@ UNKNOWN = -1
 
 @dataclass(slots=True)
 class FollowerProgress:
-    """How far one follower has come. `end_offset` is the offset it fetched from last; times are -1 for never."""
+    """One follower's replication state. `end_offset` is its last fetch offset; a time of -1 means never."""
 
     end_offset: int = UNKNOWN
     log_start_offset: int = UNKNOWN
@@ -29,7 +29,7 @@ class FollowerProgress:
 
 
 class Proposal(NamedTuple):
-    """A new in-sync set, with the epoch in which each of its brokers was heard of; -1 for the leader itself."""
+    """A proposed ISR, with the broker epoch from each member's last fetch; -1 for the leader itself."""
 
     broker_epochs: dict[int, int]
     leader_epoch: int
@@ -38,7 +38,7 @@ class Proposal(NamedTuple):
 
 @final
 class InSyncReplicas:
-    """One leadership of `leader_id`. `is_eligible(broker, epoch)` says whether a broker serves, and is still that incarnation."""
+    """The ISR during one leadership. `is_eligible(broker, epoch)` returns whether the broker is active and still has that epoch."""
 
     __slots__ = ("_followers", "_in_sync", "_is_eligible", "_is_to_repeat", "_lag_max_ms", "_leader_id", "_proposal")
 
@@ -58,7 +58,7 @@ class InSyncReplicas:
         self._in_sync = frozenset(in_sync)
         self._proposal: Proposal | None = None
         self._is_to_repeat = False
-        # Whoever was in sync gets the whole time to be heard of.
+        # Each ISR member gets the full lag time to send its first fetch.
         self._followers = {
             replica: FollowerProgress(caught_up_at_ms=now_ms if replica in self._in_sync else UNKNOWN)
             for replica in replicas
@@ -79,7 +79,7 @@ class InSyncReplicas:
         return self._proposal is None and len(self._in_sync) > len(self._followers)
 
     def on_registration(self, replicas: Iterable[int], in_sync: Iterable[int]) -> None:
-        """The cluster has agreed on these; whatever was proposed is decided."""
+        """Apply the committed replicas and ISR, which settles any pending proposal."""
         before, self._in_sync = self._in_sync, frozenset(in_sync)
         self._forget_progress(before - self._in_sync)
         self._proposal = None
@@ -89,11 +89,10 @@ class InSyncReplicas:
     def on_fetch(
         self, replica: int, end_offset: int, broker_epoch: int, *, log_end_offset: int, now_ms: int, log_start_offset: int = UNKNOWN
     ) -> bool:
-        """A follower fetches from `end_offset`: it holds everything from its own log start up to there. Whether that start has moved."""
+        """Record a follower's fetch from `end_offset`, and return whether its log start offset has advanced."""
         follower = self._followers.get(replica)
         if follower is None or UNKNOWN < broker_epoch < follower.broker_epoch:
-            # What an earlier run of the broker had may be lost, as a power cut takes what was not flushed; its last fetch can still wait
-            # here.
+            # Ignore a parked fetch from an earlier incarnation, whose unflushed records may have been lost in a power loss.
             return False
         has_start_moved = log_start_offset > follower.log_start_offset
         # A log start moves back only if the broker has restarted or the log was reset to an earlier offset. Otherwise a lower one comes
@@ -103,7 +102,7 @@ class InSyncReplicas:
         if end_offset >= log_end_offset:
             follower.caught_up_at_ms = now_ms
         elif end_offset >= follower.leader_end_at_fetch != UNKNOWN:
-            # It has reached what was the end when it asked last, so it was caught up then.
+            # The follower has reached the log end offset as of its previous fetch, so it was caught up at that time.
             follower.caught_up_at_ms = max(follower.caught_up_at_ms, follower.fetched_at_ms)
         follower.end_offset = end_offset
         follower.broker_epoch = broker_epoch
@@ -112,28 +111,28 @@ class InSyncReplicas:
         return has_start_moved
 
     def on_standstill(self, deaf_ms: int, now_ms: int) -> None:
-        """The leader could hear nobody for so long: no follower fell behind in that time."""
+        """Do not count `deaf_ms`, for which the leader itself was stalled, as follower lag."""
         for follower in self._followers.values():
             if follower.caught_up_at_ms != UNKNOWN:
                 follower.caught_up_at_ms = min(follower.caught_up_at_ms + deaf_ms, now_ms)
 
     def low_watermark(self, log_start_offset: int, is_alive: Callable[[int], bool]) -> int:
-        """What is below is deleted everywhere: the smallest log start of the leader, which is given, and of its live followers."""
+        """Return the smallest log start offset of the leader (`log_start_offset`) and its live followers."""
         starts = [follower.log_start_offset for replica, follower in self._followers.items() if is_alive(replica)]
         return min([log_start_offset, *starts])
 
     def end_offsets(self, now_ms: int) -> list[int]:
-        """The log ends of all followers that the high watermark has to wait for."""
+        """Return the log end offsets of all followers that the high watermark must wait for."""
         counted = self._in_sync if self._proposal is None else self._in_sync.union(self._proposal.broker_epochs)
         return [
             follower.end_offset
             for replica, follower in self._followers.items()
-            # One that is caught up and about to join would never reach a watermark that runs ahead of it.
+            # A caught-up follower that is about to join would never reach a high watermark that runs ahead of it.
             if replica in counted or (self._is_caught_up(follower, now_ms) and self._is_eligible(replica, follower.broker_epoch))
         ]
 
     def readable_from(self, offset: int) -> list[tuple[int, FollowerProgress]]:
-        """The followers in sync that have the record at `offset`, or come to it next. One that lags would make its readers lag too."""
+        """Return the in-sync followers that can serve a fetch from `offset`. A lagging follower would make its consumers lag too."""
         return [
             (replica, follower)
             for replica, follower in self._followers.items()
@@ -143,7 +142,7 @@ class InSyncReplicas:
     def propose(
         self, *, leader_epoch: int, partition_epoch: int, high_watermark: int, epoch_start_offset: int, log_end_offset: int, now_ms: int
     ) -> Proposal | None:
-        """The set as it should be, if it is another than the one in force and no proposal is under way."""
+        """Return a proposal if the ISR should change and none is pending, or the pending one if it must be resent."""
         if self._proposal is not None:
             if not self._is_to_repeat:
                 return None
@@ -167,13 +166,13 @@ class InSyncReplicas:
         return self._proposal
 
     def withdraw(self) -> None:
-        """The controller has refused the proposal for good: it never comes into force."""
+        """Drop the proposal, which the controller has definitely rejected."""
         if self._proposal is not None:
             self._forget_progress(frozenset(self._proposal.broker_epochs) - self._in_sync)
         self._proposal = None
 
     def repeat(self) -> None:
-        """Nobody knows whether the proposal came into force: until somebody does, it counts, and the very same is proposed again."""
+        """Resend the same proposal, because its outcome is unknown. It stays pending until then."""
         self._is_to_repeat = True
 
     def _forget_progress(self, replicas: Iterable[int]) -> None:

@@ -1,7 +1,8 @@
-"""How many bytes a second went by lately, held against a limit (`ReplicationQuotaManager`, `SimpleRate`).
+"""Measures a recent byte rate and compares it with a limit (`ReplicationQuotaManager`, `SimpleRate`).
 
-Bytes are counted in windows, and the rate is their sum over the time since the oldest that still counts. It is asked before each transfer
-and told after it, so that one transfer may exceed the limit, and the next ones wait until the average is below it again.
+Bytes are counted in windows, and the rate is their sum divided by the time since the oldest retained window started. The limit is checked
+before each transfer and the bytes are recorded after it. One transfer may therefore exceed the limit, and later ones wait until the average
+is below it again.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ from typing import final
 
 @final
 class RateLimit:
-    """`limit` is in bytes a second; `windows_max` windows of `window_ms` are remembered."""
+    """`limit` is in bytes per second, measured over `windows_max` windows of `window_ms`."""
 
     __slots__ = ("_size", "_window_ms", "_windows", "_windows_max", "limit")
 
@@ -20,13 +21,13 @@ class RateLimit:
         self.limit = limit
         self._windows_max = windows_max
         self._window_ms = window_ms
-        # Beginning and bytes of each window, the oldest first.
+        # The start time and byte count of each window, oldest first.
         self._windows: deque[tuple[int, int]] = deque()
-        # Of all of them.
+        # The total bytes of all windows.
         self._size = 0
 
     def record(self, size: int, now_ms: int) -> None:
-        """So many bytes went by."""
+        """Count `size` transferred bytes."""
         self._size += size
         if self._windows and now_ms - self._windows[-1][0] < self._window_ms:
             began_ms, before = self._windows.pop()

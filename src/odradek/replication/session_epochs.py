@@ -1,4 +1,4 @@
-"""How both ends of a fetch session count its requests (KIP-227). Compiled by mypyc."""
+"""Fetch session epochs, shared by both ends of a session (KIP-227). Compiled by mypyc."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ EPOCH_MAX: Final = 2**31 - 1
 
 
 def next_epoch(epoch: int) -> int:
-    """The epoch of the request after the one with `epoch`; -1 stays -1, and 0 is never used twice."""
+    """Return the epoch that follows `epoch`. -1 stays -1, and the count wraps to 1 rather than 0."""
     if epoch < 0:
         return FINAL_EPOCH
     return 1 if epoch == EPOCH_MAX else epoch + 1
