@@ -1,4 +1,4 @@
-"""Kafka Connect: moves data into and out of topics. The names below are what the author of a connector needs."""
+"""Kafka Connect moves data into and out of topics. This module exports the API for connector authors."""
 
 from typing import TYPE_CHECKING
 

@@ -1,6 +1,6 @@
-"""What the clients of a worker are told.
+"""Builds the configuration of a worker's producers, consumers and admin clients.
 
-There are its own settings, those for one kind of client (`consumer.`), and a connector's (`consumer.override.`), which count most.
+In increasing precedence: the worker's settings, its prefixed settings (`consumer.`), and a connector's overrides (`consumer.override.`).
 """
 
 from __future__ import annotations
@@ -20,14 +20,14 @@ _TABLES: Final[Mapping[str, Collection[str]]] = {"producer": PRODUCER_SETTINGS, 
 @final
 @dataclass(frozen=True, slots=True)
 class ClientSettings:
-    """`worker` are the settings of the worker, with `bootstrap.servers`; `connector` those of a connector."""
+    """`worker` is the worker configuration, including `bootstrap.servers`. `connector` is the connector configuration."""
 
     worker: Mapping[str, str]
     connector: Mapping[str, str] = field(default_factory=dict)
     providers: ConfigProviders = field(default_factory=ConfigProviders)
 
     def producer(self, needed: Mapping[str, str]) -> dict[str, str]:
-        """`needed` are defaults: whoever names a setting means it."""
+        """`needed` holds defaults, which the `producer.` and `producer.override.` settings replace."""
         return self._of("producer", needed)
 
     def consumer(self, needed: Mapping[str, str]) -> dict[str, str]:
@@ -37,7 +37,7 @@ class ClientSettings:
         return self._of("admin", {})
 
     def of_connector(self, config: Mapping[str, str]) -> ClientSettings:
-        """The same for a connector, whose own settings count more; raises SettingError when it refers to what is not there."""
+        """Add a connector's overrides. Raises SettingError if a config provider reference cannot be resolved."""
         return ClientSettings(self.worker, self.providers.resolved(config), self.providers)
 
     def _of(self, kind: str, needed: Mapping[str, str]) -> dict[str, str]:
@@ -47,7 +47,7 @@ class ClientSettings:
         return plain | dict(needed) | beside | _below(f"{kind}.override.", self.connector)
 
 
-# Settings of a worker that have the names of others for clients.
+# Worker settings that share their names with unrelated client settings.
 _NOT_FOR_CLIENTS: Final = frozenset({"group.id", "session.timeout.ms", "heartbeat.interval.ms", "client.id"})
 
 

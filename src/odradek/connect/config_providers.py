@@ -1,10 +1,10 @@
-"""Secrets that stand elsewhere: `${file:/etc/db.properties:password}` in a configuration (KIP-297).
+"""Config providers resolve externalized secrets such as `${file:/etc/db.properties:password}` (KIP-297).
 
     config.providers=file,env
     config.providers.file.param.allowed.paths=/etc/secrets
 
-A connector is given what the reference leads to. What is stored, what REST shows and what is logged has the reference: `hidden` puts it
-back wherever the secret turns up. A reference that leads nowhere is an error with its setting, and not a password of that name.
+A connector receives the resolved value. Stored configurations, REST responses and logs contain the reference: `hidden` substitutes it
+wherever the secret appears. An unresolvable reference is an error in its setting, and is never used as a literal password.
 """
 
 from __future__ import annotations
@@ -24,16 +24,16 @@ from odradek.config.properties_file import decoded_text
 SETTING: Final = "config.providers"
 # `${provider:path:key}`, or `${provider:key}`.
 _REFERENCE: Final = re.compile(r"\$\{([^{}:]*):(?:([^{}]*):)?([^{}:]*)\}")
-# Shorter ones are no secrets, and would be found in every other word.
+# Shorter values are not masked, because they would match inside ordinary words.
 HIDDEN_LENGTH_MIN: Final = 4
 
-# From a path, which may be empty, and a key to the value.
+# Maps a path, which may be empty, and a key to a value.
 Provider = Callable[[str, str], str]
 
 
 @final
 class ConfigProviders:
-    """Those of one worker. Also called from the threads of tasks."""
+    """The config providers of one worker. Task threads also call them."""
 
     def __init__(self, providers: Mapping[str, Provider] | None = None) -> None:
         self._providers = dict(providers or {})
@@ -41,19 +41,19 @@ class ConfigProviders:
 
     @classmethod
     def of(cls, worker: Mapping[str, str], environment: Mapping[str, str] | None = None) -> ConfigProviders:
-        """What the configuration of a worker names.
+        """Create the providers that the worker configuration lists.
 
         Raises:
-            SettingError: a provider is not one of those that there are.
+            SettingError: a provider is unknown.
         """
         names = [one.strip() for one in worker.get(SETTING, "").split(",") if one.strip()]
         return cls({name: _provider(name, worker, os.environ if environment is None else environment) for name in names})
 
     def resolved(self, config: Mapping[str, str]) -> dict[str, str]:
-        """The configuration with everything that it refers to.
+        """Return the configuration with all references resolved.
 
         Raises:
-            SettingError: something is not there; the sentence begins with the setting.
+            SettingError: a reference cannot be resolved; the message starts with the setting's name.
         """
         if not self._providers:
             return dict(config)
@@ -75,15 +75,15 @@ class ConfigProviders:
         return secret
 
     def hidden(self, text: str) -> str:
-        """The text with the references in it again."""
-        # The longest first: one may be part of another.
+        """Replace each resolved secret in the text with its reference."""
+        # Replace the longest first, because one secret may contain another.
         for secret in sorted(self._references, key=len, reverse=True):
             if secret in text:
                 text = text.replace(secret, self._references[secret])
         return text
 
     def filter(self, record: logging.LogRecord) -> bool:
-        """Hide secrets in a line of a log: these are filters for its handlers."""
+        """Mask secrets in a log record. This method makes the object a filter for logging handlers."""
         if self._references:
             record.msg, record.args = self.hidden(record.getMessage()), None
             for name, value in fields_of(record).items():
@@ -98,7 +98,7 @@ class ConfigProviders:
 
 @final
 class UnresolvedSetting(SettingError):
-    """A reference leads nowhere."""
+    """A config provider reference cannot be resolved."""
 
     def __init__(self, setting: str, message: str) -> None:
         super().__init__(message)
@@ -129,7 +129,7 @@ def _provider(name: str, worker: Mapping[str, str], environment: Mapping[str, st
         if file.parent != Path(path):
             raise SettingError(f"{key} is no name of a file in {path}")
         try:
-            # Editors and `echo` end a file with a line break, which is no part of a password.
+            # Editors and `echo` append a line break, which is not part of the password.
             return decoded_text(file.read_bytes())[0].rstrip("\r\n")
         except (OSError, ValueError) as error:
             raise SettingError(f"{file} cannot be read: {_reason(error)}") from error

@@ -1,4 +1,4 @@
-"""What a connector would do with the next records: read, converted and transformed as in earnest, and written nowhere."""
+"""Dry runs of a connector: records are read, converted and transformed as usual, but not written."""
 
 from __future__ import annotations
 
@@ -23,14 +23,14 @@ from odradek.connect.plugin.settings import settings_from
 from odradek.connect.tasks.conversion import intake_of, outlet_of
 from odradek.connect.tasks.source_writing import Outgoing
 
-# Nobody shall wait for records that are not there.
+# Limits the wait when the topics have no more records.
 WAIT_S: Final = 3.0
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class SinkTrial:
-    """A record of a topic, and what the connector would get: `record`, or nothing, or `error`."""
+    """A consumed record and the result for the sink: `record`, or `error`, or neither if it was filtered out."""
 
     original: ConsumerRecord
     record: ConnectRecord | None
@@ -40,7 +40,7 @@ class SinkTrial:
 @final
 @dataclass(frozen=True, slots=True)
 class SourceTrial:
-    """A record of the source, and what would be written: `outgoing`, or nothing, or `error`."""
+    """A source record and the result for Kafka: `outgoing`, or `error`, or neither if it was filtered out."""
 
     original: ConnectRecord
     outgoing: Outgoing | None
@@ -48,10 +48,10 @@ class SourceTrial:
 
 
 async def try_sink_config(worker: Config, connector: Config, count: int, *, is_latest: bool = False) -> list[SinkTrial]:
-    """The first records of the topics, or the last ones.
+    """Convert and transform the first records of the sink's topics, or the last ones if `is_latest`.
 
     Raises:
-        SettingError, ClientError: something is wrong with the configuration, or the cluster.
+        SettingError, ClientError: the configuration is invalid, or a request to the cluster failed.
     """
     client = ClientSettings(worker, connector)
     intake = intake_of(connector, worker)
@@ -68,7 +68,7 @@ async def try_sink_config(worker: Config, connector: Config, count: int, *, is_l
             for record in records:
                 try:
                     trials.append(SinkTrial(record, intake.read(record)))
-                except Exception as error:  # what a converter or transformation says
+                except Exception as error:  # any converter or transformation error
                     trials.append(SinkTrial(record, None, error))
     return trials
 
@@ -84,12 +84,12 @@ async def _partitions(client: ClientSettings, settings: SinkSettings) -> list[To
 
 
 async def try_source_config(connector: type[SourceConnector[Any]], worker: Config, config: Config, count: int) -> Sequence[SourceTrial]:
-    """The first records of the source, from its beginning; raises SettingError, and what the connector raises."""
+    """Convert and transform the source's first records, ignoring stored offsets. Raises SettingError and any connector error."""
     outlet = outlet_of(config, worker)
     trials = []
     for record in (await read_from(connector, config, count=count)).records[:count]:
         try:
             trials.append(SourceTrial(record, outlet.write(record)))
-        except Exception as error:  # what a converter or transformation says
+        except Exception as error:  # any converter or transformation error
             trials.append(SourceTrial(record, None, error))
     return trials

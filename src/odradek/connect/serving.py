@@ -1,4 +1,4 @@
-"""Puts a worker together: REST first, which says that it is starting, then what it knows, then its part in the group.
+"""Assembles a worker. It starts the REST server, which reports 503 at first, then loads the state, and then joins the group.
 
 async with serving_worker(settings, Catalog.installed()) as worker: ...
 """
@@ -60,7 +60,7 @@ KEY_CHECK_S: Final = 1.0
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WorkerPlan:
-    """`config` is the whole configuration of the worker. One that is alone keeps its connectors in memory."""
+    """`config` is the complete worker configuration. A standalone worker (`is_alone`) keeps its connectors in memory."""
 
     config: Mapping[str, str]
     address: ServerAddress
@@ -73,7 +73,7 @@ class WorkerPlan:
 @final
 @dataclass(frozen=True, slots=True)
 class ServingWorker:
-    """`ended` is done when the worker cannot go on; it raises why."""
+    """`ended` completes with an exception when the worker fails."""
 
     url: str
     group: str
@@ -83,7 +83,7 @@ class ServingWorker:
 
 @final
 class _StartingApplication:
-    """Says that the worker is starting, until there is an application."""
+    """Responds with 503 until the real application is set."""
 
     def __init__(self) -> None:
         self.application: ASGIApp | None = None
@@ -101,11 +101,11 @@ class _StartingApplication:
 
 @asynccontextmanager
 async def serving_worker(plan: WorkerPlan, catalog: Catalog) -> AsyncIterator[ServingWorker]:
-    """A worker that runs as long as the block does.
+    """Run a worker for the duration of the `async with` block.
 
     Raises:
-        StartRefused: a setting, a topic or the address is not as it has to be.
-        ClientError: the cluster cannot be reached.
+        StartRefused: a setting, an internal topic or the address is unusable.
+        ClientError: the cluster is unreachable.
     """
     providers = ConfigProviders.of(plan.config)
     config = providers.resolved(plan.config)
@@ -167,7 +167,7 @@ async def serving_worker(plan: WorkerPlan, catalog: Catalog) -> AsyncIterator[Se
 
 
 def _url(served: Served, settings: WorkerSettings) -> str:
-    """How the other workers find this one. A server on every address is known by the name of its machine."""
+    """The URL advertised to other workers. A server that listens on all interfaces advertises its host name."""
     host = settings.rest_advertised_host_name or (gethostname() if served.host in ("", "0.0.0.0", "::") else served.host)
     return Served(host, settings.rest_advertised_port or served.port, served.scheme).url
 
@@ -215,11 +215,11 @@ def _group_access(settings: WorkerSettings, client: ClientSettings, url: str) ->
 
 
 async def _renew_keys(connectors: Connectors) -> None:
-    """The worker that leads writes a key from time to time, with which the others sign."""
+    """While this worker is the leader, periodically rotate the session key with which workers sign requests."""
     while True:
         now_ms = round(time.time() * 1_000)
         if connectors.membership.place.is_leading and signing.is_due(connectors.store.state.configs.session_key, now_ms):
-            # What the cluster does not take now is tried again.
+            # A failed write is retried in the next iteration.
             with suppress(HttpRefusal):
                 await connectors.write([session_key_record(signing.new_key(now_ms))])
         await asyncio.sleep(KEY_CHECK_S)

@@ -1,1 +1,1 @@
-"""The connectors that come with Odradek."""
+"""The built-in connectors."""

@@ -58,17 +58,17 @@ class ClickHouseSettings(TlsSettings):
 
     @property
     def url(self) -> str:
-        """The server's HTTP interface."""
+        """The URL of the server's HTTP interface."""
         return f"{'https' if self.ssl else 'http'}://{self.hostname}:{self.port}"
 
 
 class RefusedRows(OdradekError):
-    """The server does not take these rows."""
+    """The server rejected the rows."""
 
 
 @final
 class ClickHouseSink(SinkConnector[ClickHouseSettings]):
-    """The table has the name of the topic."""
+    """By default, each table is named after its topic."""
 
     aliases = ("com.clickhouse.kafka.connect.ClickHouseSinkConnector",)
     ignored_settings: ClassVar[Mapping[str, str]] = {
@@ -144,7 +144,7 @@ class ClickHouseSink(SinkConnector[ClickHouseSettings]):
                 await self._insert_once(self._states, table, partition, group)
 
     def safe_offsets(self, offsets: Mapping[TopicPartition, int]) -> Mapping[TopicPartition, int]:
-        """Up to the first row that is held back."""
+        """Limit each offset to the first row that is held back."""
         safe = dict(offsets)
         for (_, partition), held in self._held.items():
             if held and partition in safe:

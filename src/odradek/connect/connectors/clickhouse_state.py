@@ -24,7 +24,7 @@ _DONE: Final = "AFTER_PROCESSING"
 
 
 class Insert(NamedTuple):
-    """`newest_ms` is the highest record timestamp so far, which tells a replayed record from one of a recreated topic."""
+    """`newest_ms` is the highest record timestamp so far. It distinguishes a replayed record from a record of a recreated topic."""
 
     first: int = -1
     last: int = -1
@@ -43,7 +43,7 @@ class InsertStates:
         self._has_table = False
 
     def forget(self) -> None:
-        """Another task may have written the partitions in the meantime."""
+        """Clear the cache, because another task may have written the partitions in the meantime."""
         self._known.clear()
 
     async def last(self, key: str) -> Insert:

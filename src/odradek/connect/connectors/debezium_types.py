@@ -11,7 +11,7 @@ from typing import Any, Final
 from odradek.connect.data.logical_types import as_logical, decimal_schema, unscaled_bytes
 from odradek.connect.data.schema import BYTES, FLOAT64, INT32, INT64, STRING, Schema, replace_schema, struct_of
 
-# Stands for a TOASTed value that an update did not change, and that is therefore not in the WAL.
+# The placeholder for a TOASTed value that an update did not change, and that is therefore not in the WAL.
 UNAVAILABLE_VALUE: Final = "__debezium_unavailable_value"
 
 

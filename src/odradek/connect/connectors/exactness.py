@@ -12,7 +12,7 @@ from odradek.connect.plugin.settings import setting
 
 @dataclass(frozen=True, kw_only=True)
 class ExactSourceSettings:
-    """For the settings of such a source to derive from."""
+    """The base class for the settings of such a source."""
 
     exactly_once_support: str = setting(
         "REQUIRED refuses settings with which records could come twice.",
@@ -22,5 +22,5 @@ class ExactSourceSettings:
 
     @property
     def has_to_be_exact(self) -> bool:
-        """Whether nothing may come twice."""
+        """Whether exactly-once delivery is required."""
         return self.exactly_once_support.lower() == "required"

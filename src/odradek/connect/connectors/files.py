@@ -1,7 +1,7 @@
-"""Lines of a text file into a topic, and records of topics into a text file; with the settings of Kafka's FileStream connectors.
+"""Copies the lines of a text file to a topic, or records to a text file, with the settings of Kafka's FileStream connectors.
 
-Places in a file are counted in bytes, unlike in Kafka, which loses its way in files with more than ASCII. A last line without its end
-waits until that is written. Without a file, it is standard input and output.
+File positions are counted in bytes, unlike in Kafka, whose positions are wrong for non-ASCII files. An unterminated last line is held back
+until its line break is written. Without a file, the connectors use standard input and output.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ class FileSourceSettings:
 
 @final
 class FileSource(SourceConnector[FileSourceSettings]):
-    """A record for each line of a file, also for those that are added later."""
+    """Produces a record for each line of a file, including lines that are appended later."""
 
     aliases = (f"{PACKAGE}FileStreamSourceConnector",)
     supports_exactly_once = True
@@ -88,7 +88,7 @@ class FileSource(SourceConnector[FileSourceSettings]):
         )
 
     def _read(self) -> None:
-        """Whole lines into the backlog, as far as there is something to read."""
+        """Read the available complete lines into the backlog."""
         if self._input is None:
             self._input = self._opened()
         while not self._backlog:
@@ -127,7 +127,7 @@ class FileSinkSettings:
 
 @final
 class FileSink(SinkConnector[FileSinkSettings]):
-    """A line for each record: text as it is, everything else as JSON."""
+    """Writes one line per record: strings and bytes unchanged, and other values as JSON."""
 
     aliases = (f"{PACKAGE}FileStreamSinkConnector",)
     _output: FileIO | None = None

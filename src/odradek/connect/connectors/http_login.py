@@ -1,4 +1,4 @@
-"""A token by OAuth 2.0 for clients (RFC 6749, section 4.4), asked for again shortly before it expires."""
+"""Obtains an OAuth 2.0 token with the client credentials grant (RFC 6749, section 4.4), and renews it shortly before it expires."""
 
 from __future__ import annotations
 
@@ -14,15 +14,15 @@ from urllib.parse import quote, urlencode, urlsplit
 from odradek.connect.connectors.http_server import HttpServer, Patience, shown_url
 from odradek.connect.plugin.errors import ConnectError
 
-# A token is renewed this long before its end, since requests take time.
+# A token is renewed this long before it expires, because requests take time.
 EARLY_S: Final = 30.0
-# What servers mean that do not say how long a token lasts.
+# The assumed lifetime if the response has no `expires_in`.
 LIFETIME_S: Final = 300.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TokenRequest:
-    """`is_in_header` says whether client and secret go as HTTP's basic authentication, or in the form."""
+    """If `is_in_header`, the client ID and secret are sent with HTTP basic authentication; otherwise they are form fields."""
 
     url: str
     client: str
@@ -34,7 +34,7 @@ class TokenRequest:
 
 @final
 class ClientToken:
-    """One for each task."""
+    """Caches the access token of one task."""
 
     def __init__(self, request: TokenRequest, *, tls: ssl.SSLContext | None = None, now_s: Callable[[], float] = time.monotonic) -> None:
         parts = urlsplit(request.url)
@@ -50,11 +50,11 @@ class ClientToken:
         await self._server.close()
 
     def forget(self) -> None:
-        """The server does not take the token any more."""
+        """Discard the token after the server has rejected it."""
         self._until_s = 0.0
 
     async def value(self) -> str:
-        """A token that is valid for a while; raises ConnectError when the server gives none."""
+        """Return a valid token, renewing it if necessary. Raises ConnectError if the endpoint returns none."""
         if self._now_s() >= self._until_s:
             await self._renew()
         return self._token
@@ -74,6 +74,6 @@ class ClientToken:
             self._token = str(content[request.token_property])
             lifetime_s = float(content.get("expires_in") or LIFETIME_S)
         except (ValueError, KeyError, TypeError):
-            # What it says may hold the secret; its status is enough.
+            # Report only the status, because the response body may contain the secret.
             raise ConnectError(f"{shown_url(request.url)} returned no {request.token_property}: HTTP status {response.status}") from None
         self._until_s = self._now_s() + max(lifetime_s - EARLY_S, lifetime_s / 2)

@@ -1,7 +1,7 @@
-"""Requests to a server that connectors write to or read from: several addresses, TLS, and patience while it is busy.
+"""The HTTP client for connectors, with failover between addresses, TLS and retries.
 
-A request that may be sent twice goes on after a pause while the server says 429, 502, 503 or 504, or cannot be reached; each address has
-its turn. A server's `Retry-After` counts, up to a minute.
+A request is retried with backoff, on each address in turn, while the server is unreachable or returns 429, 502, 503 or 504. It must
+therefore be safe to repeat. `Retry-After` is honored up to one minute.
 """
 
 from __future__ import annotations
@@ -26,13 +26,13 @@ from odradek.connect.plugin.settings import setting_family
 try:
     import httpx
 except ImportError:
-    # Whoever lists connectors need not be able to run them all.
+    # Listing the connectors must work without their optional dependencies.
     httpx = None  # type: ignore[assignment]
 
 BUSY: Final = frozenset({429, 502, 503, 504})
 RETRY_AFTER_S_MAX: Final = 60.0
 PAUSE_S_MAX: Final = 60.0
-# A page of a proxy may be long; its beginning says which one it was.
+# A proxy's error page may be long, and its start is enough to identify it.
 SHOWN_MAX: Final = 300
 REDIRECTS_MAX: Final = 5
 _TLS_SETTINGS: Final = {row.name: row for row in SECURITY_SETTINGS if row.name.startswith("ssl.")}
@@ -40,12 +40,12 @@ _TLS_SETTINGS: Final = {row.name: row for row in SECURITY_SETTINGS if row.name.s
 
 @final
 class ServerUnreachable(OdradekError):
-    """No address has given a response that counts, however often it was tried."""
+    """No address returned a usable response, even after all retries."""
 
 
 @dataclass(frozen=True, slots=True)
 class Response:
-    """What a server has said."""
+    """An HTTP response."""
 
     status: int
     content: bytes
@@ -53,13 +53,13 @@ class Response:
 
     @property
     def shown(self) -> str:
-        """Its beginning, for messages."""
+        """The start of the body, for error messages."""
         return " ".join(self.content.decode(errors="replace").split())[:SHOWN_MAX]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Patience:
-    """How long one request may take, and how often it is sent again."""
+    """The timeouts and the retry policy of a request."""
 
     connect_s: float = 10.0
     read_s: float = 30.0
@@ -111,7 +111,7 @@ def tls_problems(settings: TlsSettings, stores: Mapping[str, str], addresses: Se
 
 @final
 class HttpServer:
-    """`headers` go with each request; `user` and `password` too, if there are some."""
+    """Sends `headers`, and the basic authentication credentials in `login`, with each request."""
 
     def __init__(
         self,
@@ -126,7 +126,7 @@ class HttpServer:
         follows_redirects: bool = False,
         rng: random.Random | None = None,
     ) -> None:
-        """Raises Misuse when there is no address, or something else in its place, or no library for HTTP."""
+        """Raises Misuse if there is no address, an address is not an HTTP URL, or httpx is not installed."""
         if httpx is None:
             raise Misuse(f"the HTTP connectors need httpx: {install_command('connect')}")
         if not addresses:
@@ -144,10 +144,10 @@ class HttpServer:
         self._client = httpx.AsyncClient(
             headers=dict(headers or {}),
             timeout=httpx.Timeout(patience.read_s, connect=patience.connect_s),
-            # Loading the certificates of the world takes longer than starting a task.
+            # Loading the system's CA certificates takes longer than starting a task.
             verify=(tls or True) if any(one.startswith("https") for one in addresses) else False,
             proxy=proxy,
-            # What the environment says of proxies and .netrc is not part of a connector's configuration.
+            # Proxy environment variables and .netrc are not part of a connector's configuration.
             trust_env=False,
             follow_redirects=False,
         )
@@ -165,10 +165,10 @@ class HttpServer:
     async def ask(
         self, method: str, path: str, body: bytes | None = None, *, headers: Mapping[str, str] | None = None, retries: int | None = None
     ) -> Response:
-        """The server's response, whatever its status, but for those of `busy` while there is patience left.
+        """Send a request and return the response. The statuses in `busy` are retried; all others are returned.
 
         Raises:
-            ServerUnreachable: there was none, or it was busy to the end.
+            ServerUnreachable: the server was still unreachable or busy after all retries.
         """
         told = ""
         retries = self._patience.retries if retries is None else retries
@@ -202,7 +202,7 @@ class HttpServer:
         return found
 
     def pause_s(self, attempt: int) -> float:
-        """Before the next attempt: random, and twice as long at most each time."""
+        """The delay before the next attempt: exponential backoff with jitter."""
         return self._rng.uniform(0.5, 1) * min(self._patience.pause_s * 2.0 ** min(attempt, 30), PAUSE_S_MAX)
 
 

@@ -1,7 +1,7 @@
-"""Posts records to a server, one by one or many together, with the configuration of `io.aiven.kafka.connect.http.HttpSinkConnector`.
+"""Posts records to an HTTP server, singly or in batches, with the configuration of `io.aiven.kafka.connect.http.HttpSinkConnector`.
 
-A record that the server refuses for its content (a status from 400 on) is reported. While the server is busy or has failed, the request is
-sent again.
+A record that the server rejects for its content is reported as an errant record. A request is retried if the server is busy or has an
+internal error.
 """
 
 from __future__ import annotations
@@ -58,12 +58,12 @@ class HttpSinkSettings(TlsSettings):
 
 
 class RefusedRequest(OdradekError):
-    """The server does not take what was posted."""
+    """The server rejected the request."""
 
 
 @final
 class HttpSink(SinkConnector[HttpSinkSettings]):
-    """Text and bytes are posted as they are, everything else as JSON."""
+    """Posts strings and bytes unchanged, and other values as JSON."""
 
     aliases = ("io.aiven.kafka.connect.http.HttpSinkConnector",)
     ignored_settings: ClassVar[Mapping[str, str]] = {
@@ -83,7 +83,7 @@ class HttpSink(SinkConnector[HttpSinkSettings]):
 
     @classmethod
     async def validate(cls, settings: HttpSinkSettings) -> Mapping[str, str]:
-        """What the kind of authorization needs."""
+        """Check the authorization settings, the URL and TLS."""
         needed: dict[str, dict[str, str | None]] = {
             "static": {"http.headers.authorization": settings.http_headers_authorization},
             "oauth2": {
@@ -123,7 +123,7 @@ class HttpSink(SinkConnector[HttpSinkSettings]):
                 await self._token.close()
 
     async def write(self, records: Sequence[ConnectRecord]) -> None:
-        """Post records in their order."""
+        """Post the records in order."""
         present = []
         for record in records:
             if record.value is None:
@@ -136,7 +136,7 @@ class HttpSink(SinkConnector[HttpSinkSettings]):
                 url = shown_url(self.settings.http_url)
                 error = RefusedRequest(f"{url} rejected the request: HTTP status {response.status} {response.shown}")
                 if response.status in (401, 403, 404, 405):
-                    raise ConnectError(str(error))  # no record would fare better
+                    raise ConnectError(str(error))  # every record would fail in the same way
                 for record in batch:
                     await self.context.report(record, error)
 
@@ -169,7 +169,7 @@ def _body_of(value: object) -> bytes:
 
 
 def pairs_of(texts: Sequence[str]) -> dict[str, str]:
-    """Headers written as `name:value`; raises SettingError."""
+    """Parse headers in the format `name:value`. Raises SettingError."""
     pairs = [[part.strip() for part in text.split(":", 1)] for text in texts]
     if any(len(pair) != 2 or not pair[0] for pair in pairs):
         raise SettingError("headers must have the format name:value,name:value")
@@ -177,7 +177,7 @@ def pairs_of(texts: Sequence[str]) -> dict[str, str]:
 
 
 def token_of(settings: HttpSinkSettings) -> ClientToken:
-    """Tokens by the settings."""
+    """Create the OAuth token source from the settings."""
     request = TokenRequest(
         url=settings.oauth2_access_token_url or "",
         client=settings.oauth2_client_id or "",

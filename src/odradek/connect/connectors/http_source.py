@@ -54,7 +54,7 @@ _NO_FILTER: Final = "PassthroughRecordFilterFactory"
 
 @dataclass(frozen=True, kw_only=True)
 class HttpSourceSettings(ExactSourceSettings, TlsSettings):
-    """Pointers are those of JSON (RFC 6901): `/items/0`."""
+    """The pointer settings are JSON Pointers (RFC 6901), such as `/items/0`."""
 
     http_request_url: str = setting("What to ask for.")
     kafka_topic: str = setting("The topic that gets the records.")
@@ -90,7 +90,7 @@ class HttpSourceSettings(ExactSourceSettings, TlsSettings):
 
 @final
 class HttpSource(SourceConnector[HttpSourceSettings]):
-    """One task; values are what the JSON says."""
+    """Runs one task. Record values are the parsed JSON."""
 
     aliases = ("com.github.castorm.kafka.connect.http.HttpSourceConnector",)
     ignored_settings: ClassVar[Mapping[str, str]] = {
@@ -122,12 +122,12 @@ class HttpSource(SourceConnector[HttpSourceSettings]):
         "http.client.keystore*": Unsupported("use tls.certificate.file"),
         "http.throttler.*": Unsupported("it was renamed to http.timer.*"),
     }
-    # Where each record says how far was read, and the next request asks for what is behind that.
+    # Only if each record contains its offset, and the next request selects the records after that offset.
     supports_exactly_once = True
 
     @classmethod
     async def validate(cls, settings: HttpSourceSettings) -> Mapping[str, str]:
-        """Whether pairs and the address are written as they have to be."""
+        """Check the name=value pairs, the URL, TLS, the templates, the filter and the exactly-once requirements."""
         problems = {}
         for name, texts in (
             ("http.offset.initial", settings.http_offset_initial),
@@ -159,7 +159,7 @@ class HttpSource(SourceConnector[HttpSourceSettings]):
         return problems
 
     async def open(self) -> None:
-        """Go on where the last run has ended."""
+        """Resume from the stored offset."""
         settings, parts = self.settings, urlsplit(self.settings.http_request_url)
         self._partition = {"url": without_credentials(settings.http_request_url)}
         self._path = parts.path or "/"
@@ -188,7 +188,7 @@ class HttpSource(SourceConnector[HttpSourceSettings]):
             await self._server.close()
 
     async def poll(self) -> Sequence[ConnectRecord]:
-        """What is new, when it is time to ask."""
+        """Fetch new records if the next request is due."""
         wait_s = self._due_s - time.monotonic()
         if wait_s > 0:
             await asyncio.sleep(min(wait_s, PAUSE_S_MAX))
@@ -276,7 +276,7 @@ def _rank(value: object) -> float | None:
 
 
 def pointed_at(content: Any, pointer: str) -> Any:
-    """What a pointer of JSON leads to, or None; an empty one, or a slash alone, is everything."""
+    """Resolve a JSON Pointer, or return None if nothing matches. An empty pointer or a single slash selects the whole document."""
     for step in pointer.split("/")[1:] if pointer.strip("/") else ():
         name = step.replace("~1", "/").replace("~0", "~")
         if isinstance(content, dict):

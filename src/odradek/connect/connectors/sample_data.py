@@ -1,7 +1,7 @@
-"""Makes sample data, with the configuration of `io.confluent.kafka.connect.datagen.DatagenConnector`.
+"""Generates sample data, with the configuration of `io.confluent.kafka.connect.datagen.DatagenConnector`.
 
-A record depends on its number alone, so that a restarted task goes on as if nothing had been. After the last of `iterations` the task
-rests, where the original fails on purpose.
+Each record is seeded by its index, so a restarted task continues the same sequence. After `iterations` records the task stays idle, whereas
+the original connector fails deliberately.
 """
 
 from __future__ import annotations
@@ -92,7 +92,7 @@ def _clickstream(rng: random.Random, number: int, now_ms: int) -> dict[str, Any]
     }  # fmt: skip
 
 
-# With the field that is the key, if none is named.
+# Each quickstart's generator and default key field.
 _KINDS: Final[Mapping[str, tuple[Callable[[random.Random, int, int], dict[str, Any]], str]]] = {
     "users": (_users, "userid"),
     "pageviews": (_pageviews, "viewtime"),
@@ -107,7 +107,7 @@ _KINDS: Final[Mapping[str, tuple[Callable[[random.Random, int, int], dict[str, A
 
 @dataclass(frozen=True, kw_only=True)
 class SampleSettings:
-    """The quickstarts have the original's fields, with values of their own."""
+    """The quickstarts have the same fields as the original connector's, but different values."""
 
     kafka_topic: str = setting("The topic that gets the records.")
     quickstart: str = setting("What they are about.", default="orders", one_of=tuple(_KINDS))
@@ -123,7 +123,7 @@ class SampleSettings:
 
 @final
 class SampleSource(SourceConnector[SampleSettings]):
-    """One task."""
+    """Runs one task."""
 
     aliases = ("io.confluent.kafka.connect.datagen.DatagenConnector",)
     supports_exactly_once = True
@@ -138,7 +138,7 @@ class SampleSource(SourceConnector[SampleSettings]):
         return {}
 
     async def open(self) -> None:
-        """Go on where the last run has ended."""
+        """Resume from the stored offset."""
         self._partition = {"topic": self.settings.kafka_topic}
         stored = await self.context.offset(self._partition)
         self._number = int((stored or {}).get("iteration", 0))
@@ -146,7 +146,7 @@ class SampleSource(SourceConnector[SampleSettings]):
         self._custom = _custom(self.settings)
 
     async def poll(self) -> Sequence[ConnectRecord]:
-        """One record at its time, or many where there shall be no pause."""
+        """Return one record when it is due, or a batch if `max.interval` is 0."""
         left = self.settings.iterations - self._number if self.settings.iterations >= 0 else RECORDS_AT_ONCE
         wait_s = self._due_s - time.monotonic()
         if left <= 0 or wait_s > 0:

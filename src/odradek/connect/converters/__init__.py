@@ -1,1 +1,1 @@
-"""Bytes of Kafka into values with schemas, and back."""
+"""Converters translate between the bytes in Kafka and Connect values with schemas."""

@@ -16,7 +16,7 @@ from odradek.serde.avro_serde import AvroSerde
 
 @final
 class AvroConverter(RegistryConverter):
-    """A schema that refers to others is read as it is, and its values travel plain."""
+    """If a schema has references, its values are read without a Connect schema."""
 
     def _serde(self, schema: Schema | None) -> Serde:
         return AvroSerde(self._registry, None if schema is None else avro_of(schema), self._settings)
@@ -38,7 +38,7 @@ class AvroConverter(RegistryConverter):
 
 
 def _without_uuids(value: Any) -> Any:
-    """Connect has text for them."""
+    """Convert UUIDs to strings, because Connect has no UUID type."""
     if isinstance(value, UUID):
         return str(value)
     if isinstance(value, dict) and any(isinstance(one, UUID | dict | list) for one in value.values()):

@@ -1,6 +1,6 @@
-"""Schemas of Avro and of Connect, each from the other, with the properties that Confluent's converter writes (`AvroData.java`).
+"""Translates between Avro and Connect schemas, with the properties that Confluent's converter writes (`AvroData.java`).
 
-What Avro can say and Connect cannot (unions of several types, records inside themselves) has no schema here: such values travel plain.
+Connect cannot express unions of several types or recursive records, so such values are schemaless.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from odradek.connect.data.schema import Field, Schema, TypeName, replace_schema
 
 NAMESPACE: Final = "io.confluent.connect.avro"
 DEFAULT_NAME: Final = f"{NAMESPACE}.ConnectDefault"
-# What Java's converter writes for a decimal without a precision.
+# The precision that Confluent's converter writes for a decimal that declares none.
 PRECISION_MIN: Final = 64
 _TO_AVRO: Final[Mapping[str, str]] = {
     "boolean": "boolean", "int8": "int", "int16": "int", "int32": "int", "int64": "long", "float32": "float", "float64": "double",
@@ -35,7 +35,7 @@ _FROM_AVRO: Final[Mapping[str, TypeName]] = {
     "enum": "string", "fixed": "bytes",
 }  # fmt: skip
 _LOGICAL: Final = {DATE_NAME: "date", TIME_NAME: "time-millis", TIMESTAMP_NAME: "timestamp-millis"}
-# What fastavro makes moments and days of, whatever their unit is.
+# The logical types that fastavro decodes to dates, times and datetimes, whatever their unit.
 _LOGICAL_NAMES: Final = {
     "date": (DATE_NAME, "int32"),
     "time-millis": (TIME_NAME, "int32"),
@@ -47,11 +47,11 @@ _TYPES: Final = frozenset(get_args(TypeName))
 
 
 class _Inexpressible(Exception):
-    """Connect has no word for it."""
+    """The Avro schema has no Connect equivalent."""
 
 
 def avro_of(schema: Schema, name: str = DEFAULT_NAME) -> Any:
-    """The Avro schema, in the objects of JSON. `name` is for structs that have none."""
+    """Return the Avro schema as JSON data. `name` is used for unnamed structs."""
     return _defined_once(_avro_of(schema, name), {}, "")
 
 
@@ -84,7 +84,7 @@ def _avro_of(schema: Schema, name: str = DEFAULT_NAME) -> Any:
         content["connect.default"] = _json_default(schema)
     if not schema.is_optional:
         return content
-    # A union's default is of its first type.
+    # A union's default must match its first type.
     return ["null", content] if schema.default is None else [content, "null"]
 
 
@@ -149,7 +149,7 @@ def _record(schema: Schema, name: str) -> dict[str, Any]:
 
 
 def schema_of_avro(content: Any) -> Schema | None:
-    """Connect's schema for a parsed one of Avro; None where there is no word for a part of it."""
+    """Translate a parsed Avro schema to a Connect schema. Returns None if any part has no Connect equivalent."""
     try:
         return _from_avro(content, {}, "")
     except _Inexpressible:
@@ -191,7 +191,7 @@ def _named(content: Any, kind: str, named: dict[str, Schema | None], namespace: 
     if kind != "record":
         found = _scalar(content, kind)
     else:
-        named[name] = None  # a record inside itself
+        named[name] = None  # detects a recursive record
         fields = tuple(Field(one["name"], _field(one, named, name.rpartition(".")[0])) for one in content["fields"])
         own = None if name == DEFAULT_NAME else content.get("connect.name", name)
         found = Schema(type="struct", fields=fields, name=own, version=content.get("connect.version"), doc=content.get("doc"))
@@ -220,7 +220,7 @@ def _scalar(content: Mapping[str, Any], kind: str) -> Schema:
 
 
 def value_changes(schema: Schema, *, is_reading: bool) -> Callable[[Any], Any] | None:
-    """What lies between a value of fastavro and one of Connect: maps whose keys are no text. None where that is nothing."""
+    """Return a conversion between fastavro and Connect values, or None if none is needed. Only maps with non-string keys differ."""
     if schema.type == "struct":
         changes = {one.name: change for one in schema.fields if (change := value_changes(one.schema, is_reading=is_reading))}
         if not changes:

@@ -1,8 +1,8 @@
-"""Which converter a configuration means.
+"""Resolves the converters of a connector configuration.
 
-`value.converter` names a class, Java's or ours, and `value.converter.schemas.enable` is a setting of it. In Kafka such a setting has no
-effect unless the class is named beside it, which costs people days; here it changes the worker's converter for that connector. Where nobody
-names one, `LenientValues` and `LenientKeys` take what comes.
+`value.converter` names a Java or Odradek class, and `value.converter.schemas.enable` is one of its settings. Kafka ignores such a setting
+unless the connector also names the class, which is a common pitfall; here it overrides the worker's converter setting for that connector.
+If no converter is configured, `LenientValues` and `LenientKeys` accept any data.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _SIMPLE: Final = "odradek.connect.converters.simple_converters"
 _NUMBERS: Final = "org.apache.kafka.connect.converters."
 JSON: Final = "org.apache.kafka.connect.json.JsonConverter"
 SIMPLE_HEADER: Final = "org.apache.kafka.connect.storage.SimpleHeaderConverter"
-# Each with its module and class; what they need is imported when somebody names them.
+# The `module:class` of each converter. A module and its dependencies are imported on first use.
 CONVERTERS: Final[Mapping[str, str]] = {
     JSON: "odradek.connect.converters.json_converter:JsonConverter",
     "org.apache.kafka.connect.storage.StringConverter": f"{_SIMPLE}:StringConverter",
@@ -53,10 +53,10 @@ def settings_of(part: Part, config: Mapping[str, str]) -> dict[str, str]:
 
 
 def converter_for(part: Literal["key", "value"], connector: Mapping[str, str], worker: Mapping[str, str]) -> Converter:
-    """What reads and writes keys or values.
+    """Create the key or value converter.
 
     Raises:
-        SettingError: there is no such converter, or its settings are wrong.
+        SettingError: the converter is unknown, or its settings are invalid.
     """
     name, settings = _named(part, connector, worker)
     if name is not None or settings:
@@ -65,7 +65,7 @@ def converter_for(part: Literal["key", "value"], connector: Mapping[str, str], w
 
 
 def header_converter_for(connector: Mapping[str, str], worker: Mapping[str, str]) -> HeaderConverter:
-    """The same for headers, where SimpleHeaderConverter is the default."""
+    """Create the header converter. The default is SimpleHeaderConverter."""
     name, settings = _named("header", connector, worker)
     if _short(name or SIMPLE_HEADER) == _short(SIMPLE_HEADER):
         return SimpleHeaderConverter(NoSettings())
@@ -100,7 +100,7 @@ def converter_warnings(connector: Mapping[str, str], worker: Mapping[str, str]) 
 
 
 def _named(part: Part, connector: Mapping[str, str], worker: Mapping[str, str]) -> tuple[str | None, dict[str, str]]:
-    """The class and its settings: the connector's alone where it names a class, else the worker's with the connector's over them."""
+    """Return the class name and its settings. The worker's settings are inherited only if the connector names no class."""
     setting = f"{part}.converter"
     if own := connector.get(setting, "").strip():
         return own, settings_of(part, connector)
@@ -120,10 +120,10 @@ def _made(part: Part, name: str, settings: Mapping[str, str]) -> Converter:
 
 
 def converter_class(name: str, setting: str = "value.converter") -> Callable[..., Converter]:
-    """The class that a name means: Java's with or without its package and the word Converter, in any case.
+    """Look up a converter class by its Java name. Case is ignored, and the package and the `Converter` suffix are optional.
 
     Raises:
-        SettingError: there is none, or a library is missing that it needs.
+        SettingError: the class is unknown, or a library that it needs is missing.
     """
     places = {_short(java): place for java, place in CONVERTERS.items()}
     places |= {_short(entry.name): entry.value for entry in entry_points(group=ENTRY_POINTS)}

@@ -1,4 +1,4 @@
-"""What a converter does. One serves keys or values of many topics, and is called for each record: threads do not share it."""
+"""The converter interfaces. An instance converts the keys or the values of many topics, one record per call, and is used by one thread."""
 
 from __future__ import annotations
 
@@ -10,31 +10,31 @@ from odradek.records.record import Header
 
 
 class Converter(Protocol):
-    """For keys or for values."""
+    """Converts record keys or values."""
 
     def read(self, topic: str, data: bytes | None, headers: Sequence[Header]) -> tuple[Any, Schema | None]:
-        """A value and its schema, or None for a plain value; raises DataError when the bytes say something else."""
+        """Return the value and its schema, which is None for a schemaless value. Raises DataError if the bytes are invalid."""
         ...
 
     def write(self, topic: str, value: Any, schema: Schema | None, headers: list[Header]) -> bytes | None:
-        """The bytes, None for a tombstone; raises DataError when the value cannot be written so."""
+        """Return the bytes, or None for a tombstone. Raises DataError if the value cannot be serialized."""
         ...
 
 
 class HeaderConverter(Protocol):
-    """For the values of headers."""
+    """Converts header values."""
 
     def read(self, topic: str, name: str, data: bytes | None) -> tuple[Any, Schema | None]:
-        """As `Converter.read`."""
+        """See `Converter.read`."""
         ...
 
     def write(self, topic: str, name: str, value: Any, schema: Schema | None) -> bytes | None:
-        """As `Converter.write`."""
+        """See `Converter.write`."""
         ...
 
 
 class AsHeaderConverter:
-    """Any converter can read and write headers, too."""
+    """Adapts a `Converter` to the `HeaderConverter` interface."""
 
     def __init__(self, converter: Converter) -> None:
         self._converter = converter

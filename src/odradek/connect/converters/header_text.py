@@ -1,7 +1,6 @@
-"""Headers as text, read back as whatever the text looks like (`SimpleHeaderConverter.java`, `Values.java`).
+"""Writes header values as text and infers their types on reading (`SimpleHeaderConverter.java`, `Values.java`).
 
-`007` becomes 7 and `1.0` becomes 1: whoever wants headers to stay as they are sets header.converter to StringConverter or
-ByteArrayConverter.
+`007` becomes 7 and `1.0` becomes 1. To preserve headers exactly, set `header.converter` to StringConverter or ByteArrayConverter.
 """
 
 from __future__ import annotations
@@ -25,7 +24,7 @@ _INTEGERS: Final = tuple((1 << (bits - 1), Schema(type=kind)) for kind, bits in 
 
 
 def value_in_text(text: str) -> tuple[Any, Schema | None]:
-    """What a text looks like: a number of the smallest type, true or false, a moment, a list, an object, or else text."""
+    """Parse text as the narrowest number type, a boolean, a date or time, an array or an object. Anything else stays a string."""
     match text:
         case "null":
             return None, None
@@ -45,7 +44,7 @@ def value_in_text(text: str) -> tuple[Any, Schema | None]:
         if len(text) > 1 and text[0] == text[-1] == '"':
             return parsed_json(text.encode()), STRING
     except (ValueError, DataError):
-        pass  # then it is text that only began like that
+        pass  # not parsable after all, so keep it as a string
     return text, STRING
 
 
@@ -63,7 +62,7 @@ def _number_in(text: str) -> tuple[Any, Schema]:
 
 
 def text_of(value: Any) -> str:
-    """What `value_in_text` reads; text stays as it is."""
+    """The inverse of `value_in_text`. Strings are unchanged."""
     match value:
         case str():
             return value
@@ -79,13 +78,13 @@ def text_of(value: Any) -> str:
 
 @final
 class SimpleHeaderConverter:
-    """`org.apache.kafka.connect.storage.SimpleHeaderConverter`, the one for headers where no other is set."""
+    """`org.apache.kafka.connect.storage.SimpleHeaderConverter`, the default header converter."""
 
     def __init__(self, settings: NoSettings) -> None:
         pass
 
     def read(self, topic: str, name: str, data: bytes | None) -> tuple[Any, Schema | None]:
-        """As `HeaderConverter.read`; bytes that are no text stay bytes."""
+        """See `HeaderConverter.read`. Data that is not valid UTF-8 is returned as bytes."""
         if data is None:
             return None, None
         try:
@@ -94,5 +93,5 @@ class SimpleHeaderConverter:
             return data, None
 
     def write(self, topic: str, name: str, value: Any, schema: Schema | None) -> bytes | None:
-        """As `HeaderConverter.write`."""
+        """See `HeaderConverter.write`."""
         return value if value is None or isinstance(value, bytes) else text_of(value).encode()

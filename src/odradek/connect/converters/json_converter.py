@@ -1,7 +1,7 @@
-"""JSON, with each record's schema around it or without one (`JsonConverter.java`), and what is done where nobody has named a converter.
+"""The JSON converter, with or without schema envelopes (`JsonConverter.java`), and the default converters.
 
-An envelope is `{"schema": S, "payload": P}`. As a topic's records begin with the same schema, a schema is known by the bytes before the
-payload; it is read once.
+An envelope is `{"schema": S, "payload": P}`. The records of a topic usually share a schema, so each schema is parsed once and cached by the
+bytes that precede the payload.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from odradek.records.record import Header
 
 _PAYLOAD: Final = b'"payload":'
 _PARTS: Final = frozenset({"schema", "payload"})
-# Kafka's own sentence, which people search for, and the way out.
+# Kafka's exact message, because users search for it. It includes the remedy.
 NOT_ENVELOPED: Final = (
     'JsonConverter with schemas.enable requires "schema" and "payload" fields and may not contain additional fields. '
     "If you are trying to deserialize plain JSON data, set schemas.enable=false in your converter configuration."
@@ -30,7 +30,7 @@ NOT_ENVELOPED: Final = (
 
 @dataclass(frozen=True, kw_only=True)
 class JsonSettings:
-    """Those of `org.apache.kafka.connect.json.JsonConverter`."""
+    """The settings of `org.apache.kafka.connect.json.JsonConverter`."""
 
     schemas_enable: bool = setting("Whether each record has its schema around it.", default=True)
     schemas_cache_size: int = setting("How many schemas are remembered.", default=1_000, minimum=1)
@@ -42,7 +42,7 @@ class JsonSettings:
 @final
 @dataclass(frozen=True, slots=True)
 class _Known:
-    """A schema and how its payloads are read."""
+    """A parsed schema and the reader for its payloads."""
 
     schema: Schema | None
     read: Change
@@ -61,7 +61,7 @@ class _Envelopes:
         self._by_beginning: dict[bytes, _Known] = {}
 
     def known(self, content: Any) -> _Known:
-        """What a schema in JSON means."""
+        """Parse an envelope's schema and build its reader."""
         if content is None:
             return _PLAIN
         schema = schema_in(content)
@@ -70,20 +70,20 @@ class _Envelopes:
         return _Known(schema, reader_of(schema, self._rules), _has_decimals(schema))
 
     def read_by_beginning(self, data: bytes) -> tuple[Any, Schema | None] | None:
-        """An envelope whose beginning was seen before; None where that is not sure."""
+        """The fast path for an envelope with a cached prefix. Returns None if the envelope needs a full parse."""
         end = data.find(_PAYLOAD) + len(_PAYLOAD)
         known = self._by_beginning.get(data[:end])
         if known is None:
             return None
         try:
-            # What follows is one value and the closing brace, or else it is no JSON: then the whole is looked at.
+            # Expect one value and the closing brace. Anything else fails to parse and falls back to the full parse.
             payload = parsed_json(data[end:].rstrip().removesuffix(b"}"), has_decimals=known.has_decimals)
         except DataError:
             return None
         return known.read(payload), known.schema
 
     def read(self, data: bytes, content: dict[str, Any]) -> tuple[Any, Schema | None]:
-        """An envelope that was parsed from `data`."""
+        """Read the envelope `content`, which was parsed from `data`, and cache its prefix."""
         known = self.known(content["schema"])
         payload = parsed_json(data, has_decimals=True)["payload"] if known.has_decimals else content["payload"]
         value = known.read(payload)
@@ -109,12 +109,12 @@ def _has_decimals(schema: Schema) -> bool:
 
 @final
 class JsonConverter:
-    """As strict as Kafka's."""
+    """Validates records as strictly as Kafka's JsonConverter."""
 
     settings_class: ClassVar = JsonSettings
 
     def __init__(self, settings: JsonSettings) -> None:
-        """Raises DataError when `schema.content` is no schema."""
+        """Raises DataError if `schema.content` is not a valid schema."""
         self._settings = settings
         self._rules = PayloadRules(settings.replace_null_with_default, settings.decimal_format.upper() == "NUMERIC")
         self._envelopes = _Envelopes(self._rules, settings.schemas_cache_size)
@@ -123,7 +123,7 @@ class JsonConverter:
         self._written: dict[Schema, tuple[str, Change | None]] = {}
 
     def read(self, topic: str, data: bytes | None, headers: Sequence[Header]) -> tuple[Any, Schema | None]:
-        """As `Converter.read`."""
+        """See `Converter.read`."""
         if data is None:
             return None, None
         if self._fixed is not None:
@@ -138,7 +138,7 @@ class JsonConverter:
         return self._envelopes.read(data, content)
 
     def write(self, topic: str, value: Any, schema: Schema | None, headers: list[Header]) -> bytes | None:
-        """As `Converter.write`."""
+        """See `Converter.write`."""
         if schema is None:
             if value is None:
                 return None
@@ -162,14 +162,16 @@ class JsonConverter:
 
 @final
 class LenientValues:
-    """Values where nobody has named a converter: JSON, plain or in an envelope. They are written plain, as people read them: moments
-    in ISO 8601, decimals as numbers."""
+    """The default value converter. It reads JSON with or without an envelope.
+
+    It writes human-readable JSON without an envelope: timestamps in ISO 8601, and decimals as numbers.
+    """
 
     def __init__(self) -> None:
         self._envelopes = _Envelopes(PayloadRules(), 1_000)
 
     def read(self, topic: str, data: bytes | None, headers: Sequence[Header]) -> tuple[Any, Schema | None]:
-        """As `Converter.read`."""
+        """See `Converter.read`."""
         if data is None:
             return None, None
         if _PAYLOAD in data and (found := self._envelopes.read_by_beginning(data)) is not None:
@@ -180,7 +182,7 @@ class LenientValues:
         return content, None
 
     def write(self, topic: str, value: Any, schema: Schema | None, headers: list[Header]) -> bytes | None:
-        """As `Converter.write`."""
+        """See `Converter.write`."""
         if value is None:
             return None
         try:
@@ -192,16 +194,16 @@ class LenientValues:
 
 
 def _is_schema(content: Any) -> bool:
-    """Plain data may have the two fields, too."""
+    """Distinguish an envelope from schemaless data that happens to have `schema` and `payload` fields."""
     return content is None or (isinstance(content, dict) and isinstance(content.get("type"), str))
 
 
 @final
 class LenientKeys:
-    """Keys where nobody has named a converter: text, or bytes where they are none."""
+    """The default key converter. It reads a key as a string, or as bytes if it is not valid UTF-8."""
 
     def read(self, topic: str, data: bytes | None, headers: Sequence[Header]) -> tuple[Any, Schema | None]:
-        """As `Converter.read`."""
+        """See `Converter.read`."""
         if data is None:
             return None, None
         try:
@@ -210,7 +212,7 @@ class LenientKeys:
             return data, None
 
     def write(self, topic: str, value: Any, schema: Schema | None, headers: list[Header]) -> bytes | None:
-        """As `Converter.write`."""
+        """See `Converter.write`."""
         if value is None or isinstance(value, bytes):
             return value
         return value.encode() if isinstance(value, str) else json_bytes(value)

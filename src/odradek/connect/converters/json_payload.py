@@ -1,6 +1,6 @@
-"""The payload of JsonConverter by its schema: functions made once for each schema, since they run for every field of every record.
+"""Builds the readers and writers for JsonConverter payloads. They are built once per schema, because they run for every field.
 
-A function that would change nothing is None, so that a struct of strings and integers is written as it stands.
+A writer that would change nothing is None, so a struct of strings and integers is serialized directly.
 """
 
 from __future__ import annotations
@@ -22,14 +22,14 @@ Change = Callable[[Any], Any]
 
 @dataclass(frozen=True, slots=True)
 class PayloadRules:
-    """Settings of JsonConverter that act on payloads."""
+    """The JsonConverter settings that affect payloads."""
 
     replaces_null_with_default: bool = True
     has_numeric_decimals: bool = False
 
 
 class _Part(NamedTuple):
-    """A field: its name, what reads it, and what stands for null."""
+    """A field's name, its reader, and the supplier of its value when it is null."""
 
     name: str
     change: Change
@@ -37,7 +37,7 @@ class _Part(NamedTuple):
 
 
 def reader_of(schema: Schema, rules: PayloadRules) -> Change:
-    """Makes values of what JSON has; null stands for the default, or for nothing. It raises DataError with the way to the field."""
+    """Build a function from JSON data to a Connect value. Null becomes the default or None. A DataError includes the field's path."""
     read, if_missing = _present_reader(schema, rules), _if_missing(schema, rules)
     return lambda value: if_missing() if value is None else read(value)
 
@@ -147,7 +147,7 @@ def _refuse(value: Any, wanted: str) -> NoReturn:
 
 
 def writer_of(schema: Schema, rules: PayloadRules) -> Change | None:
-    """Makes what JSON can say of values; None where they are that already."""
+    """Build a function from a Connect value to JSON data, or return None if no conversion is needed."""
     write = _present_writer(schema, rules)
     has_default = schema.default is not None and rules.replaces_null_with_default
     if write is None and not has_default:
@@ -196,7 +196,7 @@ def _struct_writer(writers: Mapping[str, Change | None]) -> Change | None:
         return None
 
     def write(value: Any) -> dict[str, Any]:
-        # Its fields keep their order, so that equal structs have equal bytes.
+        # Preserve the field order, so that equal structs serialize to equal bytes.
         written = dict(value)
         for name, change in changed.items():
             written[name] = change(written.get(name))

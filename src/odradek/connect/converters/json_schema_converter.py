@@ -1,7 +1,7 @@
-"""JSON with a JSON Schema in a registry, as `io.confluent.connect.json.JsonSchemaConverter` reads and writes it (`JsonSchemaData.java`).
+"""JSON Schema with a schema registry, compatible with `io.confluent.connect.json.JsonSchemaConverter` (`JsonSchemaData.java`).
 
-Connect's own types stand in the properties `connect.type` and `title`, which other readers pass over. A schema that says more than Connect
-has words for (choices between types, references elsewhere) leaves its values plain.
+Connect types are stored in the `connect.type` and `title` properties, which other readers ignore. If Connect cannot express a schema
+(unions of several types, references), its values are schemaless.
 """
 
 from __future__ import annotations
@@ -23,13 +23,13 @@ _TO_JSON: Final[Mapping[str, str]] = {
     "float64": "number", "string": "string", "bytes": "string", "array": "array", "map": "object", "struct": "object",
 }  # fmt: skip
 _FROM_JSON: Final[Mapping[str, TypeName]] = {"boolean": "boolean", "integer": "int64", "number": "float64", "string": "string"}
-# What the names alone do not say.
+# Types that the JSON Schema type alone does not identify.
 _SPELT_OUT: Final = frozenset({"int8", "int16", "int32", "int64", "float32", "float64", "bytes", "map"})
 _TYPES: Final = frozenset(get_args(TypeName))
 
 
 def json_schema_of(schema: Schema, index: int | None = None) -> dict[str, Any]:
-    """The JSON Schema for one of Connect; `index` is the place of a field."""
+    """Translate a Connect schema to a JSON Schema. `index` is the position of a field in its struct."""
     content: dict[str, Any] = {"type": _TO_JSON[schema.type]}
     if schema.type == "struct":
         content["properties"] = {one.name: json_schema_of(one.schema, place) for place, one in enumerate(schema.fields)}
@@ -57,7 +57,7 @@ def json_schema_of(schema: Schema, index: int | None = None) -> dict[str, Any]:
 
 
 def schema_of_json(content: Any) -> Schema | None:
-    """Connect's schema; None where it has no word for a part of it. What is not required is optional."""
+    """Translate a JSON Schema to a Connect schema, or return None if Connect cannot express it. Fields are optional unless required."""
     if not isinstance(content, dict) or content.keys() & {"$ref", "allOf", "not", "if"}:
         return None
     if choices := content.get("oneOf") or content.get("anyOf"):
@@ -77,7 +77,7 @@ def schema_of_json(content: Any) -> Schema | None:
         found = Schema(type=cast(TypeName, own) if own in _TYPES else _FROM_JSON[str(kinds)])
     name = content.get("title")
     if found.type != "struct" and name not in LOGICAL_NAMES and not str(name).startswith("io.debezium."):
-        name = None  # a title is a heading, unless it says what the value means
+        name = None  # a title is only a label, unless it names a logical type
     found = replace_schema(
         found,
         name=name,
@@ -109,7 +109,7 @@ def _container(content: dict[str, Any], kind: str, own: object) -> Schema | None
         found = schema_of_json(one)
         if found is None:
             return None
-        # Java writes its fields with a place, and requires none of them.
+        # Confluent's converter writes `connect.index` for each field and never lists fields as required.
         is_wanted = name in required or "connect.index" in one
         fields.append(Field(name, found if is_wanted else found.as_optional()))
     return Schema(type="struct", fields=tuple(fields))
@@ -117,7 +117,7 @@ def _container(content: dict[str, Any], kind: str, own: object) -> Schema | None
 
 @final
 class JsonSchemaConverter(RegistryConverter):
-    """Values of a schema that Connect has no words for travel plain."""
+    """Values are schemaless if Connect cannot express their schema."""
 
     def _serde(self, schema: Schema | None) -> Serde:
         return JsonSchemaSerde(self._registry, None if schema is None else json_schema_of(schema), self._settings)

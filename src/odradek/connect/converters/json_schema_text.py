@@ -8,16 +8,16 @@ from typing import Any, Final, get_args
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.schema import Field, Schema, TypeName, replace_schema
 
-# What an envelope calls the two that differ from Connect's own names.
+# The two types whose names in an envelope differ from Connect's.
 _TO_JSON: Final[Mapping[TypeName, str]] = {"float32": "float", "float64": "double"}
 _TYPES: Final[Mapping[str, TypeName]] = {_TO_JSON.get(name, name): name for name in get_args(TypeName)}
 
 
 def schema_in(content: Any) -> Schema | None:
-    """The schema of an envelope; null is none. Its default stays as JSON has it.
+    """Parse an envelope's schema. Null yields None, and defaults remain JSON data.
 
     Raises:
-        DataError: it is no schema.
+        DataError: the schema is invalid.
     """
     if content is None:
         return None
@@ -48,7 +48,7 @@ def schema_in(content: Any) -> Schema | None:
 
 
 def schema_as_json(schema: Schema, default: Any) -> dict[str, object]:
-    """An envelope's schema in the order that Java gives its parts. `default` turns a default into JSON, by its schema."""
+    """Serialize a schema for an envelope, with its keys in Kafka's order. `default(schema, value)` converts a default value to JSON."""
     content: dict[str, object] = {"type": _TO_JSON.get(schema.type, schema.type)}
     if schema.type == "map":
         assert schema.keys is not None, "a map's schema has one for its keys"
@@ -66,7 +66,7 @@ def schema_as_json(schema: Schema, default: Any) -> dict[str, object]:
 
 
 def with_defaults(schema: Schema, read: Any) -> Schema:
-    """A schema whose defaults are values: `read` makes them of what JSON has, by the schema."""
+    """Return the schema with its defaults converted from JSON data by `read(schema, default)`."""
     changed = replace_schema(
         schema,
         fields=tuple(Field(one.name, with_defaults(one.schema, read)) for one in schema.fields),

@@ -1,7 +1,7 @@
-"""Values of Python as JSON, for all that Connect writes: converters, documents of a search index, bodies of requests.
+"""JSON serialization for everything that Connect writes: converter output, search documents and request bodies.
 
-Plain values may hold what JSON has no word for. Moments, days and times become ISO 8601, bytes base64, and a decimal a number with all its
-digits, which `float` would round.
+Schemaless values may have types that JSON lacks. Dates, times and datetimes become ISO 8601, and bytes become base64. A decimal becomes a
+number with all its digits, which `float` would round.
 """
 
 from __future__ import annotations
@@ -21,23 +21,23 @@ from odradek.connect.data.errors import DataError
 try:
     import orjson
 except ImportError:
-    # Ten times as fast, and needed by nobody.
+    # orjson is ten times as fast, but optional.
     orjson = None  # type: ignore[assignment]
 
-# Marks decimals that no float can hold. Text of users cannot contain it, since it is another one in each process.
+# Marks decimals that a float cannot hold. The marker is random in each process, so user data cannot contain it.
 _MARK: Final = f"decimal {uuid4()} "
 _MARK_BYTES: Final = _MARK.encode()
 _MARKED: Final = re.compile(f'"{_MARK}([^"]*)"')
 
 
 def iso_text(moment: datetime) -> str:
-    """`2023-11-14T22:13:20.123Z`; a moment without a zone is one in UTC."""
+    """Format as `2023-11-14T22:13:20.123Z`. A naive datetime is treated as UTC."""
     in_utc = moment.replace(tzinfo=UTC) if moment.tzinfo is None else moment.astimezone(UTC)
     return in_utc.isoformat(timespec="microseconds" if in_utc.microsecond % 1_000 else "milliseconds").removesuffix("+00:00") + "Z"
 
 
 def number_of(value: Decimal) -> object:
-    """A decimal for an encoder whose text goes through `with_decimals`."""
+    """Prepare a decimal for a JSON encoder whose output then passes through `with_decimals`."""
     if not value.is_finite():
         return None
     near = float(value)
@@ -46,7 +46,7 @@ def number_of(value: Decimal) -> object:
 
 
 def with_decimals(text: str) -> str:
-    """JSON in which decimals that were marked are numbers."""
+    """Replace the marked decimals in JSON text with numbers."""
     return _MARKED.sub(r"\1", text) if _MARK in text else text
 
 
@@ -87,12 +87,12 @@ def with_quoted_floats(value: Any) -> Any:
 
 
 def json_text(value: object) -> str:
-    """Compact JSON, with characters beyond ASCII as they are; raises DataError for what cannot be said."""
+    """Serialize to compact JSON without escaping non-ASCII characters. Raises DataError for a value that JSON cannot represent."""
     return _encoded(_ENCODER.encode, value)
 
 
 def json_bytes(value: object) -> bytes:
-    """The same as UTF-8."""
+    """Like `json_text`, encoded as UTF-8."""
     try:
         return json_text(value).encode()
     except UnicodeEncodeError as error:
@@ -100,22 +100,22 @@ def json_bytes(value: object) -> bytes:
 
 
 def document_bytes(value: object) -> bytes:
-    """As `json_bytes`, in a fraction of the time where orjson is installed. What is no number becomes null."""
+    """Like `json_bytes`, but much faster if orjson is installed, in which case NaN and infinity become null."""
     if orjson is not None:
         try:
             written: bytes = orjson.dumps(value, default=_foreign, option=orjson.OPT_PASSTHROUGH_DATETIME)
         except TypeError:
-            pass  # keys that are no text, or numbers beyond 64 bits
+            pass  # non-string keys, or integers beyond 64 bits
         else:
             return written if _MARK_BYTES not in written else with_decimals(written.decode()).encode()
     return json_bytes(value)
 
 
 def parsed_json(data: bytes, *, has_decimals: bool = False) -> Any:
-    """What JSON says, in whatever Unicode encoding it is.
+    """Parse JSON in any Unicode encoding.
 
     Raises:
-        DataError: it is no JSON.
+        DataError: the data is not valid JSON.
     """
     try:
         return json.loads(data, parse_float=Decimal) if has_decimals else json.loads(data)

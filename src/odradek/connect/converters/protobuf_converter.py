@@ -23,7 +23,7 @@ SCHEMAS_MAX: Final = 1_000
 
 @final
 class ProtobufConverter:
-    """Values without a schema get one that fits them."""
+    """Infers a schema for schemaless values."""
 
     def __init__(self, settings: RegistrySettings, *, is_key: bool) -> None:
         self._registry, self._settings = settings
@@ -38,7 +38,7 @@ class ProtobufConverter:
         return cls(registry_settings(config), is_key=is_key)
 
     def read(self, topic: str, data: bytes | None, headers: Sequence[Header]) -> tuple[Any, Schema | None]:
-        """As `Converter.read`."""
+        """See `Converter.read`."""
         if data is None:
             return None, None
         try:
@@ -49,7 +49,7 @@ class ProtobufConverter:
         return struct_of_message(message), self._known.get(descriptor, lambda: schema_of_message(descriptor))
 
     def write(self, topic: str, value: Any, schema: Schema | None, headers: list[Header]) -> bytes | None:
-        """As `Converter.write`."""
+        """See `Converter.write`."""
         if value is None:
             return None
         known = schema or inferred_schema(value)

@@ -1,7 +1,7 @@
-"""Messages of Protobuf and Connect's schemas, each from the other (`ProtobufData.java`).
+"""Translates between Protobuf messages and Connect schemas (`ProtobufData.java`).
 
-Connect's types that Protobuf lacks are written as the next larger one. Fields of a choice (`oneof`) stand beside each other, and one of
-them has a value. A message inside itself has no schema here.
+Connect types that Protobuf lacks are widened to the next larger type. The fields of a `oneof` become sibling fields, of which one is set. A
+recursive message has no Connect schema.
 """
 
 from __future__ import annotations
@@ -37,10 +37,10 @@ _BYTES: Final = 12
 
 
 def proto_text_of(schema: Schema) -> tuple[str, str]:
-    """A file with one message for a struct, and the message's full name.
+    """Return a .proto file with one message for a struct, and the message's full name.
 
     Raises:
-        DataError: it is no struct, or has what Protobuf cannot say, such as lists of lists.
+        DataError: the schema is not a struct, or Protobuf cannot express it (nested arrays, for example).
     """
     if schema.type != "struct":
         raise DataError(f"Protobuf writes structs, and this is {schema.type}; HoistField makes one of it")
@@ -88,7 +88,7 @@ def _type(schema: Schema, name: str, nested: list[str]) -> str:
 
 
 def fill_message(message: Any, schema: Schema, value: Mapping[str, Any]) -> Any:
-    """Put a struct into a message of its own type; raises DataError when something does not fit."""
+    """Copy a struct into a message of the matching type. Raises DataError if a value does not fit."""
     for one in schema.fields:
         content = value.get(one.name)
         if content is None:
@@ -134,7 +134,7 @@ def _scalar(schema: Schema, value: Any) -> Any:
 
 
 def schema_of_message(descriptor: Any, depth_left: int = DEPTH_MAX) -> Schema | None:
-    """Connect's schema for a message; None where it contains itself."""
+    """Return the Connect schema for a message, or None if the message is recursive."""
     if depth_left == 0:
         return None
     fields = []
@@ -171,7 +171,7 @@ def _single(field: Any, depth_left: int) -> Schema | None:
 
 
 def _is_repeated(field: Any) -> bool:
-    # `label` is going away; releases before 6 have nothing else.
+    # `label` is deprecated, but protobuf releases before 6 have no `is_repeated`.
     return bool(field.is_repeated) if hasattr(field, "is_repeated") else field.label == 3
 
 
@@ -180,7 +180,7 @@ def _is_map(field: Any) -> bool:
 
 
 def struct_of_message(message: Any) -> dict[str, Any]:
-    """The fields of a message, whether they were set or not; those that can be missing are None then."""
+    """Convert a message to a struct with all its fields. An unset field with explicit presence is None."""
     found: dict[str, Any] = {}
     for field in message.DESCRIPTOR.fields:
         if field.has_presence and not message.HasField(field.name):

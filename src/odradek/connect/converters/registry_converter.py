@@ -1,4 +1,4 @@
-"""What the converters for Avro and JSON Schema share: schemas of a registry, each translated once, and values that follow them."""
+"""The base class of the Avro and JSON Schema converters. It translates each registry schema once and converts values accordingly."""
 
 from __future__ import annotations
 
@@ -23,14 +23,14 @@ Change = Callable[[Any], Any]
 
 
 class ReadSchema(NamedTuple):
-    """A schema of the registry in Connect's terms, None if it has no words for it, and what turns values read with it into its own."""
+    """A registry schema as a Connect schema (None if inexpressible), and the function that converts deserialized values."""
 
     schema: Schema | None
     change: Change
 
 
 class Serde(Protocol):
-    """As those of `odradek.serde`."""
+    """The interface of the serdes in `odradek.serde`."""
 
     def serialize(self, topic: str, data: Any, *, is_key: bool = False, headers: list[Header] | None = None) -> bytes | None: ...
 
@@ -38,7 +38,7 @@ class Serde(Protocol):
 
 
 class RegistryConverter(ABC):
-    """Values without a schema get one that fits them."""
+    """Infers a schema for schemaless values."""
 
     ignored_settings: ClassVar = dict.fromkeys(WITHOUT_EFFECT, "this converter has one fixed mapping of schemas and values")
     definitions = staticmethod(registry_definitions)
@@ -57,18 +57,18 @@ class RegistryConverter(ABC):
 
     @abstractmethod
     def _serde(self, schema: Schema | None) -> Serde:
-        """What writes values of `schema`; without one, what reads any."""
+        """Create a serde that writes values of `schema`. With None, create one that reads any schema."""
 
     @abstractmethod
     def _read_schema(self, registered: registered_schema.Schema) -> ReadSchema:
-        """What values need that were written with a schema of the registry."""
+        """Translate a registry schema for reading."""
 
     @abstractmethod
     def _change_for_writing(self, schema: Schema) -> Change:
-        """What makes of Connect's values those that the serde writes."""
+        """Return the function that converts Connect values to the serde's input."""
 
     def read(self, topic: str, data: bytes | None, headers: Sequence[Header]) -> tuple[Any, Schema | None]:
-        """As `Converter.read`."""
+        """See `Converter.read`."""
         if data is None:
             return None, None
         try:
@@ -80,7 +80,7 @@ class RegistryConverter(ABC):
         return known.change(value), known.schema
 
     def write(self, topic: str, value: Any, schema: Schema | None, headers: list[Header]) -> bytes | None:
-        """As `Converter.write`."""
+        """See `Converter.write`."""
         if value is None and schema is None:
             return None
         known = schema or inferred_schema(value)

@@ -1,4 +1,4 @@
-"""Settings of converters that ask a schema registry: those of its client, those of serializers, and the converter's own, in one list."""
+"""Splits the configuration of a schema registry converter into registry client, serializer and converter settings."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from odradek.serde.registry_client import RegistryClient
 log = logging.getLogger("odradek.connect")
 
 _TLS: Final = ("ssl.", "schema.registry.ssl.")
-# Of Java's converters; what they switch on or off is always, or never, so here.
+# Settings of the Java converters whose behavior is fixed here.
 WITHOUT_EFFECT: Final = frozenset(
     {
         "schemas.cache.config", "schemas.cache.size", "enhanced.avro.schema.support", "allow.optional.map.keys", "flatten.singleton.unions",
@@ -29,7 +29,7 @@ WITHOUT_EFFECT: Final = frozenset(
 
 
 class RegistrySettings(NamedTuple):
-    """A client of the registry, and what a serde gets."""
+    """The registry client and the serde settings."""
 
     registry: RegistryClient
     serde: Mapping[str, str]
@@ -42,7 +42,7 @@ def registry_definitions() -> list[Definition]:
 
 
 def registry_settings(config: Mapping[str, str]) -> RegistrySettings:
-    """Raises SettingError when there is no registry, or a name that means nothing."""
+    """Raises SettingError if no registry is configured or a setting is unknown."""
     of_registry = {name: text for name, text in config.items() if name in REGISTRY_SETTINGS or name.startswith(_TLS)}
     of_serde = {name: text for name, text in config.items() if name in SERDE_SETTINGS and name not in of_registry}
     idle = config.keys() - of_registry.keys() - of_serde.keys()

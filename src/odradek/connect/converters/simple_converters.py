@@ -1,4 +1,4 @@
-"""Text, bytes, and the numbers of Kafka's own serialisers."""
+"""Converters for strings, bytes and numbers, in the formats of Kafka's serializers."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from odradek.connect.plugin.settings import NoSettings, setting
 from odradek.records.record import Header
 
 _OPTIONAL_BYTES: Final = BYTES.as_optional()
-# By the type of the schema: the bytes of one value.
+# The binary format of each schema type.
 _NUMBERS: Final[dict[TypeName, struct.Struct]] = {
     "boolean": struct.Struct(">?"),
     "int16": struct.Struct(">h"),
@@ -28,14 +28,14 @@ _NUMBERS: Final[dict[TypeName, struct.Struct]] = {
 
 @dataclass(frozen=True, kw_only=True)
 class StringSettings:
-    """Those of `org.apache.kafka.connect.storage.StringConverter`."""
+    """The settings of `org.apache.kafka.connect.storage.StringConverter`."""
 
     converter_encoding: str = setting("The encoding of the text.", default="UTF-8")
 
 
 @final
 class StringConverter:
-    """Text. What is none is written as JSON, where Java writes `{a=1}`."""
+    """Converts strings. Other values are written as JSON, whereas Java writes `{a=1}`."""
 
     settings_class: ClassVar = StringSettings
 
@@ -47,11 +47,11 @@ class StringConverter:
             raise DataError(f"converter.encoding={settings.converter_encoding} is no encoding") from None
 
     def read(self, topic: str, data: bytes | None, headers: Sequence[Header]) -> tuple[Any, Schema | None]:
-        """As `Converter.read`. Bytes that are no text become the sign for that, as in Java."""
+        """See `Converter.read`. Invalid bytes become the replacement character, as in Java."""
         return (None if data is None else data.decode(self._encoding, "replace")), OPTIONAL_STRING
 
     def write(self, topic: str, value: Any, schema: Schema | None, headers: list[Header]) -> bytes | None:
-        """As `Converter.write`."""
+        """See `Converter.write`."""
         if value is None:
             return None
         return (value if isinstance(value, str) else json_text(value)).encode(self._encoding, "replace")
@@ -59,24 +59,24 @@ class StringConverter:
 
 @final
 class BytesConverter:
-    """Bytes as they are."""
+    """Passes bytes through unchanged."""
 
     def __init__(self, settings: NoSettings) -> None:
         pass
 
     def read(self, topic: str, data: bytes | None, headers: Sequence[Header]) -> tuple[Any, Schema | None]:
-        """As `Converter.read`."""
+        """See `Converter.read`."""
         return data, _OPTIONAL_BYTES
 
     def write(self, topic: str, value: Any, schema: Schema | None, headers: list[Header]) -> bytes | None:
-        """As `Converter.write`."""
+        """See `Converter.write`."""
         if value is None or isinstance(value, bytes):
             return value
         raise DataError(f"ByteArrayConverter writes bytes, and this is {type(value).__name__}: set another converter")
 
 
 class NumberConverter:
-    """A subclass for each type; the bytes are big-endian."""
+    """The base class for big-endian numbers, with one subclass per type."""
 
     type: TypeName
 
@@ -85,7 +85,7 @@ class NumberConverter:
         self._schema = Schema(type=self.type, is_optional=True)
 
     def read(self, topic: str, data: bytes | None, headers: Sequence[Header]) -> tuple[Any, Schema | None]:
-        """As `Converter.read`."""
+        """See `Converter.read`."""
         if data is None:
             return None, self._schema
         if len(data) != self._form.size:
@@ -93,7 +93,7 @@ class NumberConverter:
         return self._form.unpack(data)[0], self._schema
 
     def write(self, topic: str, value: Any, schema: Schema | None, headers: list[Header]) -> bytes | None:
-        """As `Converter.write`."""
+        """See `Converter.write`."""
         if value is None:
             return None
         try:

@@ -1,1 +1,1 @@
-"""What a worker decides: state from topics, who runs what, what is tried again. Nothing here acts."""
+"""The worker's pure logic: state replayed from the internal topics, task assignment and retry policy. It does no I/O."""

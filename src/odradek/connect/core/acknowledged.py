@@ -1,4 +1,4 @@
-"""How far a source may be said to have been read: up to the last record before which all have arrived (`SubmittedRecords.java`)."""
+"""Tracks the committable source offsets: a record's offset once it and all earlier records are acknowledged (`SubmittedRecords.java`)."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ Moved = Mapping[bytes, tuple[Fields, Fields]]
 
 
 class Sent(Protocol):
-    """A record on its way, or several."""
+    """One or more records in flight."""
 
     @property
     def is_done(self) -> bool: ...
@@ -28,18 +28,18 @@ class Sent(Protocol):
 class _Waiting:
     partition: Fields
     offset: Fields
-    # None for a record that was left out on purpose.
+    # None for a record that was deliberately skipped.
     sent: Sent | None
 
 
 @final
 @dataclass(slots=True)
 class Acknowledged:
-    """The records of each partition of the source, in the order in which they were sent."""
+    """The pending records of each source partition, in send order."""
 
     _waiting: dict[bytes, deque[_Waiting]] = field(default_factory=dict)
     _moved: dict[bytes, tuple[Fields, Fields]] = field(default_factory=dict)
-    # Most sources give the same partition for one record after the other.
+    # Most sources use the same partition for consecutive records.
     _last: tuple[Fields, deque[_Waiting]] | None = None
 
     def add(self, partition: Fields, offset: Fields, sent: Sent | None) -> None:
@@ -48,14 +48,14 @@ class Acknowledged:
         self._last[1].append(_Waiting(partition, offset, sent))
 
     def leave_out(self, sent: Sent) -> None:
-        """Go on behind a record that could not be written."""
+        """Let the offset advance past a record that could not be written."""
         for waiting in self._waiting.values():
             for one in waiting:
                 if one.sent is sent:
                     one.sent = None
 
     def settle(self) -> None:
-        """Let go of what has arrived. Whoever reads for a minute between two stored offsets would keep millions of records otherwise."""
+        """Release acknowledged records. Otherwise a task could retain millions of them in the minute between two offset commits."""
         for key, waiting in self._waiting.items():
             arrived: _Waiting | None = None
             while waiting and (waiting[0].sent is None or (waiting[0].sent.is_done and waiting[0].sent.error is None)):
@@ -64,12 +64,12 @@ class Acknowledged:
                 self._moved[key] = arrived.partition, arrived.offset
 
     def moved(self) -> Moved:
-        """The newest offset of each partition of which more has arrived than was stored."""
+        """Return the latest acknowledged offset of each partition that has advanced since it was last stored."""
         self.settle()
         self._waiting = {key: waiting for key, waiting in self._waiting.items() if waiting}
         self._last = None
         return dict(self._moved)
 
     def stored(self, moved: Moved) -> None:
-        """These offsets are safe."""
+        """Mark these offsets as durably stored."""
         self._moved = {key: place for key, place in self._moved.items() if moved.get(key) is not place}

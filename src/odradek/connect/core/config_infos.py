@@ -1,4 +1,4 @@
-"""What REST says about settings: their definitions, and what is right and wrong in a configuration (`ConfigInfos.java`)."""
+"""Builds the REST API's setting definitions and validation results (`ConfigInfos.java`)."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ HIDDEN = "[hidden]"
 
 
 def definition_json(definition: Definition, order: int = -1) -> JsonObject:
-    """`order` is the place in its group, from 1."""
+    """`order` is the setting's position in its group, starting at 1."""
     return {
         "name": definition.name,
         "type": definition.type.name,
@@ -30,7 +30,7 @@ def definition_json(definition: Definition, order: int = -1) -> JsonObject:
 
 
 def definitions_json(definitions: Sequence[Definition]) -> list[JsonObject]:
-    """Of all settings of a connector."""
+    """Describe all settings of a connector."""
     counts: dict[str, int] = {}
     found = []
     for one in definitions:
@@ -42,7 +42,7 @@ def definitions_json(definitions: Sequence[Definition]) -> list[JsonObject]:
 def config_infos(
     name: str, definitions: Sequence[Definition], config: Mapping[str, str], problems: Mapping[str, Collection[str]]
 ) -> JsonObject:
-    """Everything that is known or given, with what is wrong with it. What no definition is known for is given back as it came."""
+    """List every defined or configured setting with its validation errors. A setting without a definition is echoed unchanged."""
     known = {one.name for one in definitions}
     infos: list[JsonValue] = []
     for one, described in zip(definitions, definitions_json(definitions), strict=True):
@@ -61,7 +61,7 @@ def _value_json(name: str, value: str | None, errors: Collection[str], choices: 
 
 
 def _parsed_text(definition: Definition, text: str | None) -> str | None:
-    """As Kafka prints the parsed value; nothing for one that cannot be parsed."""
+    """Format the parsed value as Kafka does, or return None if it cannot be parsed."""
     try:
         return _shown(definition, format_value(definition.type, definition.parse(text)))
     except SettingError:

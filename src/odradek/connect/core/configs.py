@@ -1,7 +1,7 @@
-"""The connectors of a cluster as the records of its config topic say (`KafkaConfigBackingStore.java`), in Kafka's own formats.
+"""The cluster's connector configurations, replayed from the config topic in Kafka's record formats (`KafkaConfigBackingStore.java`).
 
-Task configurations count together, once the record that says how many there are has come. Where one of them is missing then, as after a
-crash or a compaction in between, the connector is inconsistent and has no tasks until they are written again.
+Task configurations take effect together, at the commit record that holds their count. If one is missing at that point, for example after a
+crash or compaction, the connector is inconsistent and has no tasks until they are rewritten.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ Config = Mapping[str, str]
 
 
 class TaskId(NamedTuple):
-    """A task of a connector; CONNECTOR stands for the connector itself."""
+    """Identifies a task. The task number CONNECTOR identifies the connector itself."""
 
     connector: str
     task: int
@@ -42,7 +42,7 @@ CONNECTOR: Final = -1
 
 
 class TargetState(StrEnum):
-    """What somebody wants of a connector."""
+    """The state that a user has requested for a connector."""
 
     STARTED = "STARTED"
     PAUSED = "PAUSED"
@@ -52,7 +52,7 @@ class TargetState(StrEnum):
 @final
 @dataclass(frozen=True, slots=True)
 class SessionKey:
-    """With it the members of a cluster sign what they ask of each other."""
+    """The key with which workers sign their internal requests."""
 
     key: bytes
     algorithm: str
@@ -62,7 +62,7 @@ class SessionKey:
 @final
 @dataclass(frozen=True, slots=True)
 class RestartRequest:
-    """Somebody wants a connector started anew, with tasks or without."""
+    """A request to restart a connector, and optionally its tasks."""
 
     connector: str
     includes_tasks: bool
@@ -72,7 +72,7 @@ class RestartRequest:
 @final
 @dataclass(frozen=True, slots=True)
 class LevelRequest:
-    """Somebody wants all workers to log more or less."""
+    """A request to change a log level on all workers."""
 
     logger: str
     level: str
@@ -83,19 +83,19 @@ Request = RestartRequest | LevelRequest
 
 @final
 class UnreadableConfig(OdradekError):
-    """A record of the topic means nothing."""
+    """A record in the config topic is invalid."""
 
 
 Written = tuple[bytes, bytes | None]
 
 
 def connector_record(name: str, config: Config | None) -> Written:
-    """The configuration of a connector; None deletes it."""
+    """Build a connector configuration record. None deletes the connector."""
     return f"{CONNECTOR_PREFIX}{name}".encode(), None if config is None else compact_json({"properties": dict(config)})
 
 
 def target_record(name: str, state: TargetState | None) -> Written:
-    """Older workers know no STOPPED, and take it for PAUSED."""
+    """Build a target state record. Older workers do not support STOPPED and read it as PAUSED."""
     key = f"{TARGET_PREFIX}{name}".encode()
     if state is None:
         return key, None
@@ -103,13 +103,13 @@ def target_record(name: str, state: TargetState | None) -> Written:
 
 
 def task_records(name: str, configs: Sequence[Config]) -> list[Written]:
-    """The configurations of all tasks, and what makes them valid."""
+    """Build the configuration records of all tasks, followed by the commit record."""
     tasks = [(f"{TASK_PREFIX}{name}-{index}".encode(), compact_json({"properties": dict(config)})) for index, config in enumerate(configs)]
     return [*tasks, (f"{COMMIT_PREFIX}{name}".encode(), compact_json({"tasks": len(configs)}))]
 
 
 def fencing_record(name: str, task_count: int) -> Written:
-    """Producers of that many tasks were fenced."""
+    """Build the record that confirms fencing, with the task count to fence next time."""
     return f"{FENCING_PREFIX}{name}".encode(), compact_json({"task-count": task_count})
 
 
@@ -132,34 +132,34 @@ def session_key_record(key: SessionKey) -> Written:
 @final
 @dataclass(slots=True)
 class Configs:
-    """`replay` takes one record after the other, and is the only thing that changes this."""
+    """The state of the config topic. Only `replay` modifies it, one record at a time."""
 
     connectors: dict[str, Config] = field(default_factory=dict)
     targets: dict[str, TargetState] = field(default_factory=dict)
     tasks: dict[TaskId, Config] = field(default_factory=dict)
     task_counts: dict[str, int] = field(default_factory=dict)
-    # How many tasks had transactional producers when they were last fenced; these outlive the connector.
+    # The number of tasks with transactional producers as of the last fencing. Entries outlive their connector.
     fenced_counts: dict[str, int] = field(default_factory=dict)
-    # How often the tasks of a connector were written anew, as far as this worker has seen it.
+    # How often this worker has seen each connector's task configurations rewritten.
     generations: Counter[str] = field(default_factory=Counter)
-    # New tasks, and producers of former ones were not fenced since.
+    # Connectors with new tasks whose previous producers have not been fenced yet.
     to_fence: set[str] = field(default_factory=set)
     inconsistent: set[str] = field(default_factory=set)
     session_key: SessionKey | None = None
-    # Where the next record will lie: who has read further knows more.
+    # The offset of the next record. A worker with a higher offset has a newer view.
     next_offset: int = 0
     _waiting: dict[str, dict[TaskId, Config]] = field(default_factory=dict)
 
     @property
     def offset(self) -> int:
-        """How members compare what they know: the offset behind the last record, and -1 before any."""
+        """The config offset that group members compare: the offset after the last record, or -1 if there is none."""
         return self.next_offset or -1
 
     def target(self, connector: str) -> TargetState:
         return self.targets.get(connector, TargetState.STARTED)
 
     def tasks_of(self, connector: str) -> list[TaskId]:
-        """The tasks that may run: none where their configurations do not fit together."""
+        """The runnable tasks. A connector with inconsistent task configurations has none."""
         if connector not in self.connectors or connector in self.inconsistent:
             return []
         return [TaskId(connector, index) for index in range(self.task_counts.get(connector, 0))]
@@ -168,10 +168,10 @@ class Configs:
         return [self.tasks[task] for task in self.tasks_of(connector)]
 
     def replay(self, offset: int, key: bytes | None, value: bytes | None) -> Request | None:
-        """Apply a record; what somebody wants done at once is returned, and the caller's affair.
+        """Apply a record. A restart or log level request is returned for the caller to execute.
 
         Raises:
-            UnreadableConfig: it means nothing, and is passed over.
+            UnreadableConfig: the record is invalid and is skipped.
         """
         self.next_offset = offset + 1
         name = (key or b"").decode(errors="replace")
@@ -223,7 +223,7 @@ class Configs:
 
     def _replay_commit(self, name: str, count: int) -> None:
         if name not in self.connectors:
-            # What is left of a deleted connector.
+            # A leftover of a deleted connector.
             self._waiting.pop(name, None)
             return
         waiting = self._waiting.pop(name, {})

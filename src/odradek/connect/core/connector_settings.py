@@ -1,6 +1,6 @@
-"""Settings that every connector has beside its own, with Kafka's names and defaults (`ConnectorConfig.java` and its two subclasses).
+"""The settings common to all connectors, with Kafka's names and defaults (`ConnectorConfig.java` and its two subclasses).
 
-What has no default in Kafka because the worker's value counts then is None here.
+A setting that falls back to the worker's value defaults to None.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ LETTERS_TOPIC: Final = "errors.deadletterqueue.topic.name"
 
 @final
 class _RegularExpression:
-    """A text that is empty or can be searched with."""
+    """Validates a regular expression, which may be empty."""
 
     def complaint(self, name: str, value: object) -> str | None:
         try:
@@ -46,13 +46,13 @@ class _RegularExpression:
 
 @dataclass(frozen=True, kw_only=True)
 class ConnectorSettings:
-    """Those of sinks and sources."""
+    """The settings shared by sinks and sources."""
 
     name: str = setting("Globally unique name to use for this connector.", validator=NonEmptyText(), group=COMMON)
     connector_class: str = setting("Name or alias of the class for this connector.", group=COMMON)
     tasks_max: int = setting("Maximum number of tasks to use for this connector.", default=1, minimum=1, importance=HIGH, group=COMMON)
     tasks_max_enforce: bool = setting("Refuse more tasks than tasks.max.", default=True, importance=LOW, group=COMMON)
-    # Ours, as the next one: the tasks of Kafka's workers are threads of one process.
+    # This setting and the next are Odradek extensions. Kafka runs all tasks as threads of the worker process.
     tasks_isolation: str | None = setting(
         "Whether each task has a thread or a process; if neither this nor the worker says it, others' connectors have processes.",
         default=None, one_of=ISOLATIONS, importance=LOW, group=COMMON,
@@ -94,7 +94,7 @@ class ConnectorSettings:
     )
     errors_log_enable: bool = setting("Log every failed operation, also those that are tolerated.", default=False, group=ERRORS)
     errors_log_include_messages: bool = setting("Name the record in the log.", default=False, group=ERRORS)
-    # Ours: Kafka leaves a failed task as it is until somebody restarts it.
+    # An Odradek extension. Kafka leaves a failed task stopped until a user restarts it.
     restart_delay_ms: int = setting(
         "After how many milliseconds a failed task is started again, twice as long each time; 0 leaves it failed.",
         default=1_000, minimum=0, type_=SettingType.LONG, importance=LOW, group=ERRORS,
@@ -108,7 +108,7 @@ class ConnectorSettings:
 @final
 @dataclass(frozen=True, kw_only=True)
 class SinkSettings(ConnectorSettings):
-    """Those of sinks."""
+    """The settings common to all sinks."""
 
     topics: tuple[str, ...] = setting("List of topics to consume, separated by commas.", default=(), importance=HIGH, group=COMMON)
     topics_regex: str = setting(
@@ -133,7 +133,7 @@ class SinkSettings(ConnectorSettings):
 @final
 @dataclass(frozen=True, kw_only=True)
 class SourceSettings(ConnectorSettings):
-    """Those of sources."""
+    """The settings common to all sources."""
 
     topic_creation_groups: tuple[str, ...] = setting(
         "Groups of topics that are created alike.", default=(), importance=LOW, group=TOPIC_CREATION
@@ -154,7 +154,7 @@ class SourceSettings(ConnectorSettings):
 
 
 def problems_in(config: Mapping[str, str], *, is_sink: bool) -> dict[str, str]:
-    """What is wrong with the settings that all connectors have, by name."""
+    """Return the validation errors in the common settings, by setting name."""
     problems = problems_of(definitions_of(SinkSettings if is_sink else SourceSettings), config)
     if not is_sink:
         return problems

@@ -1,4 +1,4 @@
-"""What becomes of a record that cannot be converted, transformed or written (`RetryWithToleranceOperator.java`)."""
+"""Error handling for records that cannot be converted, transformed or written (`RetryWithToleranceOperator.java`)."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ HEADER_PREFIX: Final = "__connect.errors."
 
 
 class Stage(StrEnum):
-    """Where a record was when something went wrong; the names are Kafka's."""
+    """The processing stage in which a record failed, with Kafka's names."""
 
     TASK_PUT = "TASK_PUT"
     TASK_POLL = "TASK_POLL"
@@ -34,7 +34,7 @@ class Stage(StrEnum):
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ErrorRules:
-    """The settings `errors.*` of a connector."""
+    """A connector's `errors.*` settings."""
 
     is_tolerant: bool = False
     retry_ms: int = 0
@@ -53,7 +53,7 @@ class ErrorRules:
         )
 
     def pause_ms(self, attempt: int, elapsed_ms: int, rng: random.Random) -> int | None:
-        """How long to wait after attempt number `attempt`, from 0, has failed for a passing reason; None gives the record up."""
+        """Return the backoff after the zero-based `attempt` has failed with a retriable error, or None if the retry timeout has expired."""
         if self.retry_ms != FOR_EVER and elapsed_ms >= self.retry_ms:
             return None
         pause_ms = FIRST_PAUSE_MS << min(attempt, 32)
@@ -65,7 +65,7 @@ class ErrorRules:
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Failure:
-    """What went wrong with one record. `place` is where it lies; a source's record has none."""
+    """The failure of one record. `place` is its topic partition, or None for a source record."""
 
     task: TaskId
     stage: Stage
@@ -76,7 +76,7 @@ class Failure:
     timestamp_ms: int = -1
 
     def sentence(self, *, names_record: bool) -> str:
-        """Kafka's line for the log."""
+        """Format the log message as Kafka does."""
         record = ""
         if names_record and self.place is not None:
             topic, partition = self.place
@@ -87,7 +87,7 @@ class Failure:
         return f"Error encountered in task {self.task}. Executing stage '{self.stage}' with class '{self.class_name}'{record}."
 
     def headers(self) -> list[tuple[str, bytes | None]]:
-        """What a dead letter says of itself (KIP-298)."""
+        """The error context headers of a dead letter queue (DLQ) record (KIP-298)."""
         trace = "".join(traceback.format_exception(self.error))
         texts = {
             "topic": None if self.place is None else self.place.topic,
@@ -106,7 +106,7 @@ class Failure:
 
 @final
 class FailedElsewhere(OdradekError):
-    """A task in another process has failed; `trace` is its `trace_of`."""
+    """A task in another process has failed. `trace` is the result of `trace_of` in that process."""
 
     def __init__(self, trace: str, *, is_worth_restarting: bool) -> None:
         super().__init__(trace.partition("\n")[0])
@@ -115,7 +115,7 @@ class FailedElsewhere(OdradekError):
 
 
 def trace_of(error: BaseException) -> str:
-    """What a status shows: the reason in the first line, and how it came to that below."""
+    """Format an error for a task status: the reason on the first line, followed by the traceback."""
     if isinstance(error, FailedElsewhere):
         return error.trace
     return f"{type(error).__name__}: {error}\n" + "".join(traceback.format_exception(error))

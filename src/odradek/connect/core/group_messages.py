@@ -1,7 +1,7 @@
-"""What the members of a group of workers tell each other when they join, in the layout of Kafka's protocol `connect`, version 2.
+"""The member metadata and assignments of a worker group, in the format of version 2 of Kafka's `connect` protocol.
 
-The name of the protocol is ours: a Java worker cannot run connectors written in Python, nor this one those in Java, so the coordinator
-shall keep them out of one group (`IncrementalCooperativeConnectProtocol.java`).
+The protocol name differs from Kafka's so that the coordinator keeps Java and Python workers out of the same group: neither can run the
+other's connectors (`IncrementalCooperativeConnectProtocol.java`).
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ _NULL: Final = -1
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Assignment:
-    """What a member is to do: `work` is all of it, `revoked` what it has to give back first, and after `delay_ms` all join again."""
+    """A member's assignment. It must stop `revoked` first and then run `work`. All members rejoin after `delay_ms`."""
 
     leader_id: str = ""
     leader_url: str = ""
@@ -71,7 +71,7 @@ class Assignment:
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Claim:
-    """What a member says when it joins: its address, how far it has read the config topic, and what it runs."""
+    """A member's JoinGroup metadata: its URL, its config topic offset, and the connectors and tasks that it runs."""
 
     url: str
     config_offset: int = -1

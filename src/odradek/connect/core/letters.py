@@ -1,7 +1,7 @@
-"""Dead letters as a person sorts them: what went wrong, with which record, and what has become of it since.
+"""Dead letter queue (DLQ) records for operators: the error, the original record, and whether it has been resolved.
 
-What was settled is kept beside the offsets of sources, under a name that no connector has: one record for each partition of the letters'
-topic. A letter that is being tried is marked before, so that after a crash somebody decides who knows whether it was written.
+The resolution state is stored with the source offsets under a reserved connector name, as one record per DLQ partition. A record is marked
+before it is retried, so that after a crash an operator can decide whether it was written.
 """
 
 from __future__ import annotations
@@ -23,14 +23,14 @@ SETTLED: Final = "settled"
 BEING_TRIED: Final = "being tried"
 NO_REASON: Final = "unknown; errors.deadletterqueue.context.headers.enable=true adds the reason to new records"
 _REASON_LENGTH: Final = 6
-# What differs between two letters with one reason.
+# The parts of an error message that vary between records with the same cause.
 _PARTICULARS: Final = re.compile(r"""b?'(?:[^'\\]|\\.)*'|b?"(?:[^"\\]|\\.)*"|\{.*\}|\d+""")
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class Letter:
-    """A record of the letters' topic. `connector` has written it, and read it at `origin`, as far as it says so."""
+    """A DLQ record. `connector` and `origin`, the partition from which it was consumed, come from its headers if present."""
 
     partition: int
     offset: int
@@ -50,13 +50,13 @@ class Letter:
 
     @property
     def kind(self) -> str:
-        """Short and the same for all letters that have one reason."""
+        """A short hash that is the same for all DLQ records with the same cause."""
         general = f"{self.stage} {_PARTICULARS.sub('…', self.reason)}"
         return hashlib.sha256(general.encode()).hexdigest()[:_REASON_LENGTH]
 
 
 def letter_of(record: ConsumerRecord, topics: Sequence[str]) -> Letter:
-    """`topics` are those of the connector: a letter that says nothing of itself comes from the only one."""
+    """`topics` are the connector's topics. If there is only one, a record without context headers is attributed to it."""
     said = {
         one.key.removeprefix(HEADER_PREFIX): (one.value or b"").decode(errors="replace")
         for one in record.headers
@@ -83,7 +83,7 @@ def letter_of(record: ConsumerRecord, topics: Sequence[str]) -> Letter:
 @final
 @dataclass(frozen=True, slots=True)
 class OffsetRanges:
-    """Offsets as pairs of first and last, in order: `0-5,7`."""
+    """A set of offsets as sorted inclusive ranges, such as `0-5,7`."""
 
     ranges: tuple[tuple[int, int], ...] = ()
 
@@ -111,7 +111,7 @@ class OffsetRanges:
         return place >= 0 and offset <= self.ranges[place][1]
 
     def joined(self, other: OffsetRanges) -> OffsetRanges:
-        """Both together."""
+        """Return the union of both sets."""
         found: list[tuple[int, int]] = []
         for first, last in sorted((*self.ranges, *other.ranges)):
             if found and first <= found[-1][1] + 1:
@@ -121,7 +121,7 @@ class OffsetRanges:
         return OffsetRanges(tuple(found))
 
     def without(self, offsets: Iterable[int]) -> OffsetRanges:
-        """Those that are left."""
+        """Return the set without the given offsets."""
         left = list(self.ranges)
         for offset in offsets:
             for index, (first, last) in enumerate(left):
@@ -134,14 +134,14 @@ class OffsetRanges:
 @final
 @dataclass(frozen=True, slots=True)
 class Marks:
-    """What has become of the letters of one partition."""
+    """The resolution state of one DLQ partition."""
 
     settled: OffsetRanges = field(default_factory=OffsetRanges)
     being_tried: OffsetRanges = field(default_factory=OffsetRanges)
 
     @classmethod
     def read(cls, fields: Mapping[str, Any]) -> Marks:
-        """What cannot be read is nothing: then letters are shown again."""
+        """An unreadable state counts as empty, so its DLQ records are listed again."""
         try:
             return cls(OffsetRanges.read(str(fields.get(SETTLED, ""))), OffsetRanges.read(str(fields.get(BEING_TRIED, ""))))
         except ValueError:
@@ -154,5 +154,5 @@ class Marks:
         return Marks(self.settled, self.being_tried.joined(OffsetRanges.of(offsets)))
 
     def ended(self, tried: Iterable[int], settled: Iterable[int]) -> Marks:
-        """`settled` is the part of `tried` that needs nothing more."""
+        """Finish a retry. `settled` is the subset of `tried` that is now resolved."""
         return Marks(self.settled.joined(OffsetRanges.of(settled)), self.being_tried.without(tried))

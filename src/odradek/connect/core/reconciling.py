@@ -1,4 +1,4 @@
-"""What a worker has to begin and end, from what it is to run and what it does run."""
+"""Computes which connectors and tasks a worker must start and stop, from its assignment and what it is running."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from odradek.connect.core.configs import CONNECTOR, Config, Configs, TargetState
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Changes:
-    """What has to stop comes first. What has another configuration stops and starts."""
+    """Stops are applied first. A connector or task whose configuration has changed is in both `stop` and `start`."""
 
     stop: frozenset[TaskId] = frozenset()
     start: frozenset[TaskId] = frozenset()
@@ -21,7 +21,7 @@ class Changes:
 
 
 def wanted(work: Collection[TaskId], configs: Configs) -> dict[TaskId, Config]:
-    """What may run of the work that a member has, with the configuration of each."""
+    """Return the runnable connectors and tasks of a member's assignment, with their configurations."""
     found: dict[TaskId, Config] = {}
     for one in work:
         if one.connector not in configs.connectors or configs.target(one.connector) is TargetState.STOPPED:
@@ -41,7 +41,7 @@ def changes(
     paused: Collection[TaskId],
     failed: Mapping[TaskId, Config],
 ) -> Changes:
-    """`paused` is the part of `running` that rests; what has `failed` waits for a restart, or for another configuration."""
+    """`paused` is a subset of `running`. An entry in `failed` stays stopped until it is restarted or reconfigured."""
     goal = wanted(work, configs)
     stop = frozenset(one for one, config in running.items() if goal.get(one) != config)
     kept = running.keys() - stop
@@ -55,5 +55,5 @@ def changes(
 
 
 def configured(configs: Configs) -> set[TaskId]:
-    """Everything that the members have to share."""
+    """Return all connectors and tasks that must be assigned."""
     return {one for name in configs.connectors for one in (TaskId(name, CONNECTOR), *configs.tasks_of(name))}

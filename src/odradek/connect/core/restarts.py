@@ -1,4 +1,4 @@
-"""When failed work is started again: after pauses that double, and not at all where only a change of the configuration can help."""
+"""Schedules restarts of failed connectors and tasks with exponential backoff, unless only a configuration change can help."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from odradek.connect.plugin.errors import ToleranceExceeded
 
 K = TypeVar("K")
 
-# What has run for so long begins with the first pause again.
+# The backoff resets after a connector or task has run this long.
 HEALTHY_MS: Final = 60_000
 
 
 def is_worth_restarting(error: BaseException) -> bool:
-    """A record that cannot be moved will not be better the next time, and neither will a setting."""
+    """A restart cannot fix a bad record or an invalid setting."""
     if isinstance(error, FailedElsewhere):
         return error.is_worth_restarting
     return not isinstance(error, ToleranceExceeded | SettingError)
@@ -34,7 +34,7 @@ class _Attempts:
 @final
 @dataclass(slots=True)
 class Restarts(Generic[K]):
-    """Counts for each piece of work how often it has failed."""
+    """Counts the failures of each connector and task."""
 
     _by_work: dict[K, _Attempts] = field(default_factory=dict)
 
@@ -42,7 +42,7 @@ class Restarts(Generic[K]):
         self._by_work.setdefault(work, _Attempts()).running_since_ms = now_ms
 
     def on_failed(self, work: K, error: BaseException, settings: ConnectorSettings | None, now_ms: int) -> int | None:
-        """After how many milliseconds it is started again; None for not by itself."""
+        """Schedule a restart and return its delay in milliseconds, or None if there is no automatic restart."""
         attempts = self._by_work.setdefault(work, _Attempts())
         if attempts.running_since_ms is not None and now_ms - attempts.running_since_ms >= HEALTHY_MS:
             attempts.count = 0
@@ -55,16 +55,16 @@ class Restarts(Generic[K]):
         return pause_ms
 
     def take_due(self, now_ms: int) -> list[K]:
-        """What is to start now."""
+        """Return the restarts that are due, and unschedule them."""
         due = [work for work, one in self._by_work.items() if one.due_ms is not None and one.due_ms <= now_ms]
         for work in due:
             self._by_work[work].due_ms = None
         return due
 
     def next_ms(self) -> int | None:
-        """When `take_due` has something to say."""
+        """The time at which the next restart is due."""
         return min((one.due_ms for one in self._by_work.values() if one.due_ms is not None), default=None)
 
     def forget(self, work: K) -> None:
-        """Somebody has started it by hand, or it is gone."""
+        """Clear the failure count after a manual restart or a removal."""
         self._by_work.pop(work, None)

@@ -1,7 +1,7 @@
-"""How far sources were read, as the records of the offset topic say (`KafkaOffsetBackingStore.java`).
+"""Source offsets, replayed from the offset topic (`KafkaOffsetBackingStore.java`).
 
-Java looks an offset up by the bytes of its key, in which the fields of the source's partition stand in the order of a HashMap. So the bytes
-that are there already are used again, and new ones are written in that order.
+Java workers look up an offset by its key's bytes, in which the source partition's fields are in HashMap order. Existing key bytes are
+therefore reused, and new keys are written in that order.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from typing import Any, Final, final
 from odradek.base.json_value import compact_json
 from odradek.connect.core.configs import Written
 
-# `HashMap.DEFAULT_INITIAL_CAPACITY`; with more than three quarters of it a map grows, and its order changes.
+# `HashMap.DEFAULT_INITIAL_CAPACITY`. A map resizes when it is more than three quarters full, which changes its order.
 _BUCKETS: Final = 16
 _LOAD: Final = 0.75
 
@@ -22,7 +22,7 @@ Fields = Mapping[str, Any]
 
 
 def java_hash(text: str) -> int:
-    """`String.hashCode`, without its sign."""
+    """Java's `String.hashCode`, as an unsigned number."""
     found = 0
     encoded = text.encode("utf-16-be", "surrogatepass")
     for index in range(0, len(encoded), 2):
@@ -31,7 +31,7 @@ def java_hash(text: str) -> int:
 
 
 def in_java_order(fields: Fields) -> dict[str, Any]:
-    """The fields as a HashMap of Java goes through them."""
+    """Return the fields in the iteration order of a Java HashMap."""
     buckets = _BUCKETS
     while len(fields) > buckets * _LOAD:
         buckets *= 2
@@ -46,12 +46,12 @@ def in_java_order(fields: Fields) -> dict[str, Any]:
 @final
 @dataclass(slots=True)
 class SourceOffsets:
-    """By connector, and there by the bytes of the key: the partition and its offset."""
+    """The source partitions and their offsets, by connector and then by key bytes."""
 
     by_connector: dict[str, dict[bytes, tuple[Fields, Fields]]] = field(default_factory=dict)
 
     def replay(self, key: bytes | None, value: bytes | None) -> None:
-        """Apply a record. One that means nothing, or belongs to another kind of data, is passed over."""
+        """Apply a record. Invalid records and records that hold other data are skipped."""
         try:
             connector, partition = json.loads(key or b"")
             offset = None if value is None else json.loads(value)
@@ -66,11 +66,11 @@ class SourceOffsets:
             known.pop(key, None)
 
     def of(self, connector: str) -> list[tuple[Fields, Fields]]:
-        """Partitions and offsets of a connector."""
+        """Return a connector's source partitions with their offsets."""
         return list(self.by_connector.get(connector, {}).values())
 
     def record(self, connector: str, partition: Fields, offset: Fields | None) -> Written:
-        """What says how far a partition was read; None forgets it."""
+        """Build the offset record for a source partition. None deletes the offset."""
         known = self.by_connector.get(connector, {})
         key = next((key for key, (one, _) in known.items() if one == partition), None)
         return key or compact_json([connector, in_java_order(partition)]), None if offset is None else compact_json(dict(offset))

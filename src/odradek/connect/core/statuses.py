@@ -1,4 +1,4 @@
-"""How connectors and tasks are doing, as the records of the status topic say (`KafkaStatusBackingStore.java`)."""
+"""Connector and task statuses, replayed from the status topic (`KafkaStatusBackingStore.java`)."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _TOPIC_SEPARATOR: Final = ":connector-"
 
 
 class State(StrEnum):
-    """What a connector or task is doing; STOPPED is for connectors alone."""
+    """The state of a connector or task. STOPPED applies only to connectors."""
 
     UNASSIGNED = "UNASSIGNED"
     RUNNING = "RUNNING"
@@ -31,7 +31,7 @@ class State(StrEnum):
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Status:
-    """`worker` is the address of whoever says so, `generation` that of the group when it was said."""
+    """`worker` is the address of the reporting worker, and `generation` is the group generation at the time of the report."""
 
     state: State
     worker: str
@@ -51,7 +51,7 @@ class Status:
         )
 
     def json(self) -> JsonObject:
-        """As REST shows it: what is unknown is left out."""
+        """The REST representation, which omits unknown fields."""
         shown: JsonObject = {"state": str(self.state), "worker_id": self.worker}
         if self.version is not None:
             shown["version"] = self.version
@@ -61,13 +61,13 @@ class Status:
 
 
 def status_record(task: TaskId, status: Status | None) -> Written:
-    """None is for what is there no more."""
+    """Build a status record. None deletes the status."""
     name = f"{CONNECTOR_PREFIX}{task.connector}" if task.task == CONNECTOR else f"{TASK_PREFIX}{task.connector}-{task.task}"
     return name.encode(), None if status is None else status.encode()
 
 
 def topic_record(topic: str, task: TaskId, found_ms: int | None) -> Written:
-    """A connector uses a topic; without a time, it is forgotten."""
+    """Build the record that tracks a connector's use of a topic. Without `found_ms`, it is a tombstone."""
     key = f"{TOPIC_PREFIX}{topic}{_TOPIC_SEPARATOR}{task.connector}".encode()
     if found_ms is None:
         return key, None
@@ -78,20 +78,20 @@ def topic_record(topic: str, task: TaskId, found_ms: int | None) -> Written:
 @final
 @dataclass(slots=True)
 class Statuses:
-    """The last record wins, with one exception: a late UNASSIGNED does not hide that another worker runs the task already."""
+    """The last record wins, except that a stale UNASSIGNED does not overwrite RUNNING from another worker."""
 
     by_task: dict[TaskId, Status] = field(default_factory=dict)
     topics: dict[str, set[str]] = field(default_factory=dict)
 
     def may_write(self, task: TaskId, status: Status) -> bool:
-        """Whether a worker may say this: of a failure or an end it knows less than who has taken over since."""
+        """Whether a worker may write this status. A previous owner's FAILED or UNASSIGNED must not overwrite the new owner's status."""
         known = self.by_task.get(task)
         if known is None or status.state not in (State.FAILED, State.UNASSIGNED):
             return True
         return known.worker == status.worker or known.generation <= status.generation
 
     def replay(self, key: bytes | None, value: bytes | None) -> None:
-        """Apply a record. One that means nothing is passed over."""
+        """Apply a record. Invalid records are skipped."""
         name = (key or b"").decode(errors="replace")
         if name.startswith(TOPIC_PREFIX):
             topic, _, connector = name.removeprefix(TOPIC_PREFIX).partition(_TOPIC_SEPARATOR)
@@ -117,7 +117,7 @@ class Statuses:
         )
 
     def tasks_of(self, connector: str) -> Mapping[int, Status]:
-        """By number, in order."""
+        """Return a connector's task statuses, ordered by task number."""
         found = {task.task: status for task, status in self.by_task.items() if task.connector == connector and task.task != CONNECTOR}
         return dict(sorted(found.items()))
 

@@ -1,8 +1,8 @@
-"""Who of several workers runs what: nobody stops work that stays where it is (`IncrementalCooperativeAssignor.java`).
+"""Assigns connectors and tasks to workers without stopping those that do not move (`IncrementalCooperativeAssignor.java`).
 
-What is new goes to whoever has least. What a worker had that is gone waits a moment for it to come back, which a restart takes; a worker
-at the same address gets it back at once. Where somebody has more than his share, the surplus is revoked in one round and given out in the
-next, so that nothing ever runs twice.
+New work goes to the least loaded worker. A departed worker's work stays unassigned for a delay, to allow for a restart, and a worker that
+returns at the same address gets it back immediately. Surplus work is revoked in one rebalance and reassigned in the next, so that nothing
+ever runs on two workers.
 """
 
 from __future__ import annotations
@@ -19,20 +19,20 @@ from odradek.connect.core.group_messages import Claim
 @final
 @dataclass(slots=True)
 class Share:
-    """What one member gets."""
+    """One member's assignment."""
 
     work: set[TaskId] = field(default_factory=set)
     revoked: set[TaskId] = field(default_factory=set)
 
     def load(self, task: TaskId) -> int:
-        """How much it has of the kind of `task`: connectors cost next to nothing, so tasks are counted for themselves."""
+        """Count the assigned work of the same kind as `task`. Connectors cost almost nothing, so they are balanced separately from tasks."""
         return sum((one.task == CONNECTOR) == (task.task == CONNECTOR) for one in self.work)
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class Shares:
-    """The result of a round. In `delay_ms` all have to join again, to give out what waits; 0 is for never."""
+    """The result of a rebalance. If `delay_ms` is not 0, all members rejoin after it so that the delayed work is assigned."""
 
     by_member: Mapping[str, Share]
     delay_ms: int = 0
@@ -41,15 +41,15 @@ class Shares:
 @final
 @dataclass(slots=True)
 class Sharing:
-    """The memory of whoever leads the group. A new leader has none, and lets nothing wait."""
+    """The group leader's assignor state. A new leader has no history and therefore delays nothing."""
 
     delay_ms: int
-    # By address, what each had.
+    # The previous assignment of each worker, by URL.
     _had: dict[str, frozenset[TaskId]] = field(default_factory=dict)
     _wait_until_ms: int | None = None
 
     def share(self, members: Mapping[str, Claim], configured: Collection[TaskId], now_ms: int) -> Shares:
-        """Give every task that is configured to one member, or to none for a moment."""
+        """Assign each configured connector and task to one member, or leave it temporarily unassigned."""
         assert members, "a group without members has no leader"
         everything = set(configured)
         owners = Counter(task for claim in members.values() for task in claim.work)
@@ -68,7 +68,7 @@ class Sharing:
         return Shares(shares, delay_ms)
 
     def _give_back(self, members: Mapping[str, Claim], shares: Mapping[str, Share], free: set[TaskId]) -> set[TaskId]:
-        """A worker that comes back empty gets what it had."""
+        """A worker that rejoins without work gets its previous assignment back."""
         given: set[TaskId] = set()
         for member, claim in members.items():
             if not claim.work:
@@ -78,7 +78,7 @@ class Sharing:
         return given
 
     def _wait_for_lost(self, urls: set[str], free: set[TaskId], now_ms: int) -> int:
-        """Take out of `free` what somebody had that may come back, and say for how long it has to wait."""
+        """Remove departed workers' work from `free` while they may still return, and return the remaining delay."""
         gone = {url: tasks & free for url, tasks in self._had.items() if url not in urls}
         lost = {task for tasks in gone.values() for task in tasks}
         if not lost or not self.delay_ms:
@@ -100,7 +100,7 @@ class Sharing:
 
 
 def _revoke_surplus(shares: Mapping[str, Share]) -> None:
-    """Take work from whoever has most until nobody has two more than another; the next round gives it out."""
+    """Revoke work from the most loaded members until loads differ by at most one. The next rebalance reassigns it."""
     for is_connector in (True, False):
         held = {member: sorted(one for one in share.work if (one.task == CONNECTOR) is is_connector) for member, share in shares.items()}
         counts = {member: len(tasks) for member, tasks in held.items()}

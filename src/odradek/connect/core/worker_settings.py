@@ -1,4 +1,4 @@
-"""Settings of a worker, with Kafka's names; where a default differs from Kafka's, its comment says why."""
+"""The worker settings, with Kafka's names. A comment explains each default that differs from Kafka's."""
 
 from __future__ import annotations
 
@@ -18,10 +18,10 @@ GROUP: Final = "connect-cluster"
 @final
 @dataclass(frozen=True, kw_only=True)
 class WorkerSettings:
-    """Converters, and what begins with `producer.`, `consumer.` or `admin.`, is read from the whole configuration."""
+    """Converter settings and the `producer.`, `consumer.` and `admin.` prefixes are read from the raw configuration instead."""
 
     bootstrap_servers: str = setting("The cluster, as HOST:PORT,...", default="127.0.0.1:9092")
-    # Kafka knows no default for these four: its sample file has these.
+    # Kafka has no defaults for these four settings. The values come from its sample configuration.
     group_id: str = setting("Workers with the same group share the work.", default=GROUP, validator=NonEmptyText())
     config_storage_topic: str = setting("Where connectors are kept.", default=CONFIG_TOPIC, validator=NonEmptyText())
     offset_storage_topic: str = setting("Where offsets of sources are kept.", default=OFFSET_TOPIC, validator=NonEmptyText())
@@ -35,13 +35,13 @@ class WorkerSettings:
     session_timeout_ms: int = setting("Others take over from a worker that says nothing for so long.", default=10_000, minimum=1)
     heartbeat_interval_ms: int = setting("How often a worker says that it is there.", default=3_000, minimum=1)
     rebalance_timeout_ms: int = setting("How long members may take to join again.", default=60_000, minimum=1)
-    # Kafka's five minutes surprise everybody who restarts one worker.
+    # Kafka's default of five minutes surprises operators who restart a single worker.
     scheduled_rebalance_max_delay_ms: int = setting(
         "How long the work of a worker that has gone waits for it to come back.", default=10_000, minimum=0
     )
     offset_flush_interval_ms: int = setting("How often offsets are stored.", default=60_000, minimum=1)
     offset_flush_timeout_ms: int = setting("How long records may take to be written before that.", default=5_000, minimum=1)
-    # Ours, for connectors that do not say it.
+    # An Odradek extension: the default for connectors that do not set it.
     tasks_isolation: str | None = setting("Whether each task has a thread or a process.", default=None, one_of=ISOLATIONS)
     task_shutdown_graceful_timeout_ms: int = setting("How long tasks may take to stop.", default=5_000, minimum=0)
     topic_creation_enable: bool = setting("Create topics as sources with topic.creation.* say.", default=True)

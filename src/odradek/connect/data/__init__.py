@@ -1,1 +1,1 @@
-"""What moves through Connect: records, and the schemas that describe their keys, values and headers."""
+"""Connect's data model: records, and the schemas of their keys, values and headers."""

@@ -1,4 +1,4 @@
-"""What is wrong with data that Connect moves. Messages name the field and the value."""
+"""The error for invalid record data. Its message names the field and the value."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A schema for a plain value, for those who cannot do without: formats with schemas, and tables of databases."""
+"""Infers a schema from a schemaless value, for formats and database tables that require one."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from odradek.connect.data.errors import DataError
 from odradek.connect.data.logical_types import DATE, TIME, TIMESTAMP, decimal_schema
 from odradek.connect.data.schema import BOOLEAN, BYTES, FLOAT64, INT64, OPTIONAL_STRING, STRING, Schema, array_of, map_of, struct_of
 
-# In this order, because true is an int and a moment is a day.
+# The order matters, because bool is a subclass of int and datetime is a subclass of date.
 _TYPES: Final = (
     (bool, BOOLEAN),
     (int, INT64),
@@ -25,10 +25,10 @@ _TYPES: Final = (
 
 
 def inferred_schema(value: Any) -> Schema:
-    """What a value looks like. All of it is optional, because the next one may lack something; what is null now counts as text.
+    """Infer a schema. Every part is optional, because the next value may lack it. Null is inferred as a string.
 
     Raises:
-        DataError: it is nothing that Connect knows.
+        DataError: the value has a type that Connect does not support.
     """
     if value is None:
         return OPTIONAL_STRING
@@ -48,7 +48,7 @@ def inferred_schema(value: Any) -> Schema:
 
 
 def _common(values: Iterable[Any]) -> Schema:
-    """The schema that all have; whole numbers among others are numbers."""
+    """Infer the schema common to all values. A mix of integers and floats is float64."""
     found = {inferred_schema(one) for one in values if one is not None}
     if len(found) > 1 and found <= {INT64.as_optional(), FLOAT64.as_optional()}:
         return FLOAT64.as_optional()

@@ -1,7 +1,7 @@
-"""Four names that give a type another meaning: Decimal, Date, Time and Timestamp, as Java's Connect spells them.
+"""Connect's logical types Decimal, Date, Time and Timestamp, with Kafka's schema names.
 
-In Python their values are `decimal.Decimal`, `datetime.date`, `datetime.time` and `datetime.datetime` in UTC; inside converters they are
-what the schema's own type says: the bytes of an unscaled integer, days, milliseconds of the day, milliseconds since 1970.
+Their Python values are `decimal.Decimal`, `datetime.date`, `datetime.time` and `datetime.datetime` in UTC. Converters use the base types:
+the bytes of an unscaled integer, days, milliseconds since midnight, and milliseconds since 1970.
 """
 
 from __future__ import annotations
@@ -34,18 +34,18 @@ DAY_MS: Final = 86_400_000
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _FIRST_DAY: Final = _EPOCH.date()
 _MILLISECOND: Final = timedelta(milliseconds=1)
-# Enough for any number that databases know; Python's own default of 28 digits would round.
+# Enough precision for any database number. Python's default of 28 digits would round.
 _EXACT: Final = Context(prec=150_000)
 
 
 def decimal_schema(scale: int, *, is_optional: bool = False, precision: int | None = None) -> Schema:
-    """The schema of decimals with `scale` digits behind the point."""
+    """The schema of decimals with `scale` fraction digits."""
     parameters = {SCALE: str(scale)} | ({} if precision is None else {PRECISION: str(precision)})
     return Schema(type="bytes", name=DECIMAL_NAME, version=1, parameters=parameters, is_optional=is_optional)
 
 
 def scale_of(schema: Schema) -> int:
-    """Raises DataError when a decimal's schema does not say it."""
+    """Return a decimal schema's scale. Raises DataError if it is missing."""
     try:
         return int(schema.parameters[SCALE])
     except (KeyError, ValueError):
@@ -53,7 +53,7 @@ def scale_of(schema: Schema) -> int:
 
 
 def timestamp_of(milliseconds: int) -> datetime:
-    """A moment from milliseconds since 1970; raises DataError beyond the years 1 to 9999."""
+    """Convert milliseconds since 1970 to a datetime. Raises DataError outside the years 1 to 9999."""
     try:
         return _EPOCH + milliseconds * _MILLISECOND
     except OverflowError:
@@ -61,15 +61,15 @@ def timestamp_of(milliseconds: int) -> datetime:
 
 
 def milliseconds_of(moment: datetime) -> int:
-    """Milliseconds since 1970; a moment without a zone is one in UTC."""
+    """Convert a datetime to milliseconds since 1970. A naive datetime is treated as UTC."""
     return ((moment if moment.tzinfo is not None else moment.replace(tzinfo=UTC)) - _EPOCH) // _MILLISECOND
 
 
 def as_logical(schema: Schema, value: Any) -> Any:
-    """What a value of the schema's own type means.
+    """Convert a value of the schema's base type to its logical value.
 
     Raises:
-        DataError: nothing, for example a day with more than 24 hours.
+        DataError: the value is invalid, such as a time of more than 24 hours.
     """
     try:
         match schema.name:
@@ -89,10 +89,10 @@ def as_logical(schema: Schema, value: Any) -> Any:
 
 
 def as_base(schema: Schema, value: Any) -> Any:
-    """A value of Python as the schema's own type has it; other schemas leave it as it is.
+    """Convert a logical value to the schema's base type. Values of other schemas are returned unchanged.
 
     Raises:
-        DataError: it is of another kind.
+        DataError: the value has the wrong type.
     """
     match schema.name, value:
         case "org.apache.kafka.connect.data.Decimal", Decimal():
@@ -113,10 +113,10 @@ def as_base(schema: Schema, value: Any) -> Any:
 
 
 def unscaled_bytes(value: Decimal, scale: int) -> bytes:
-    """A decimal without its point, as the shortest big-endian two's complement.
+    """Encode a decimal's unscaled value as the shortest big-endian two's complement.
 
     Raises:
-        DataError: it has more digits behind the point than `scale`, or is no number.
+        DataError: the value has more than `scale` fraction digits, or is not finite.
     """
     scaled = value.scaleb(scale, _EXACT) if value.is_finite() else value
     if not value.is_finite() or scaled != scaled.to_integral_value():

@@ -1,7 +1,7 @@
-"""A record on its way through Connect: what a source gives, what transformations change, what a sink gets.
+"""The record that sources produce, transformations process and sinks receive.
 
-Nobody changes a record: transformations make others with `with_value` and its neighbours. The place where a record stood in Kafka stays
-readable when it is sent on to another topic (KIP-793).
+Records are treated as immutable: transformations make copies with `with_value` and similar methods. A record keeps its original topic and
+partition when it is routed to another topic (KIP-793).
 """
 
 from __future__ import annotations
@@ -22,8 +22,10 @@ class ConnectHeader(NamedTuple):
 
 @final
 class ConnectRecord:
-    """`timestamp` is in milliseconds. Sinks get `offset`, its place in Kafka; sources give `source_partition` and `source_offset`, from
-    which they will go on. A plain class with slots, because millions of them are made."""
+    """`timestamp` is in milliseconds. Sinks receive the Kafka `offset`. Sources set `source_partition` and `source_offset` to resume from.
+
+    This is a plain class with slots, because millions of instances are created.
+    """
 
     __slots__ = (
         "headers", "key", "key_schema", "offset", "original_partition", "original_topic", "partition", "source_offset", "source_partition",
@@ -60,13 +62,13 @@ class ConnectRecord:
         self.original_partition = partition
 
     def with_value(self, value: Any, schema: Schema | None = None) -> ConnectRecord:
-        """A copy with another value; without a schema it is plain."""
+        """Return a copy with another value, which is schemaless unless `schema` is given."""
         changed = self._copy()
         changed.value, changed.value_schema = value, schema
         return changed
 
     def with_key(self, key: Any, schema: Schema | None = None) -> ConnectRecord:
-        """A copy with another key; without a schema it is plain."""
+        """Return a copy with another key, which is schemaless unless `schema` is given."""
         changed = self._copy()
         changed.key, changed.key_schema = key, schema
         return changed

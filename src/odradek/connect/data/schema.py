@@ -1,12 +1,12 @@
-"""The shape of a key, value or header, in Connect's terms. A value without a schema is plain: whatever JSON can say.
+"""Connect schemas for keys, values and headers. A schemaless value is any JSON data.
 
-What values are in Python, by the type of their schema:
+The Python type for each schema type:
 
     boolean  bool      int8 int16 int32 int64  int      float32 float64  float      string  str      bytes  bytes
     array    list      map  dict                        struct  dict with a value, or None, for each field of the schema
 
-The schema tells a struct from a map, the dict does not, so that plain code can read both. Four names give a type another meaning
-(`logical_types.py`). Schemas are values: equal ones can take each other's place, and nobody changes one.
+Structs and maps are both dicts, so schema-unaware code can read either; only the schema distinguishes them. The four logical types are in
+`logical_types.py`. Schemas are immutable and compare by value.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ INTEGER_BITS: Final[Mapping[str, int]] = {"int8": 8, "int16": 16, "int32": 32, "
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Schema:
-    """`keys` are a map's, `items` the values of a map or array, `fields` a struct's. `default` is None where there is none."""
+    """`keys` describes a map's keys, `items` the values of a map or array, and `fields` a struct. `default` is None if there is no default."""
 
     type: TypeName
     is_optional: bool = False
@@ -40,11 +40,11 @@ class Schema:
     keys: Schema | None = None
     items: Schema | None = None
     by_name: Mapping[str, Schema] = field(init=False, repr=False, compare=False)
-    # Schemas are looked up for each record.
+    # The hash is cached, because schemas are looked up for each record.
     _hash: int = field(init=False, repr=False, compare=False)
 
     def __post_init__(self) -> None:
-        """Raises DataError when parts are missing or two fields have one name."""
+        """Raises DataError if an item or key schema is missing, or if two fields have the same name."""
         if self.type in ("array", "map") and self.items is None:
             raise DataError(f"the schema of {_with_article(self.type)} needs one for its items")
         if self.type == "map" and self.keys is None:
@@ -52,7 +52,7 @@ class Schema:
         object.__setattr__(self, "by_name", {one.name: one.schema for one in self.fields})
         if len(self.by_name) != len(self.fields):
             raise DataError(f"two fields of {self.name or 'a struct'} have the same name")
-        # A default may be a list, so it does not count here.
+        # The hash omits the default, which may be an unhashable list.
         known = hash((self.type, self.is_optional, self.name, self.version, self.fields, self.keys, self.items))
         object.__setattr__(self, "_hash", known)
 
@@ -60,14 +60,14 @@ class Schema:
         return self._hash
 
     def as_optional(self) -> Schema:
-        """The same schema for values that may be missing."""
+        """Return the optional variant of this schema."""
         return self if self.is_optional else replace_schema(self, is_optional=True)
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class Field:
-    """A field of a struct; its index is its place in `Schema.fields`."""
+    """A field of a struct. Its index is its position in `Schema.fields`."""
 
     name: str
     schema: Schema
@@ -106,10 +106,10 @@ def map_of(keys: Schema, items: Schema, *, is_optional: bool = False) -> Schema:
 
 
 def default_of(schema: Schema) -> Any:
-    """What a missing value of this schema is.
+    """Return the value to use when a value of this schema is missing.
 
     Raises:
-        DataError: it must not be missing.
+        DataError: the schema is required and has no default.
     """
     if schema.default is not None or schema.is_optional:
         return schema.default
@@ -119,10 +119,10 @@ def default_of(schema: Schema) -> Any:
 
 
 def struct_with_defaults(schema: Schema, given: Mapping[str, Any]) -> Struct:
-    """A struct that has every field of its schema.
+    """Return a struct with every field of its schema, filling in defaults.
 
     Raises:
-        DataError: a field is missing that has no default, or the schema does not have it.
+        DataError: a required field without a default is missing, or a given field is not in the schema.
     """
     if unknown := given.keys() - schema.by_name.keys():
         raise DataError(f"{schema.name or 'the struct'} has no field {', '.join(sorted(unknown))}; it has {names_of(schema.fields)}")
@@ -136,7 +136,7 @@ def struct_with_defaults(schema: Schema, given: Mapping[str, Any]) -> Struct:
 
 
 def names_of(fields: Sequence[Field]) -> str:
-    """For messages."""
+    """List the field names for an error message."""
     return ", ".join(one.name for one in fields) or "none"
 
 

@@ -1,1 +1,1 @@
-"""What connectors are written against, and what finds and tries them."""
+"""The connector API, plugin discovery and the test harness."""

@@ -1,14 +1,13 @@
-"""Finds connectors by the names that configurations use for them.
+"""Resolves `connector.class` to a connector class.
 
-There are those that come with Odradek, named in BUILT_IN, and those of installed packages, with an entry point each:
+The built-in connectors are listed in BUILT_IN. Installed packages register theirs with entry points:
 
     [project.entry-points."odradek.connectors"]
     hits = "my_package.hits:Hits"
 
-A connector answers to the name of its entry point, to its class with or without the module, and to its aliases; these also without the
-package, and without the word Connector at their end, as Kafka allows.
+A connector matches its entry point name, its class name and its aliases. As in Kafka, the package and the `Connector` suffix are optional.
 
-Nothing is imported before it is wanted: a worker that moves files needs no library for databases.
+Connectors are imported lazily, so a worker that only copies files needs no database library.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ ENTRY_POINTS: Final = "odradek.connectors"
 
 
 class BuiltIn(NamedTuple):
-    """Where a connector is, and its aliases, as its class has them too."""
+    """A built-in connector's import path, and a copy of its class's aliases."""
 
     place: str
     aliases: tuple[str, ...]
@@ -88,16 +87,16 @@ ConnectorClass = type[SinkConnector[Any]] | type[SourceConnector[Any]]
 
 @final
 class UnknownConnector(OdradekError):
-    """No connector has this name, or several have."""
+    """The name matches no connector, or more than one."""
 
 
 def canonical_name(connector: type[Connector[Any]]) -> str:
-    """What REST calls a connector: the name of the Java class whose settings it has, if there is one, since tools know that."""
+    """The connector's name in the REST API: the name of the compatible Java class if there is one, because tools recognize it."""
     return connector.aliases[0] if connector.aliases else f"{connector.__module__}.{connector.__qualname__}"
 
 
 def _names(short: str, place: str, aliases: Iterable[str]) -> set[str]:
-    """Everything that a connector answers to."""
+    """All names that match a connector."""
     whole = {place.replace(":", "."), *aliases}
     simple = {one.rpartition(".")[2] for one in whole - _NEED_PACKAGE}
     return whole | simple | {one.removesuffix(_SUFFIX) for one in simple} | {short}
@@ -105,7 +104,7 @@ def _names(short: str, place: str, aliases: Iterable[str]) -> set[str]:
 
 @final
 class Catalog:
-    """All connectors that can be had here. Those given are known under their own names too, which tests need."""
+    """The available connectors. Classes that are passed in directly, as in tests, are also registered under their own names."""
 
     def __init__(self, connectors: Mapping[str, ConnectorClass]) -> None:
         self._connectors = dict(connectors)
@@ -114,14 +113,14 @@ class Catalog:
 
     @classmethod
     def installed(cls, more: Iterable[ConnectorClass] = ()) -> Catalog:
-        """What comes with Odradek and with the packages that are installed."""
+        """Create a catalog of the built-in connectors and those of installed packages."""
         found = cls({one.__qualname__: one for one in more})
         found._places = dict(BUILT_IN)
         found._has_packages = False
         return found
 
     def _load_packages(self) -> None:
-        """Other packages' connectors, when the first name is looked for. One that cannot be imported is logged and passed over."""
+        """Load third-party connectors on the first lookup. A connector that cannot be imported is logged and skipped."""
         if self._has_packages:
             return
         self._has_packages = True
@@ -130,7 +129,7 @@ class Catalog:
         for entry in entry_points(group=ENTRY_POINTS):
             try:
                 loaded = entry.load()
-            except Exception as error:  # somebody else's package
+            except Exception as error:  # third-party code can raise anything
                 log.warning("a connector cannot be imported", extra={"entry_point": entry.name, "place": entry.value, "reason": str(error)})
                 continue
             if isinstance(loaded, type) and issubclass(loaded, SinkConnector | SourceConnector):
@@ -139,7 +138,7 @@ class Catalog:
                 log.warning("an entry point is no connector", extra={"entry_point": entry.name, "place": entry.value})
 
     def _load(self, short: str) -> ConnectorClass | None:
-        """One that comes with Odradek; None where a library is missing."""
+        """Import a built-in connector. Returns None if a library that it needs is missing."""
         module, _, class_name = self._places[short].place.partition(":")
         try:
             found: ConnectorClass = getattr(import_module(module), class_name)
@@ -149,17 +148,17 @@ class Catalog:
         return found
 
     def all(self) -> list[ConnectorClass]:
-        """Sinks first, each kind by name."""
+        """Return all connectors: sinks first, then sources, each sorted by name."""
         self._load_packages()
         loaded = [*self._connectors.values(), *filter(None, map(self._load, self._places))]
         found = {canonical_name(one): one for one in loaded}
         return sorted(found.values(), key=lambda one: (not issubclass(one, SinkConnector), canonical_name(one)))
 
     def find(self, name: str) -> ConnectorClass:
-        """The connector that `connector.class` means.
+        """Return the connector class for a `connector.class` value.
 
         Raises:
-            UnknownConnector: there is none, or more than one.
+            UnknownConnector: the name matches no connector, or more than one.
         """
         self._load_packages()
         names = {short: _names(short, f"{one.__module__}:{one.__qualname__}", one.aliases) for short, one in self._connectors.items()}

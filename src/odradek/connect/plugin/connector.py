@@ -1,4 +1,4 @@
-"""What the author of a connector writes: one class whose methods the worker calls, never two at once.
+"""The base classes for connectors. A connector is one class, and the worker never calls its methods concurrently.
 
     class Hits(SinkConnector[HitsSettings]):
         async def open(self) -> None:
@@ -10,7 +10,7 @@
         async def close(self) -> None:
             await self.http.aclose()
 
-An entry point of the group `odradek.connectors` makes it known by its name. `odradek.connect.plugin.harness` runs it without a cluster.
+Register it with an entry point in the group `odradek.connectors`. `odradek.connect.plugin.harness` runs it without a cluster.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from odradek.connect.plugin.settings import NoSettings
 
 S = TypeVar("S")
 
-# A part of a source, such as {"table": "orders"}, and how far it was read, such as {"id": 42}. Both end up in a topic as JSON.
+# A source partition, such as {"table": "orders"}, and the position in it, such as {"id": 42}. Both are stored in a topic as JSON.
 SourcePartition = Mapping[str, Any]
 SourceOffset = Mapping[str, Any]
 
@@ -39,7 +39,7 @@ _FORMER_NAMES: Final = {
 
 
 class TaskContext(Protocol):
-    """What a task may know of where it runs. `config` is its whole configuration as text."""
+    """Identifies the running task. `config` is its complete configuration as strings."""
 
     connector: str
     task: int
@@ -47,35 +47,35 @@ class TaskContext(Protocol):
 
 
 class SinkContext(TaskContext, Protocol):
-    """What the worker does for a sink. `is_dlq_retry` is true while DLQ records are retried, unordered and alongside the tasks."""
+    """The worker's services for a sink. `is_dlq_retry` is true while DLQ records are retried, unordered and alongside the tasks."""
 
     is_dlq_retry: bool
 
     async def report(self, record: ConnectRecord, error: Exception) -> None:
-        """Give up one record: it is skipped or goes to the dead letters, as the configuration says.
+        """Report an errant record. Depending on the configuration, it is skipped or sent to the dead letter queue (DLQ).
 
         Raises:
-            ToleranceExceeded: it says that no record may be given up. Let it pass: the task ends with it.
+            ToleranceExceeded: `errors.tolerance` does not allow skipping records. Let it propagate, so that the task fails.
         """
         ...
 
     def rewind(self, offsets: Mapping[TopicPartition, int]) -> None:
-        """Have the records from these offsets on written again, after the call in progress."""
+        """Redeliver the records from these offsets, after the current call returns."""
         ...
 
 
 class SourceContext(TaskContext, Protocol):
-    """What the worker does for a source."""
+    """The worker's services for a source."""
 
     async def offset(self, partition: SourcePartition) -> SourceOffset | None:
-        """How far a part of the source was read when its offset was last stored; None where it never was."""
+        """Return the last stored offset of a source partition, or None if there is none."""
         ...
 
 
 class Connector(Generic[S]):
-    """What sinks and sources have in common. The settings are the dataclass in the brackets behind the base class."""
+    """The base class of sinks and sources. The type argument is the connector's settings dataclass."""
 
-    # Names that configurations may use beside that of the class, such as those of the Java connector whose settings this one has.
+    # Alternative values for `connector.class`, such as the name of the compatible Java connector.
     aliases: ClassVar[Sequence[str]] = ()
     version: ClassVar[str] = "1.0"
     # Settings of the Java connector that are not in `settings_class`; see `odradek.connect.plugin.compatibility`.
@@ -101,18 +101,18 @@ class Connector(Generic[S]):
 
     @classmethod
     async def validate(cls, settings: S) -> Mapping[str, str]:
-        """What is wrong with settings that are each allowed, by name: `{"hits.url": "there is no server at ..."}`."""
+        """Return errors in settings that are individually valid, by setting name: `{"hits.url": "there is no server at ..."}`."""
         return {}
 
     async def open(self) -> None:
-        """Called once, first. What it raises fails the task, but for RetriableError."""
+        """Called once, before any other instance method. Any exception other than RetriableError fails the task."""
 
     async def close(self) -> None:
-        """Called once, last, also after a failure, and after an `open` that has failed."""
+        """Called once at the end, even if the task or `open` has failed."""
 
 
 class SinkConnector(Connector[S]):
-    """Takes records out of topics. Every record comes at least once; after a crash those since the last `flush` come again."""
+    """Writes records from topics to another system. Delivery is at least once: a crash redelivers the records since the last `flush`."""
 
     def __init__(self, settings: S, context: SinkContext) -> None:
         self.settings = settings
@@ -120,39 +120,39 @@ class SinkConnector(Connector[S]):
 
     @classmethod
     async def task_configs(cls, settings: S, task_count_max: int) -> Sequence[Mapping[str, str]]:
-        """One mapping for each task, with what it needs beside the configuration. Tasks of a sink share its partitions by themselves."""
+        """Return the additional configuration of each task. The consumer group distributes the partitions among the tasks."""
         return [{} for _ in range(task_count_max)]
 
     async def write(self, records: Sequence[ConnectRecord]) -> None:
-        """Write records, or keep them until `flush`.
+        """Write the records, or buffer them until `flush`.
 
         Raises:
-            RetriableError: the same records come again later.
+            RetriableError: the worker retries the same records later.
         """
         raise NotImplementedError
 
     async def flush(self) -> None:
-        """Return once everything is safe that `write` was given: its offsets are committed next."""
+        """Return when all records passed to `write` are durable. The worker then commits their offsets."""
 
     async def on_idle(self) -> None:
-        """Called whenever a poll returns no records, for work that is due by the clock."""
+        """Called whenever a poll returns no records, for time-based work."""
 
     async def on_assigned(self, partitions: Collection[TopicPartition]) -> None:
-        """Records of these partitions come from now on."""
+        """Called when partitions are assigned to this task."""
 
     async def on_revoked(self, partitions: Collection[TopicPartition]) -> None:
-        """No more records of these come. They were flushed and committed before, unless others have them already."""
+        """Called when partitions are revoked. Their records have been flushed and committed, unless the partitions were already lost."""
 
     def safe_offsets(self, offsets: Mapping[TopicPartition, int]) -> Mapping[TopicPartition, int]:
-        """What may be committed after a `flush`: `offsets`, or lower ones where records are still kept.
+        """Return the offsets to commit after a `flush`: `offsets`, or lower ones for partitions with buffered records.
 
-        A sink that writes whole files returns where the last file has ended.
+        For example, a sink that writes whole files returns the end of the last complete file.
         """
         return offsets
 
 
 class SourceConnector(Connector[S]):
-    """Brings records into topics, and says with each where it would go on."""
+    """Reads records from another system into topics. Each record carries the source offset from which to resume."""
 
     # Whether resuming at an offset yields exactly the records after it, which exactly-once delivery requires.
     supports_exactly_once: ClassVar[bool] = False
@@ -163,9 +163,9 @@ class SourceConnector(Connector[S]):
 
     @classmethod
     async def task_configs(cls, settings: S, task_count_max: int) -> Sequence[Mapping[str, str]]:
-        """One mapping for each task, at most `task_count_max`, with what it needs beside the configuration. By default there is one task.
+        """Return the additional configuration of each task, for at most `task_count_max` tasks. By default there is one task.
 
-        It is asked again at times: where the mappings differ then, as after a new table, the tasks are started anew.
+        The worker calls this periodically and restarts the tasks if the result changes, for example after a table was added.
         """
         return [{}]
 
@@ -175,12 +175,12 @@ class SourceConnector(Connector[S]):
         return None
 
     async def poll(self) -> Sequence[ConnectRecord]:
-        """The next records, each with `source_partition` and `source_offset`. Wait a while for some; none is a fine answer too.
+        """Return the next records, each with `source_partition` and `source_offset`. It may wait briefly, and may return none.
 
         Raises:
-            RetriableError: there is nothing now; ask again later.
+            RetriableError: the worker polls again later.
         """
         raise NotImplementedError
 
     async def on_stored(self, offsets: Sequence[tuple[SourcePartition, SourceOffset]]) -> None:
-        """The records up to these offsets are in their topics, and will never be asked for again."""
+        """Called when the records up to these offsets are stored in Kafka. The worker never requests them again."""

@@ -1,4 +1,4 @@
-"""What a connector raises to say how the worker shall go on; any other exception fails the task."""
+"""The exceptions with which a connector controls error handling. Any other exception fails the task."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from odradek.base.errors import OdradekError
 
 
 class RetriableError(OdradekError):
-    """Nothing is wrong with the records: the same call may succeed later, after `retry_s` seconds if that is known."""
+    """A transient error: the same call may succeed later. `retry_s` is the delay before the retry, if known."""
 
     def __init__(self, message: str, *, retry_s: float | None = None) -> None:
         super().__init__(message)
@@ -14,11 +14,11 @@ class RetriableError(OdradekError):
 
 
 class ConnectError(OdradekError):
-    """The task cannot go on; the message is what its status shows."""
+    """A fatal task error. The task's status shows the message."""
 
 
 class ToleranceExceeded(ConnectError):
-    """A record cannot be moved, and `errors.tolerance` says that none may be left out."""
+    """A record has failed, and `errors.tolerance` does not allow skipping it."""
 
     def __init__(self, cause: BaseException) -> None:
         super().__init__(f"Tolerance exceeded in error handler: {type(cause).__name__}: {cause}")

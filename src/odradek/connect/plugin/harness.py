@@ -1,4 +1,4 @@
-"""Runs a connector without a cluster, for the tests of its author.
+"""A test harness that runs a connector without a cluster.
 
     def test_hits_posts_every_record(server):
         run = try_sink(Hits, {"hits.url": server.url}, [{"page": "/"}, {"page": "/docs"}])
@@ -8,7 +8,7 @@
         run = try_source(Ticks, {}, count=3)
         assert [record.value for record in run.records] == [1, 2, 3]
 
-Settings are read and checked as a worker does it, and so are retries. `write_to` and `read_from` are the same for tests with a loop.
+The harness parses settings and retries calls as a worker does. Async tests use `write_to` and `read_from` instead.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from odradek.connect.plugin.errors import RetriableError
 from odradek.connect.plugin.settings import settings_from
 
 TOPIC: Final = "topic"
-# A connector that is never satisfied would keep its test running for ever.
+# These limits stop a test whose connector always retries or never returns records.
 ATTEMPTS_MAX: Final = 10
 EMPTY_POLLS_MAX: Final = 100
 NAME: Final = "try"
@@ -34,7 +34,7 @@ NAME: Final = "try"
 @final
 @dataclass(slots=True)
 class SinkRun:
-    """What a sink has done. `committed` is what it let a worker commit."""
+    """The result of a sink run. `committed` holds the offsets that a worker would have committed."""
 
     config: Mapping[str, str]
     reported: list[tuple[ConnectRecord, Exception]] = field(default_factory=list)
@@ -60,7 +60,7 @@ class SinkRun:
 @final
 @dataclass(slots=True)
 class SourceRun:
-    """What a source has brought. `offsets` are those from which it began."""
+    """The result of a source run. `offsets` are the offsets from which it started."""
 
     config: Mapping[str, str]
     offsets: Sequence[tuple[SourcePartition, SourceOffset]] = ()
@@ -73,7 +73,7 @@ class SourceRun:
 
     @property
     def next_offsets(self) -> list[tuple[SourcePartition, SourceOffset]]:
-        """Where the source would go on: give them to another run as `offsets`."""
+        """The offsets from which the source would resume. Pass them to another run as `offsets`."""
         last: list[tuple[SourcePartition, SourceOffset]] = list(self.offsets)
         for record in self.records:
             assert record.source_partition is not None, "a source's record needs a source_partition"
@@ -83,7 +83,7 @@ class SourceRun:
 
 
 def records_of(values: Sequence[Any], topic: str = TOPIC) -> list[ConnectRecord]:
-    """Values as records of one partition; those that are records already stay as they are."""
+    """Wrap values in records of one partition. Existing records are kept unchanged."""
     return [
         value if isinstance(value, ConnectRecord) else ConnectRecord(topic, value, partition=0, offset=offset, timestamp=0)
         for offset, value in enumerate(values)
@@ -91,12 +91,11 @@ def records_of(values: Sequence[Any], topic: str = TOPIC) -> list[ConnectRecord]
 
 
 async def write_to(connector: type[SinkConnector[Any]], config: Mapping[str, str], *batches: Sequence[Any]) -> SinkRun:
-    """Give a sink one batch of values or records after the other, flush it and close it.
+    """Write each batch of values or records to a sink, then flush and close it. The connector's exceptions propagate.
 
     Raises:
-        SettingError: the configuration is wrong.
-        RetriableError: a batch was refused ten times.
-        What the connector raises.
+        SettingError: the configuration is invalid.
+        RetriableError: a batch failed ten times.
     """
     run = SinkRun(config)
     sink = connector(settings_from(connector.settings_class, config), run)
@@ -136,11 +135,10 @@ async def read_from(
     count: int,
     offsets: Sequence[tuple[SourcePartition, SourceOffset]] = (),
 ) -> SourceRun:
-    """Poll a source until it has brought `count` records, or nothing for a hundred polls.
+    """Poll a source until it has returned `count` records, or none in 100 consecutive polls. The connector's exceptions propagate.
 
     Raises:
-        SettingError: the configuration is wrong.
-        What the connector raises.
+        SettingError: the configuration is invalid.
     """
     run = SourceRun(config, offsets)
     source = connector(settings_from(connector.settings_class, config), run)
@@ -161,7 +159,7 @@ async def read_from(
 
 
 def try_sink(connector: type[SinkConnector[Any]], config: Mapping[str, str], *batches: Sequence[Any]) -> SinkRun:
-    """`write_to` for a test without a loop."""
+    """The synchronous version of `write_to`."""
     return asyncio.run(write_to(connector, config, *batches))
 
 
@@ -172,5 +170,5 @@ def try_source(
     count: int,
     offsets: Sequence[tuple[SourcePartition, SourceOffset]] = (),
 ) -> SourceRun:
-    """`read_from` for a test without a loop."""
+    """The synchronous version of `read_from`."""
     return asyncio.run(read_from(connector, config, count=count, offsets=offsets))

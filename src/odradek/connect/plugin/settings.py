@@ -1,12 +1,12 @@
-"""Settings of a connector as a frozen dataclass, from which validation, REST's definitions and the reference derive.
+"""Declares a connector's settings as a frozen dataclass, from which validation, the REST definitions and the reference docs derive.
 
     @dataclass(frozen=True, kw_only=True)
     class HitsSettings:
         hits_url: str = setting("Where to post")
         batch_size: int = setting("Records in one request", default=500, minimum=1)
 
-In a configuration the fields have dots: `hits.url`, `batch.size`. A field's type says how its text is read: str, int, float, bool,
-tuple[str, ...] for a list, Password for what nobody may see, and each of them `| None`. `setting_family` collects all settings
+Setting names have dots in place of underscores: `hits.url`, `batch.size`. A field's type determines how its value is parsed: str, int,
+float, bool, tuple[str, ...] for a list, or Password for a secret, each optionally with `| None`. `setting_family` collects all settings
 whose names match a pattern.
 """
 
@@ -30,7 +30,7 @@ _DETAILS: Final = "odradek.connect"
 
 @final
 class Password(str):
-    """A text that neither logs nor error messages show. `str.__str__(password)` is not needed: it is the text itself."""
+    """A string whose `repr` is masked, to keep it out of logs and error messages. It can be used like any other `str`."""
 
     __slots__ = ()
 
@@ -51,20 +51,20 @@ _TYPES: Final[Mapping[object, SettingType]] = {
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Definition:
-    """One setting as Connect's REST describes it. A `default` of None means that there is none."""
+    """A setting's definition, as in the Connect REST API. `default` is None if there is no default."""
 
     name: str
     type: SettingType = SettingType.STRING
     doc: str = ""
     default: object = None
     is_required: bool = False
-    # Whether a required text may be an empty one.
+    # Whether a required string may be empty.
     may_be_empty: bool = False
     importance: Importance = Importance.MEDIUM
     validator: Validator | None = None
     choices: Sequence[str] = ()
     group: str = ""
-    # The field of the dataclass; empty for settings that are not those of a connector.
+    # The name of the dataclass field; empty for settings that do not belong to a connector.
     field_name: str = ""
 
     def value_in(self, config: Mapping[str, str]) -> object:
@@ -74,10 +74,10 @@ class Definition:
         return self.parse(config.get(self.name))
 
     def parse(self, text: str | None) -> object:
-        """The value that `text` spells; None is a setting that is not there.
+        """Parse a value. None means that the setting is absent.
 
         Raises:
-            SettingError: with Kafka's sentence about the setting.
+            SettingError: the value is missing or invalid. The message is Kafka's.
         """
         if text is None:
             if self.is_required:
@@ -111,10 +111,10 @@ def setting(
     type_: SettingType | None = None,
     may_be_empty: bool = False,
 ) -> Any:
-    """A field of a dataclass of settings; without a default it is required, and not empty unless `may_be_empty` says so.
+    """Declare a field of a settings dataclass. Without a default it is required, and must be non-empty unless `may_be_empty` is set.
 
-    `name` is for names that are no field with dots for underscores. `one_of` are words in any case. `type_` says LONG or SHORT where that
-    matters to whoever reads the definitions.
+    `name` overrides the setting name derived from the field name. `one_of` lists the allowed values, ignoring case. `type_` overrides the
+    type that the definition reports, for example with LONG or SHORT.
     """
     if validator is None and one_of:
         validator = OneOfAnyCase(tuple(one_of))
@@ -150,14 +150,14 @@ class _Details:
 @final
 @dataclass(frozen=True, slots=True)
 class NoSettings:
-    """Those of a connector that has none."""
+    """The settings class of a connector that has no settings."""
 
 
 def definitions_of(settings_class: type) -> tuple[Definition, ...]:
-    """The settings of a class, in the order in which they stand there.
+    """Return the definitions of a settings class, in declaration order.
 
     Raises:
-        Misuse: a field has no type that a text can be read as.
+        Misuse: a field has an unsupported type.
     """
     if not is_dataclass(settings_class):
         raise Misuse(f"{settings_class.__name__} is no dataclass: write @dataclass(frozen=True, kw_only=True) above it")
@@ -193,7 +193,7 @@ def _type_of(hint: object, where: str) -> SettingType:
 
 
 def problems_of(definitions: Collection[Definition], config: Mapping[str, str]) -> dict[str, str]:
-    """What is wrong with a configuration, by the name of the setting."""
+    """Return the validation errors in a configuration, by setting name."""
     problems = {}
     for definition in definitions:
         try:
@@ -204,10 +204,10 @@ def problems_of(definitions: Collection[Definition], config: Mapping[str, str]) 
 
 
 def settings_from(settings_class: type[S], config: Mapping[str, str]) -> S:
-    """The settings that a configuration spells; what others read in it is passed over.
+    """Parse a configuration into a settings class, ignoring names that the class does not define.
 
     Raises:
-        SettingError: a required one is missing, or a value not allowed.
+        SettingError: a required setting is missing, or a value is invalid.
     """
     values = {definition.field_name: definition.value_in(config) for definition in definitions_of(settings_class)}
     return settings_class(**values)

@@ -1,1 +1,1 @@
-"""The REST interface of Kafka Connect."""
+"""The Kafka Connect REST API."""

@@ -1,4 +1,4 @@
-"""`/connectors`: create, read, change and delete them, and have them rest or start anew."""
+"""The `/connectors` routes: create, read, update, delete, pause, resume, stop and restart connectors."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from odradek.web.refusal import HttpRefusal
 
 @final
 class ConnectorRoutes:
-    """Shapes and statuses are those of Kafka 4.3."""
+    """The response bodies and status codes match Kafka 4.3."""
 
     def __init__(self, connectors: Connectors) -> None:
         self._connectors = connectors
@@ -53,7 +53,7 @@ class ConnectorRoutes:
             await self._connectors.settled(self._connectors.names)
         found: dict[str, dict[str, object]] = {}
         for name in self._connectors.names:
-            # One that has no status yet is left out, as tools count on what they have asked for.
+            # Omit a connector that has no status yet, because clients expect every expansion that they requested.
             with suppress(HttpRefusal):
                 status = {"status": self._connectors.status(name)} if "status" in expanded else {}
                 found[name] = {**status, **({"info": self._connectors.info(name)} if "info" in expanded else {})}

@@ -1,4 +1,4 @@
-"""Offsets and topics of connectors."""
+"""The routes for a connector's offsets and active topics."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from odradek.web.refusal import HttpRefusal
 
 @final
 class OffsetRoutes:
-    """How far a connector has come, and which topics it uses."""
+    """Reads, alters and resets offsets, and reads and resets the tracked topics."""
 
     def __init__(self, connectors: Connectors, offsets: ConnectorOffsets, statuses: StatusWriter, settings: WorkerSettings) -> None:
         self._connectors = connectors

@@ -1,4 +1,4 @@
-"""What the routes share: requests that another worker has to decide go to it, and configurations are read as Kafka reads them."""
+"""Helpers shared by the routes: forwarding requests to another worker, and parsing configurations as Kafka does."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def route(method: str, path: str, handler: Handler) -> Route:
             return await handler(request)
         except LedElsewhere as elsewhere:
             reply = await forwarded(request, elsewhere.url)
-            # Who asks here again wants to see what was changed there.
+            # Catch up, so that the client's next request to this worker sees the change.
             with suppress(StoreFailed):
                 await elsewhere.catch_up()
             return reply
@@ -41,7 +41,7 @@ def route(method: str, path: str, handler: Handler) -> Route:
 
 
 async def forwarded(request: Request, url: str, *, timeout_s: float = TIMEOUT_S) -> Reply:
-    """What another worker answers; raises HttpRefusal if it cannot be reached, or if two have passed the request on before."""
+    """Forward a request and return the response. Raises HttpRefusal if the worker is unreachable or the request has made two hops."""
     hop = request.query_params.get(FORWARD)
     if hop == "false":
         raise HttpRefusal(409, "Cannot complete request because of a conflicting operation (e.g. worker rebalance)")
@@ -65,10 +65,10 @@ def body_of(request: Request) -> JsonObject:
 
 
 def config_in(value: JsonValue, *, may_remove: bool = False) -> dict[str, str | None]:
-    """A flat map of texts; numbers and booleans become texts.
+    """Parse a flat map of strings. Numbers and booleans are converted to strings.
 
     Raises:
-        HttpRefusal: it is no such map.
+        HttpRefusal: the value is not such a map.
     """
     if not isinstance(value, dict):
         raise HttpRefusal(400, "the configuration has to be a JSON object of names and texts")
@@ -83,5 +83,5 @@ def config_in(value: JsonValue, *, may_remove: bool = False) -> dict[str, str | 
 
 
 def texts_in(value: JsonValue) -> dict[str, str]:
-    """A configuration; names without a value are left out."""
+    """Parse a configuration, dropping null values."""
     return {name: text for name, text in config_in(value).items() if text is not None}

@@ -1,4 +1,4 @@
-"""Who this worker is, what it can run, what it logs, and what other workers ask of it."""
+"""The worker-level routes: server info, health, plugins, logging, and internal requests from other workers."""
 
 from __future__ import annotations
 
@@ -28,15 +28,15 @@ from odradek.web.application import Reply
 from odradek.web.json_body import parsed
 from odradek.web.refusal import HttpRefusal
 
-# Kafka's clients of this interface look at the version to know what it can do.
+# REST clients check this version to detect features.
 KAFKA_VERSION: Final = "4.3.1"
-# Nobody waits longer for the lines of a worker whose machine is gone.
+# The timeout for fetching log lines from another worker, whose host may be down.
 OTHERS_LOGS_S: Final = 5.0
 
 
 @final
 class ServerRoutes:
-    """Everything that is not about one connector."""
+    """The routes that are not part of connector management."""
 
     def __init__(self, connectors: Connectors, logs: RecentLogs, levels: LogLevels, fencing: Fencing) -> None:
         self._connectors = connectors
@@ -57,7 +57,7 @@ class ServerRoutes:
             route("PUT", "/admin/loggers/{logger:segment}", self.set_level),
             route("POST", "/connectors/{connector:segment}/tasks", self.publish),
             route("PUT", "/connectors/{connector:segment}/fence", self.fence),
-            # Ours: what Kafka's users look for in the log of every worker.
+            # An Odradek extension. Kafka users have to search the log of every worker instead.
             route("GET", "/connectors/{connector:segment}/logs", self.recent),
         ]
 
@@ -69,7 +69,7 @@ class ServerRoutes:
             return Reply(b'{"status":"starting","message":"Worker is still starting up."}', 503)
         return {"status": "healthy", "message": "Worker has completed startup and is ready to handle requests."}
 
-    # Connectors that can be had
+    # Plugins
 
     async def plugins(self, request: Request) -> object:
         connectors = [
@@ -123,7 +123,7 @@ class ServerRoutes:
         return found
 
     async def recent(self, request: Request) -> object:
-        """Of all workers that have a part of the connector, the oldest lines first."""
+        """Return a connector's recent log lines from all workers that run it or its tasks, oldest first."""
         name, own = request.path_params["connector"], self._connectors.membership.url.partition("://")[2]
         self._connectors.config(name)
         lines: list[JsonObject] = [{**one, "worker_id": own} for one in self._logs.lines(name)]
@@ -135,7 +135,7 @@ class ServerRoutes:
         return sorted(lines, key=lambda one: int(str(one["time_ms"])))
 
     async def _recent_of(self, worker: str, request: Request) -> list[JsonObject]:
-        """Nothing of a worker that is gone."""
+        """Fetch another worker's log lines. An unreachable worker contributes none."""
         try:
             reply = await forwarded(request, self._connectors.address_of(worker), timeout_s=OTHERS_LOGS_S)
             found = parsed(reply.body) if reply.status == 200 else None
@@ -144,7 +144,7 @@ class ServerRoutes:
             return []
 
     async def set_level(self, request: Request) -> object:
-        """Here, or with `scope=cluster` in every worker of the group."""
+        """Set a log level on this worker, or on all workers with `scope=cluster`."""
         wanted = body_of(request).get("level")
         if not wanted:
             raise HttpRefusal(400, "Desired 'level' parameter was not specified in request.")
@@ -156,10 +156,10 @@ class ServerRoutes:
         await self._connectors.write([level_record(change)])
         return Reply(status=204)
 
-    # Other workers
+    # Internal requests from other workers
 
     async def publish(self, request: Request) -> object:
-        """The configurations of a connector's tasks, from the worker that runs it."""
+        """Write the task configurations sent by the worker that runs the connector."""
         body: bytes = request.state.body
         signing.check(self._connectors.store.state.configs.session_key, request.headers, body)
         await self._connectors.lead()
@@ -170,7 +170,7 @@ class ServerRoutes:
         return Reply(status=200)
 
     async def fence(self, request: Request) -> object:
-        """Former tasks of a source, before another worker starts the new ones."""
+        """Fence a source's previous tasks before another worker starts the new ones."""
         signing.check(self._connectors.store.state.configs.session_key, request.headers, request.state.body)
         await self._fencing.carry_out(request.path_params["connector"])
         return Reply(status=204)

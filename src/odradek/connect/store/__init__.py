@@ -1,1 +1,1 @@
-"""Where a worker keeps what it knows: in three topics, or in memory."""
+"""The worker's state stores: the three internal topics, or memory."""

@@ -1,4 +1,4 @@
-"""What can go wrong with what workers know."""
+"""Errors of the worker's state store."""
 
 from __future__ import annotations
 
@@ -9,4 +9,4 @@ from odradek.base.errors import OdradekError
 
 @final
 class StoreFailed(OdradekError):
-    """The topics of the workers cannot be read or written now. Whether a record was written is seen by reading."""
+    """The internal topics cannot be read or written now. A failed write may still have been applied; read to find out."""

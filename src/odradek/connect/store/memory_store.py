@@ -1,4 +1,4 @@
-"""What a worker on its own knows: connectors for as long as it runs, and how far sources were read in a file, if there is one."""
+"""The store of a standalone worker. Connectors are kept in memory, and source offsets optionally in a file."""
 
 from __future__ import annotations
 
@@ -17,10 +17,10 @@ from odradek.connect.store.state import Kind, State
 
 @final
 class MemoryStore:
-    """The file has one JSON array a line: connector, partition, offset."""
+    """Each line of the offsets file is a JSON array of connector, partition and offset."""
 
     def __init__(self, state: State, offsets_file: Path | None = None, cluster_id: str = "") -> None:
-        """Raises StartRefused when the file is there and cannot be read."""
+        """Raises StartRefused if the offsets file exists but cannot be read."""
         self.state = state
         self.cluster_id = cluster_id
         self._offsets_file = offsets_file
@@ -49,10 +49,10 @@ class MemoryStore:
                 raise StoreFailed(f"{self._offsets_file} cannot be written: {error.strerror}") from error
 
     async def catch_up(self) -> None:
-        """Nobody else writes."""
+        """Does nothing, because this worker is the only writer."""
 
     async def catch_up_offsets(self) -> None:
-        """Nor in transactions."""
+        """Does nothing, because there are no transactional writers."""
 
     def _save(self, path: Path) -> None:
         offsets = self.state.offsets

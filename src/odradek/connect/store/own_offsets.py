@@ -1,7 +1,7 @@
-"""Offsets of one source in a topic of its own, `offsets.storage.topic` (KIP-618): for whoever has no right to that of the workers.
+"""A source's dedicated offsets topic, `offsets.storage.topic` (KIP-618), for connectors without access to the workers' topic.
 
-That topic counts. What is missing there is taken from the workers' topic, as after the setting was added; and there a task leaves its
-offsets when it ends, so that the setting can be removed again.
+The dedicated topic takes precedence. Missing partitions fall back to the workers' topic, as is needed right after the setting is added. A
+stopping task also writes its offsets to the workers' topic, so that the setting can be removed again.
 """
 
 from __future__ import annotations
@@ -28,23 +28,23 @@ OWN_TOPIC: Final = "offsets.storage.topic"
 TIMEOUT_S: Final = 30.0
 RECORDS_AT_ONCE: Final = 2_000
 
-# By the key of the record.
+# Source partitions and their offsets, by record key.
 Known = Mapping[bytes, tuple[Fields, Fields]]
 
 
 def merged(own: Known, workers: Known) -> dict[bytes, tuple[Fields, Fields]]:
-    """The connector's own offsets, and the workers' for partitions that are missing there."""
+    """Merge the connector's own offsets with those in the workers' topic. The connector's take precedence."""
     partitions = [partition for partition, _ in own.values()]
     return {key: one for key, one in workers.items() if one[0] not in partitions} | dict(own)
 
 
 @final
 class OwnOffsets:
-    """`client` has the settings of the connector."""
+    """`client` includes the connector's client overrides."""
 
     @classmethod
     def of(cls, client: ClientSettings, worker: WorkerSettings) -> OwnOffsets | None:
-        """None for a connector that has no such topic."""
+        """Returns None if the connector has no dedicated offsets topic."""
         topic = client.connector.get(OWN_TOPIC, "").strip()
         return cls(topic, client, worker) if topic and topic != worker.offset_storage_topic else None
 
@@ -54,10 +54,10 @@ class OwnOffsets:
         self._worker = worker
 
     async def read(self, connector: str) -> Known:
-        """Everything that counts by now; the topic is made if it is missing.
+        """Read all committed offsets, creating the topic if it does not exist.
 
         Raises:
-            StoreFailed: it cannot be read.
+            StoreFailed: the topic cannot be read.
         """
         offsets = SourceOffsets()
         given = {"auto.offset.reset": "earliest", "enable.auto.commit": "false", "isolation.level": "read_committed"}
@@ -69,7 +69,7 @@ class OwnOffsets:
                 ends = await admin.log_end_offsets(partitions)
                 async with Consumer(settings=self._client.consumer(given)) as consumer:
                     await consumer.assign(partitions)
-                    # Places count, not records: a log may end with markers.
+                    # Compare positions rather than record offsets, because the log may end with transaction markers.
                     while any(consumer.positions().get(one, 0) < end for one, end in ends.items()):
                         for record in await consumer.get_many(RECORDS_AT_ONCE, timeout_s=0.1):
                             offsets.replay(record.key, record.value)
@@ -88,7 +88,7 @@ class OwnOffsets:
                 raise
 
     async def write(self, records: Sequence[Written]) -> None:
-        """Raises StoreFailed when one did not arrive."""
+        """Raises StoreFailed if any record is not acknowledged."""
         try:
             async with asyncio.timeout(TIMEOUT_S), Producer(settings=self._client.producer({"acks": "all", "linger.ms": "0"})) as producer:
                 for sent in [producer.send(self.topic, value, key=key) for key, value in records]:

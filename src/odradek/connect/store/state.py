@@ -1,4 +1,4 @@
-"""What workers know together: connectors, how they are doing, and how far sources were read. Each is a log of keyed records."""
+"""The state that workers share: connector configurations, statuses and source offsets. Each is a log of keyed records."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ log = logging.getLogger("odradek.connect")
 
 
 class Kind(Enum):
-    """Which of the logs."""
+    """Identifies one of the three logs."""
 
     CONFIG = "config"
     OFFSET = "offset"
@@ -26,7 +26,7 @@ class Kind(Enum):
 @final
 @dataclass(slots=True)
 class State:
-    """Changed by `replay` alone. `on_config` is called behind every change of a configuration, with what somebody wants done."""
+    """Only `replay` modifies the state. `on_config` is called after each config record, with its request if it has one."""
 
     configs: Configs = field(default_factory=Configs)
     statuses: Statuses = field(default_factory=Statuses)
@@ -34,7 +34,7 @@ class State:
     on_config: Callable[[Request | None], None] = lambda _: None
 
     def replay(self, kind: Kind, offset: int, key: bytes | None, value: bytes | None) -> None:
-        """Apply one record; what means nothing is logged and passed over."""
+        """Apply one record. Invalid records are skipped, with a warning for the config topic."""
         if kind is Kind.OFFSET:
             self.offsets.replay(key, value)
         elif kind is Kind.STATUS:
@@ -49,7 +49,7 @@ class State:
 
 
 class Store(Protocol):
-    """Keeps the records. The state has what was written once `write` returns."""
+    """Persists the records. When `write` returns, the state reflects them."""
 
     state: State
     cluster_id: str
@@ -59,9 +59,9 @@ class Store(Protocol):
         ...
 
     async def catch_up(self) -> None:
-        """Wait for everything that anybody has written before now; raises StoreFailed."""
+        """Wait until the state reflects all earlier writes by any worker. Raises StoreFailed."""
         ...
 
     async def catch_up_offsets(self) -> None:
-        """Wait for all offsets, and for the end of the transactions that write some now; raises StoreFailed."""
+        """Read all offsets, waiting for open transactions on the offset topic to end. Raises StoreFailed."""
         ...

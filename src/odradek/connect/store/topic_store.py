@@ -1,8 +1,8 @@
-"""The three topics that workers of a cluster share, in Kafka's formats: a Java worker can take them over, and this one a Java worker's.
+"""The three internal topics of a distributed cluster. They use Kafka's formats, so Java and Odradek workers can replace each other.
 
     async with TopicStore(settings, client_settings, state) as store: ...
 
-Then the state is as new as the topics were at that moment. One consumer reads all partitions, and one producer writes.
+On entry, the state has caught up with the topics. One consumer reads all partitions, and one producer writes.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ log = logging.getLogger("odradek.connect")
 
 @final
 class TopicStore:
-    """`async with` it."""
+    """Use it as an async context manager."""
 
     def __init__(self, topics: Mapping[Kind, TopicPlan], client: ClientSettings, state: State, *, timeout_s: float = 30.0) -> None:
         self.state = state
@@ -40,7 +40,7 @@ class TopicStore:
         self._timeout_s = timeout_s
 
     async def __aenter__(self) -> Self:
-        """Raises StartRefused if a topic is not as it has to be, or cannot be read."""
+        """Raises StartRefused if a topic is misconfigured or cannot be read."""
         async with Admin(settings=self._client.admin()) as admin:
             self.cluster_id = (await admin.describe_cluster()).cluster_id
             partitions = [
@@ -69,7 +69,7 @@ class TopicStore:
         await self._shared.__aexit__()
 
     async def write(self, kind: Kind, records: Sequence[Written]) -> None:
-        """Append records, and wait until the state has them; raises StoreFailed."""
+        """Append records and wait until the state reflects them. Raises StoreFailed."""
         plan = self._topics[kind]
         try:
             async with asyncio.timeout(self._timeout_s):
@@ -80,11 +80,11 @@ class TopicStore:
             raise StoreFailed(f"the topic {plan.name} does not take a record: {error}") from error
 
     async def catch_up(self) -> None:
-        """Wait until the state has everything that counted before now; raises StoreFailed."""
+        """Wait until the state reflects all previously committed records. Raises StoreFailed."""
         await self._caught_up(self._shared.catch_up)
 
     async def catch_up_offsets(self) -> None:
-        """Behind a transaction that is open still, there may be others that count already: these would be missing otherwise."""
+        """Read to the log end, because committed transactions may follow an open one and would otherwise be missed."""
         name = self._topics[Kind.OFFSET].name
 
         async def until_end() -> None:

@@ -1,1 +1,1 @@
-"""One task at work: records between a cluster and a connector, in a thread of its own."""
+"""Runs a task, which moves records between Kafka and a connector, in a dedicated thread or process."""

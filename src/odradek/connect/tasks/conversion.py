@@ -1,4 +1,4 @@
-"""Bytes of Kafka into what connectors get, and back: converters and transformations in their order (`TransformationChain.java`)."""
+"""Applies the converters and transformations between Kafka records and connector records (`TransformationChain.java`)."""
 
 from __future__ import annotations
 
@@ -29,13 +29,13 @@ class SinkIntake:
         self._value = value
         self._header = header
         self._transformations = transformations
-        # Of each stage; asked for with every record.
+        # The class name for each stage, cached because it is needed for every record.
         self._names = type(key).__qualname__, type(value).__qualname__, type(header).__qualname__
         self.stage = Stage.KEY_CONVERTER
         self.class_name = ""
 
     def plain(self, records: Sequence[ConsumerRecord]) -> list[ConnectRecord]:
-        """The first records, as far as they have no headers and nothing fails; `read` takes what follows."""
+        """The fast path: convert the leading records, up to the first one that has headers or fails. `read` handles the rest."""
         found: list[ConnectRecord] = []
         if self._transformations:
             return found
@@ -53,7 +53,7 @@ class SinkIntake:
                         key_schema=key_schema, value_schema=value_schema, offset=record.offset,
                     )
                 )  # fmt: skip
-        except Exception:  # `read` raises it again, and says who it was
+        except Exception:  # `read` raises the error again and records the failing stage
             return found
         return found
 
@@ -100,13 +100,13 @@ class SourceOutlet:
         self._value = value
         self._header = header
         self._transformations = transformations
-        # Of each stage; asked for with every record.
+        # The class name for each stage, cached because it is needed for every record.
         self._names = type(key).__qualname__, type(value).__qualname__, type(header).__qualname__
         self.stage = Stage.TRANSFORMATION
         self.class_name = ""
 
     def plain(self, records: Sequence[ConnectRecord]) -> list[tuple[bytes | None, bytes | None]]:
-        """Keys and values of the first records, as far as they are for one topic and have nothing else; `write` takes what follows."""
+        """The fast path: convert the leading records that share a topic and have only a key and a value. `write` handles the rest."""
         found: list[tuple[bytes | None, bytes | None]] = []
         if self._transformations or not records:
             return found
@@ -122,7 +122,7 @@ class SourceOutlet:
                 if headers:
                     break
                 found.append((key, value))
-        except Exception:  # `write` raises it again, and says who it was
+        except Exception:  # `write` raises the error again and records the failing stage
             return found
         return found
 
@@ -149,12 +149,12 @@ class SourceOutlet:
 
 
 def intake_of(connector: Mapping[str, str], worker: Mapping[str, str]) -> SinkIntake:
-    """What the configurations of a connector and of its worker ask for; raises SettingError."""
+    """Build a sink's converters and transformations from the connector and worker configurations. Raises SettingError."""
     key, value = converter_for("key", connector, worker), converter_for("value", connector, worker)
     return SinkIntake(key, value, header_converter_for(connector, worker), chain_of(connector))
 
 
 def outlet_of(connector: Mapping[str, str], worker: Mapping[str, str]) -> SourceOutlet:
-    """The same for a source."""
+    """Like `intake_of`, for a source."""
     key, value = converter_for("key", connector, worker), converter_for("value", connector, worker)
     return SourceOutlet(key, value, header_converter_for(connector, worker), chain_of(connector))

@@ -1,4 +1,4 @@
-"""The topic that gets the records which a connector could not move, with their original bytes (KIP-298)."""
+"""Writes failed records to the dead letter queue (DLQ), with their original bytes (KIP-298)."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ log = logging.getLogger("odradek.connect")
 
 @final
 class DeadLetters:
-    """Connects when the first letter is sent. `close` it."""
+    """Connects when the first record is sent. The caller must `close` it."""
 
     def __init__(self, settings: SinkSettings, client: ClientSettings) -> None:
         self._topic = settings.letters_topic
@@ -31,10 +31,10 @@ class DeadLetters:
         self._producer: Producer | None = None
 
     async def send(self, record: ConsumerRecord, failure: Failure) -> None:
-        """Return once the letter is written. Without a topic for them there are none.
+        """Write a record to the DLQ and wait for the acknowledgement. Does nothing if no DLQ is configured.
 
         Raises:
-            ConnectError: it cannot be written, so the record must not be passed over.
+            ConnectError: the write failed, so the record must not be skipped.
         """
         if not self._topic:
             return

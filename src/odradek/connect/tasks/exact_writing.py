@@ -1,7 +1,7 @@
-"""Records of a source and how far it was read, in one transaction: whoever reads committed records sees each of them once (KIP-618).
+"""Exactly-once sources: records and their source offsets are written in one transaction (KIP-618).
 
-A task begins in this order, and only so is it safe: the tasks that there were before are fenced, then the task takes over its own
-transactional id, which ends what a former one has left open, and only then it asks how far the source was read.
+The startup order is essential. First the previous tasks are fenced. Then the task initializes its transactional ID, which completes any
+transaction that its predecessor left open. Only then does it read its source offsets.
 """
 
 from __future__ import annotations
@@ -26,19 +26,19 @@ from odradek.connect.tasks.source_writing import NEEDED, Outgoing, Places, close
 log = logging.getLogger("odradek.connect")
 
 PAUSE_S: Final = 0.2
-# A transaction lasts as long as its interval, and what it takes to write it; brokers allow no more than a quarter of an hour.
+# The transaction timeout is the interval plus this time for writing. Brokers allow at most 15 minutes.
 GRACE_MS: Final = 60_000
 TRANSACTION_MS_MAX: Final = 900_000
 
 
 def transactional_id(group: str, task: TaskId) -> str:
-    """As Kafka's workers have it: whoever takes a task over fences the former one, whatever it runs on."""
+    """The same ID as in Kafka, so that a task's new owner fences the previous one, whether that is a Java or an Odradek worker."""
     return f"{group}-{task.connector}-{task.task}"
 
 
 @final
 class ExactWriting:
-    """A transaction begins with the first record, and ends after each poll, or after an interval."""
+    """A transaction begins with the first record, and commits after each poll or after an interval."""
 
     def __init__(self, plan: TaskPlan, settings: SourceSettings, host: Host, signals: Signals) -> None:
         self._plan = plan
@@ -80,12 +80,12 @@ class ExactWriting:
             try:
                 await sent_to(self._producer, outgoing)
             except Misuse as error:
-                # One that was left out would be missing for good, whatever `errors.tolerance` says.
+                # A skipped record would be lost permanently, so fail regardless of `errors.tolerance`.
                 raise ToleranceExceeded(error) from error
         self._read[compact_json(partition)] = partition, offset
 
     def write_together(self, topic: str, pairs: Sequence[tuple[bytes | None, bytes | None]], places: Places) -> int:
-        """None: in a transaction each record goes by itself."""
+        """Always returns 0, because transactional records are sent individually."""
         return 0
 
     def _open(self) -> None:
@@ -100,7 +100,7 @@ class ExactWriting:
         return await self.store()
 
     async def store(self) -> Places:
-        """Raises ClientError when the transaction does not count; the task begins again behind the last one that does."""
+        """Commit the transaction. Raises ClientError if that fails; the task then restarts after the last committed transaction."""
         if not self._is_open:
             return []
         read = list(self._read.values())
@@ -113,7 +113,7 @@ class ExactWriting:
         return read
 
     async def give_up(self) -> Places:
-        """Readers shall not have to wait for the end of a transaction that nobody goes on with."""
+        """Abort the open transaction, so that consumers do not have to wait for it to time out."""
         if self._is_open:
             with suppress(ClientError, TimeoutError):
                 async with asyncio.timeout(self._plan.worker.offset_flush_timeout_ms / 1_000):

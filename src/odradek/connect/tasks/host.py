@@ -1,4 +1,4 @@
-"""What a task needs from the worker around it, and what it is told to do. The worker lives in another thread."""
+"""The interface between a task and its worker, which runs in another thread: the task's plan, the worker's services and signals."""
 
 from __future__ import annotations
 
@@ -18,26 +18,26 @@ from odradek.connect.plugin.catalog import ConnectorClass
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TaskPlan:
-    """Everything that a task begins with. `offsets` are those of a source."""
+    """Everything that a task needs to start. `offsets` applies only to sources."""
 
     id: TaskId
     connector: ConnectorClass
     config: Config
     worker: WorkerSettings
-    # The worker's whole configuration, for converters and clients.
+    # The complete worker configuration, for converters and clients.
     defaults: Config
     offsets: Sequence[tuple[Fields, Fields]] = ()
-    # How often the connector had got new tasks by then.
+    # The generation of the connector's task configurations when the task started.
     generation: int = 0
     providers: ConfigProviders = field(default_factory=ConfigProviders)
 
     def resolved(self) -> TaskPlan:
-        """The same with the secrets to which the configuration refers; raises SettingError when one is not there."""
+        """Return the plan with config provider references resolved. Raises SettingError if one cannot be resolved."""
         return replace(self, config=self.providers.resolved(self.config))
 
     @property
     def has_own_process(self) -> bool:
-        """As the connector's or else the worker's configuration says; without that, for connectors that do not come with Odradek."""
+        """Follows `tasks.isolation` of the connector, then of the worker. By default, only third-party connectors get a process."""
         chosen = self.config.get("tasks.isolation") or self.worker.tasks_isolation
         return chosen.lower() == "process" if chosen else not self.connector.__module__.startswith("odradek.")
 
@@ -47,14 +47,14 @@ class TaskPlan:
 
 
 class Host(Protocol):
-    """Called from the thread of the task."""
+    """The worker's services, called from the task's thread."""
 
     def on_running(self) -> None:
-        """The connector is open, and records move."""
+        """Report that the connector is open and running."""
         ...
 
     def on_topic(self, topic: str) -> None:
-        """The task uses a topic; said once for each."""
+        """Report that the task uses a topic. Called once per topic."""
         ...
 
     def on_records(self, count: int) -> None:
@@ -66,22 +66,22 @@ class Host(Protocol):
         ...
 
     async def fence(self) -> None:
-        """See to it that no former task of the connector writes any more; raises RetriableError."""
+        """Fence the connector's previous tasks. Raises RetriableError."""
         ...
 
     async def owned_offsets(self) -> dict[bytes, tuple[Fields, Fields]]:
-        """How far the source was read, up to now, by the keys in the topic of offsets.
+        """Return the latest source offsets, by their keys in the offset topic.
 
         Raises:
-            RetriableError: the task has other settings by now, or is another worker's.
-            StoreFailed: the topic cannot be read.
+            RetriableError: the task has been reconfigured or reassigned.
+            StoreFailed: the offset topic cannot be read.
         """
         ...
 
 
 @final
 class Signals:
-    """What a task is told from outside, in its own loop."""
+    """The stop and pause signals for a task. They belong to the task's event loop."""
 
     def __init__(self) -> None:
         self.stop = asyncio.Event()
@@ -93,7 +93,7 @@ class Signals:
         self.pause_changed.set()
 
     async def pause_s(self, seconds: float) -> None:
-        """Wait, but not beyond the end of the task."""
+        """Sleep, but wake up early if the task is stopped."""
         if seconds > 0:
             try:
                 async with asyncio.timeout(seconds):

@@ -1,4 +1,4 @@
-"""What a worker does for a source whose offsets are in a topic of its own: the same, but for these."""
+"""Wraps a `Host` for a source that stores its offsets in a dedicated topic."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class OwnOffsetsHost:
         self.fence = host.fence
 
     async def first_offsets(self) -> list[tuple[Fields, Fields]]:
-        """How far the source was read when the task began; raises StoreFailed."""
+        """Return the source offsets at task startup. Raises StoreFailed."""
         name = self._plan.id.connector
         workers = SourceOffsets()
         for partition, offset in self._plan.offsets:
@@ -45,7 +45,7 @@ class OwnOffsetsHost:
         await self._own.write([self._offsets.record(self._plan.id.connector, *one) for one in offsets])
 
     async def leave(self, stored: Sequence[tuple[Fields, Fields]]) -> None:
-        """Tell the workers' topic too, at the end."""
+        """Copy the final offsets to the workers' topic when the task stops."""
         if stored:
             try:
                 await self._host.store_offsets(stored)

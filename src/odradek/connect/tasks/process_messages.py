@@ -1,4 +1,4 @@
-"""What a worker and a task in a process of its own say to each other, as pickled values on a pipe."""
+"""The messages between a worker and a task process, pickled over a pipe."""
 
 from __future__ import annotations
 
@@ -7,14 +7,14 @@ from typing import Any, NamedTuple
 
 
 class Told(NamedTuple):
-    """The worker, of what it wants."""
+    """Worker to task: the requested state."""
 
     is_stopping: bool
     is_paused: bool
 
 
 class Call(NamedTuple):
-    """The task, of a method of `Host`. Where `number` is one, it waits for the `Answer` with that."""
+    """Task to worker: a call of a `Host` method. If `number` is set, the task waits for the `Answer` with that number."""
 
     method: str
     arguments: tuple[Any, ...]
@@ -22,7 +22,7 @@ class Call(NamedTuple):
 
 
 class Answer(NamedTuple):
-    """The worker, of what such a call has returned or raised."""
+    """Worker to task: the result or the exception of a `Call`."""
 
     number: int
     result: Any
@@ -30,13 +30,13 @@ class Answer(NamedTuple):
 
 
 class Line(NamedTuple):
-    """The task, of what it logs."""
+    """Task to worker: a log record."""
 
     record: logging.LogRecord
 
 
 class End(NamedTuple):
-    """The task's last word. `trace` is what it has failed with, as a status shows it."""
+    """Task to worker: the final message. `trace` is the failure as the task's status shows it, or None after a clean stop."""
 
     trace: str | None
     is_worth_restarting: bool = True

@@ -1,6 +1,6 @@
-"""The main function of a process that has one task, and ends with it, or with the worker.
+"""The entry point of a task process, which exits when its task ends or its worker dies.
 
-A thread listens to the worker, also while the task hangs.
+A separate thread listens to the worker, so this works even if the task hangs.
 """
 
 from __future__ import annotations
@@ -32,11 +32,11 @@ from odradek.connect.tasks.task_run import run_task
 
 
 def run_alone(connection: Connection, plan: TaskPlan, levels: Mapping[str, int]) -> None:
-    """Until the task ends; `levels` are those of the worker's loggers."""
+    """Run the task until it ends. `levels` are the worker's log levels."""
     become_helper()
     threading.current_thread().name = f"connect-{plan.id}"
     host = _WorkerHost(connection)
-    # Those of the worker cannot be sent, and this process has to know by itself which words are secret.
+    # The worker's providers cannot be pickled, and this process must resolve the secrets itself in order to mask them.
     plan = replace(plan, providers=ConfigProviders.of(plan.defaults))
     lines = _Lines(host)
     lines.addFilter(plan.providers.filter)
@@ -75,7 +75,7 @@ def _limit_memory(bytes_max: int) -> None:
 
 @final
 class _WorkerHost:
-    """See `Host`; the worker is at the other end of the pipe."""
+    """Implements `Host` by calling the worker over the pipe."""
 
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
@@ -88,7 +88,7 @@ class _WorkerHost:
             self._connection.send(message)
 
     def listen(self, signals: Signals) -> None:
-        """From now on, the worker is heard."""
+        """Start the thread that receives the worker's messages."""
         arguments = asyncio.get_running_loop(), signals
         threading.Thread(target=self._listen, args=arguments, name="worker", daemon=True).start()
 
@@ -97,9 +97,9 @@ class _WorkerHost:
             try:
                 message = self._connection.recv()
             except (EOFError, OSError):
-                # The worker is gone, and another one may have the task by now.
+                # The worker has died, and the task may already run on another worker.
                 os._exit(1)
-            # The last words may come when the task has ended.
+            # A message may arrive after the task's event loop has closed.
             with suppress(RuntimeError):
                 loop.call_soon_threadsafe(self._on_message, message, signals)
 
@@ -146,7 +146,7 @@ class _WorkerHost:
 
 @final
 class _Lines(QueueHandler):
-    """Has the worker write the lines, which knows where to."""
+    """Forwards log records to the worker, which owns the log handlers."""
 
     def __init__(self, host: _WorkerHost) -> None:
         super().__init__(None)  # type: ignore[arg-type]

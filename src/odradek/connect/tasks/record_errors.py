@@ -1,4 +1,4 @@
-"""Deals with records that cannot be moved: tries again, logs, writes dead letters, and ends the task where nothing may be left out."""
+"""Handles failed records: retries, logs, writes to the dead letter queue, and fails the task if errors are not tolerated."""
 
 from __future__ import annotations
 
@@ -18,17 +18,17 @@ Result = TypeVar("Result")
 
 
 class Letters(Protocol):
-    """Takes what could not be moved."""
+    """The dead letter queue (DLQ) writer."""
 
     async def send(self, record: ConsumerRecord, failure: Failure) -> None: ...
 
 
 @final
 class RecordErrors:
-    """`skipped` counts the records that were left out."""
+    """`skipped` counts the tolerated failures."""
 
     def __init__(self, rules: ErrorRules, letters: Letters | None, rng: random.Random, pause: Callable[[float], Awaitable[None]]) -> None:
-        """`pause` waits so many seconds, or less if the task is to stop."""
+        """`pause` sleeps for the given seconds, or less if the task is stopped."""
         self._rules = rules
         self._letters = letters
         self._rng = rng
@@ -37,14 +37,14 @@ class RecordErrors:
 
     @property
     def is_tolerant(self) -> bool:
-        """Whether the task goes on without a record that cannot be moved."""
+        """Whether the task skips a failed record and continues."""
         return self._rules.is_tolerant
 
     async def again(self, operation: Callable[[], Result], error: Exception) -> Result:
-        """The result of an operation that has failed with `error`, if that was to pass.
+        """Retry an operation that has failed with `error`, as long as its errors are retriable, and return its result.
 
         Raises:
-            What it raises in the end.
+            Exception: the last error, if it is not retriable or the retry timeout has expired.
         """
         loop = asyncio.get_running_loop()
         begun_s, attempt = loop.time(), 0
@@ -55,16 +55,16 @@ class RecordErrors:
             await self._pause(pause_ms / 1_000)
             try:
                 return operation()
-            except Exception as later:  # the connector's or a converter's
+            except Exception as later:  # any connector or converter error
                 error = later
             attempt += 1
         raise error
 
     async def give_up(self, failure: Failure, record: ConsumerRecord | None) -> None:
-        """Log, write a dead letter, and go on without the record.
+        """Log the failure, write the record to the DLQ, and skip it.
 
         Raises:
-            ToleranceExceeded: nothing may be left out.
+            ToleranceExceeded: errors are not tolerated.
         """
         if self._rules.is_logged or not self._rules.is_tolerant:
             log.error(failure.sentence(names_record=self._rules.names_records), exc_info=failure.error)

@@ -1,4 +1,4 @@
-"""A source at work: asks it for records and brings them into topics, in one of the two ways of `SourceWriting`."""
+"""Runs a source task: polls the connector and writes its records to Kafka through a `SourceWriting`."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ EMPTY_POLL_S: Final = 0.1
 
 
 class Outlet(Protocol):
-    """From what a connector gives to bytes. `stage` and `class_name` say who has raised, when `write` does."""
+    """Transforms and serializes source records. If `write` raises, `stage` and `class_name` identify the failing step."""
 
     stage: Stage
     class_name: str
@@ -34,13 +34,13 @@ class Outlet(Protocol):
         ...
 
     def plain(self, records: Sequence[ConnectRecord]) -> list[tuple[bytes | None, bytes | None]]:
-        """Keys and values of the first records, as far as they are for one topic and have nothing else; `write` takes what follows."""
+        """The fast path: convert the leading records that share a topic and have only a key and a value. `write` handles the rest."""
         ...
 
 
 @final
 class SourceTask:
-    """`run` is its whole life. It is also what the connector sees as its context."""
+    """`run` covers the task's whole lifecycle. The object is also the connector's `SourceContext`."""
 
     def __init__(
         self,
@@ -64,15 +64,15 @@ class SourceTask:
         self._signals = signals
         self._offsets: Places = ()
         self._topics: set[str] = set()
-        # The last offset of each partition that is safe since the task began.
+        # The last offset stored for each source partition since the task started.
         self.stored: dict[bytes, tuple[Fields, Fields]] = {}
 
     async def offset(self, partition: Mapping[str, Any]) -> Mapping[str, Any] | None:
-        """What the connector asks at its start."""
+        """Return a source partition's offset as of task startup."""
         return next((offset for known, offset in self._offsets if known == partition), None)
 
     async def run(self, source: SourceConnector[Any]) -> None:
-        """Until told to stop; raises what the task fails with."""
+        """Run until stopped. Raises the error that fails the task."""
         self._source = source
         offsets = await self._writing.begin()
         if offsets is None:
@@ -124,7 +124,7 @@ class SourceTask:
             stopped.cancel()
 
     async def _poll(self, stopped: asyncio.Task[bool]) -> Sequence[ConnectRecord]:
-        """What the source has. One that waits for more is left when the task is to stop."""
+        """Poll the source. A pending poll is cancelled when the task is stopped."""
         polling = asyncio.ensure_future(self._source.poll())
         try:
             either: list[asyncio.Future[Any]] = [polling, stopped]
@@ -140,7 +140,7 @@ class SourceTask:
                 await asyncio.wait([polling])
 
     def _send_plain(self, records: Sequence[ConnectRecord]) -> int:
-        """Send the first records together, if they are of the kind for that; how many. It costs a third of sending each."""
+        """Send the leading records that qualify for the fast path in one call, at a third of the cost, and return their count."""
         if not records or records[0].topic not in self._topics:
             return 0
         places = places_of(records)
@@ -151,7 +151,7 @@ class SourceTask:
             raise ConnectError(f"{type(self._source).__qualname__} gave a record without source_partition or source_offset")
         try:
             outgoing = self._outlet.write(record)
-        except Exception as error:  # converters and transformations, also others' ones
+        except Exception as error:  # any converter or transformation error, including third-party ones
             outgoing = await self._write_again(record, error)
         if outgoing is not None and outgoing.topic not in self._topics:
             await self._creation.ensure(outgoing.topic)

@@ -1,6 +1,6 @@
-"""How the records of a source get into topics, and how far it was read into the offsets: here each record at least once.
+"""Writes a source's records to Kafka and stores its offsets, with at-least-once delivery.
 
-`exact_writing` has the other way, in which both count together or not at all.
+`exact_writing` is the exactly-once alternative, which commits both atomically.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from odradek.connect.tasks.record_errors import RecordErrors
 
 log = logging.getLogger("odradek.connect")
 
-# Kafka's endless patience: a cluster that is away for an hour costs no record.
+# As in Kafka, delivery effectively never times out, so even a long cluster outage loses no record.
 DELIVERY_MS: Final = 2**31 - 1
 NEEDED: Final[Mapping[str, str]] = {"acks": "all", "delivery.timeout.ms": str(DELIVERY_MS), "linger.ms": "5"}
 
@@ -60,37 +60,37 @@ class Outgoing:
 
 
 class SourceWriting(Protocol):
-    """`begin` and `end` once each. What returns places says how far the source is safe now; nothing, where that is no news."""
+    """Call `begin` and `end` once each. `on_polled`, `store` and `give_up` return the newly stored source offsets, if any."""
 
     async def begin(self) -> Places | None:
-        """How far the source was read; None if the task is to stop already."""
+        """Return the stored source offsets, or None if the task was stopped in the meantime."""
         ...
 
     async def write(self, outgoing: Outgoing | None, partition: Fields, offset: Fields) -> None:
-        """A record of the source, and where it goes on behind that. None for one that was left out."""
+        """Send a record and track its source offset. `outgoing` is None for a skipped record."""
         ...
 
     def write_together(self, topic: str, pairs: Sequence[tuple[bytes | None, bytes | None]], places: Places) -> int:
-        """As many as there is room for of records with nothing but key and value; how many. `places` are those of at least as many."""
+        """Send as many key-value pairs as fit in the buffer, and return their count. `places` has at least one source offset per pair."""
         ...
 
     async def on_polled(self) -> Places:
-        """Everything that one call has brought was written."""
+        """Called after all records of one poll have been sent."""
         ...
 
     async def store(self) -> Places:
-        """Have everything count now."""
+        """Flush the records and store their offsets now."""
         ...
 
     async def give_up(self) -> Places:
-        """The task has failed."""
+        """Called when the task has failed."""
         ...
 
     async def end(self) -> None: ...
 
 
 async def sent_to(producer: Producer, one: Outgoing) -> Delivery:
-    """The record on its way, as soon as there is room for it; raises Misuse for one that can never be sent."""
+    """Send a record, waiting for buffer space if necessary. Raises Misuse for a record that can never be sent."""
     while True:
         try:
             return producer.send(
@@ -101,7 +101,7 @@ async def sent_to(producer: Producer, one: Outgoing) -> Delivery:
 
 
 def places_of(records: Sequence[ConnectRecord]) -> Places:
-    """Where the source goes on behind each of the first records, up to one that does not say it."""
+    """Return the source partitions and offsets of the leading records, up to the first record that lacks them."""
     found: list[tuple[Fields, Fields]] = []
     for record in records:
         if record.source_partition is None or record.source_offset is None:
@@ -111,12 +111,12 @@ def places_of(records: Sequence[ConnectRecord]) -> Places:
 
 
 def last_places(places: Places) -> Places:
-    """One of each run in which the source gives the same partition."""
+    """Keep only the last offset of each run of the same source partition."""
     return [place for place, following in zip_longest(places, places[1:]) if following is None or following[0] is not place[0]]
 
 
 def placed_together(producer: Producer, topic: str, pairs: Sequence[tuple[bytes | None, bytes | None]], into: BlockDelivery) -> int:
-    """How many of the records are on their way; one that can never be sent is left for `sent_to`, which says so."""
+    """Send records in one call and return how many were accepted. An unsendable record is left for `sent_to`, which reports the error."""
     given = iter(pairs)
     try:
         return producer.place(topic, given, into)
@@ -125,7 +125,7 @@ def placed_together(producer: Producer, topic: str, pairs: Sequence[tuple[bytes 
 
 
 async def close_within(producer: Producer, wait_ms: int) -> None:
-    """A cluster that is away must not hold up the end of a task."""
+    """Close the producer with a timeout, so that an unreachable cluster cannot block the task's shutdown."""
     with suppress(TimeoutError):
         async with asyncio.timeout(wait_ms / 1_000):
             await producer.close()
@@ -133,7 +133,7 @@ async def close_within(producer: Producer, wait_ms: int) -> None:
 
 @final
 class RepeatingWriting:
-    """Offsets are stored from time to time, up to the last record before which all have arrived."""
+    """At-least-once writing. Periodically stores the offset of the last record that is acknowledged along with all its predecessors."""
 
     def __init__(self, plan: TaskPlan, errors: RecordErrors, host: Host) -> None:
         self._plan = plan
@@ -158,7 +158,7 @@ class RepeatingWriting:
         if outgoing is not None:
             try:
                 try:
-                    # Without the coroutine, which costs as much as the rest.
+                    # Try without `sent_to` first, because the coroutine would double the cost.
                     sent = self._producer.send(
                         outgoing.topic, outgoing.value, key=outgoing.key, partition=outgoing.partition, headers=outgoing.headers,
                         timestamp_ms=outgoing.timestamp_ms,
@@ -172,7 +172,7 @@ class RepeatingWriting:
         self._acknowledged.add(partition, offset, sent)
 
     def write_together(self, topic: str, pairs: Sequence[tuple[bytes | None, bytes | None]], places: Places) -> int:
-        """Where records may be left out, each has to be told from the others."""
+        """If errors are tolerated, records are sent individually so that a failed one can be identified."""
         if self._errors.is_tolerant or not pairs:
             return 0
         block = BlockDelivery()
@@ -188,7 +188,7 @@ class RepeatingWriting:
             self._failed.append(sent)
 
     async def _refused(self, error: Exception) -> None:
-        """A record that the cluster does not take is given up, as the configuration says."""
+        """Apply the error handling settings to a record that could not be produced."""
         failure = Failure(task=self._plan.id, stage=Stage.KAFKA_PRODUCE, class_name=Producer.__qualname__, error=error)
         await self._errors.give_up(failure, None)
 
@@ -213,7 +213,7 @@ class RepeatingWriting:
         return stored
 
     async def store(self) -> Places:
-        """Wait for what is on its way, then store how far the source was read."""
+        """Wait for the records in flight, then store the source offsets."""
         try:
             async with asyncio.timeout(self._plan.worker.offset_flush_timeout_ms / 1_000):
                 await self._producer.flush()

@@ -1,6 +1,6 @@
-"""A task in a process of its own, as the worker sees it: whatever it does to that harms nobody else.
+"""The worker's side of a task that runs in a separate process, which isolates its failures from other tasks.
 
-The processes are forked from one that has imported what tasks need: that takes less time and memory than to begin with nothing.
+Task processes come from a fork server that has preloaded the task modules, which takes less time and memory than a fresh start.
 """
 
 from __future__ import annotations
@@ -27,24 +27,24 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("odradek.connect")
 
-# Of the time that the worker gives a task to stop: then the process is gone before anybody else may have the task.
+# The share of the shutdown timeout after which the process is killed, so that it is gone before another worker can start the task.
 STOP_SHARE: Final = 0.8
-# A process that has said its last word has nothing left to do.
+# How long a process may take to exit after its final message.
 EXIT_S: Final = 5.0
-# `multiprocessing` looks after all its processes whenever it begins one, and is not made for several threads.
+# `multiprocessing` polls all child processes whenever it starts one, and is not thread-safe.
 _PROCESSES: Final = threading.Lock()
 
 
 async def run_in_process(plan: TaskPlan, host: Host, signals: Signals) -> None:
-    """As `run_task`.
+    """Like `run_task`, in a separate process.
 
     Raises:
-        FailedElsewhere: the task has failed.
-        ConnectError: it has ended its process.
+        FailedElsewhere: the task failed.
+        ConnectError: the process exited unexpectedly.
     """
     context = get_context("forkserver")
     own, other = context.Pipe()
-    # In a thread of `TaskThread`, where nobody else waits.
+    # Blocking is fine here, because this runs in the task's own `TaskThread`.
     with _PROCESSES:
         context.set_forkserver_preload([run_alone.__module__])
         arguments = other, replace(plan, providers=ConfigProviders()), _levels()
@@ -65,7 +65,7 @@ async def run_in_process(plan: TaskPlan, host: Host, signals: Signals) -> None:
 
 @final
 class _Conversation:
-    """`end` is its whole life."""
+    """Exchanges messages with one task process for the duration of `end`."""
 
     def __init__(self, plan: TaskPlan, host: Host, signals: Signals, connection: Connection, process: ForkServerProcess) -> None:
         self._plan = plan
@@ -77,7 +77,7 @@ class _Conversation:
         self._answers: set[asyncio.Task[None]] = set()
 
     async def end(self) -> End | None:
-        """The task's last word; None where it had no time for one."""
+        """Return the task's final message, or None if the process died without sending one."""
         loop = asyncio.get_running_loop()
         loop.add_reader(self._connection.fileno(), self._read)
         telling = asyncio.create_task(self._tell())
@@ -122,12 +122,12 @@ class _Conversation:
         self._send(Answer(call.number, result, error))
 
     def _send(self, message: Told | Answer) -> None:
-        # What comes from the process says that it is gone.
+        # If the process has died, `_read` detects it.
         with suppress(OSError):
             self._connection.send(message)
 
     async def _tell(self) -> None:
-        """What the worker wants; the process of a task that does not stop is ended."""
+        """Forward the pause and stop signals, and kill the process if the task does not stop in time."""
         stopped = asyncio.create_task(self._signals.stop.wait())
         try:
             while not stopped.done():
@@ -151,7 +151,7 @@ def _levels() -> dict[str, int]:
 
 
 def _exit_code(process: ForkServerProcess) -> int | None:
-    """Wait for the end of a process, which may need help."""
+    """Wait for the process to exit, and kill it if it takes too long."""
     process.join(EXIT_S)
     with _PROCESSES:
         if process.exitcode is None:

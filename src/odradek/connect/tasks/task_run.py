@@ -1,4 +1,4 @@
-"""Puts a task together from its configuration, and runs it to its end."""
+"""Assembles a task from its configuration and runs it."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ log = logging.getLogger("odradek.connect")
 
 
 async def run_task(plan: TaskPlan, host: Host, signals: Signals, rng: random.Random) -> None:
-    """Until told to stop; raises what the task fails with."""
+    """Run until stopped. Raises the error that fails the task."""
     connector = plan.connector
     # An earlier release may have stored a configuration that no longer passes validation. An upgrade must not stop that connector.
     for error in findings_of(connector, plan.config, ()).errors.values():
@@ -52,7 +52,7 @@ async def _run_source(plan: TaskPlan, connector: type[SourceConnector[Any]], hos
     own = OwnOffsets.of(plan.client, plan.worker)
     own_host = None if own is None else OwnOffsetsHost(host, plan, own)
     if own is not None and own_host is not None:
-        # Transactions write offsets where the worker has its own.
+        # Transactions write offsets to the worker's offset topic, so substitute the dedicated topic in the worker settings.
         worker = replace(plan.worker, offset_storage_topic=own.topic)
         plan, host = replace(plan, worker=worker, offsets=await own_host.first_offsets()), own_host
     errors = RecordErrors(ErrorRules.of(settings), None, rng, signals.pause_s)

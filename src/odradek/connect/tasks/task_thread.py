@@ -1,7 +1,7 @@
-"""A task in a thread with a loop of its own: one that blocks holds up neither the worker nor the other tasks.
+"""Runs a task in its own thread and event loop, so that a blocking task delays neither the worker nor other tasks.
 
-The worker never waits for it. A task that does not stop in time is abandoned, and whatever it says later is ignored. Where the task has a
-process of its own, the thread looks after that.
+The worker never blocks on the thread. A task that does not stop in time is abandoned, and its later calls are ignored. If the task runs in
+a separate process, the thread supervises that process.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ Offsets = Sequence[tuple[Mapping[str, Any], Mapping[str, Any] | None]]
 
 
 class Event(Enum):
-    """What a worker is told of a task."""
+    """A task lifecycle event, reported to the worker."""
 
     RUNNING = "running"
     FAILED = "failed"
@@ -37,7 +37,7 @@ class Event(Enum):
 
 
 class Owner(Protocol):
-    """The worker, called in its own loop."""
+    """The worker's callbacks, which run in the worker's event loop."""
 
     def on_event(self, thread: TaskThread, event: Event, error: BaseException | None) -> None: ...
 
@@ -52,7 +52,7 @@ class Owner(Protocol):
 
 @final
 class TaskThread:
-    """Begins at once. All methods but those of `Host` are for the loop that has made it."""
+    """Starts immediately. Except for the `Host` methods, its methods must be called from the event loop that created it."""
 
     def __init__(self, plan: TaskPlan, owner: Owner, *, is_paused: bool) -> None:
         self.plan = plan
@@ -65,7 +65,7 @@ class TaskThread:
         self._signals: Signals | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
         self.is_stopping = False
-        # A thread that hangs must not keep the process from ending.
+        # A hung thread must not prevent the process from exiting.
         self._thread = threading.Thread(target=self._run, name=f"connect-{plan.id}", daemon=True)
         self._thread.start()
 
@@ -73,7 +73,7 @@ class TaskThread:
     def id(self) -> TaskId:
         return self.plan.id
 
-    # From the worker
+    # Called by the worker
 
     def pause(self, is_paused: bool) -> None:
         if is_paused != self.is_paused:
@@ -81,7 +81,7 @@ class TaskThread:
             self._tell(lambda signals: signals.set_paused(is_paused))
 
     async def stop(self, grace_s: float) -> None:
-        """Let the task end in good order, or leave it behind."""
+        """Stop the task gracefully, or abandon it after `grace_s`."""
         self.is_stopping = True
         self._tell(lambda signals: signals.stop.set())
         try:
@@ -96,7 +96,7 @@ class TaskThread:
         if signals is not None and loop is not None and not loop.is_closed():
             loop.call_soon_threadsafe(change, signals)
 
-    # In the thread
+    # Called in the task's thread
 
     def _run(self) -> None:
         error: BaseException | None = None
@@ -109,7 +109,7 @@ class TaskThread:
     async def _main(self) -> None:
         signals = Signals()
         self._loop, self._signals = asyncio.get_running_loop(), signals
-        # What was said before there was somebody to hear it.
+        # Apply a pause or stop that was requested before the signals existed.
         signals.set_paused(self.is_paused)
         if not self.is_stopping:
             if self.plan.has_own_process:
@@ -139,13 +139,13 @@ class TaskThread:
         return await self._asked(lambda: self._owner.owned_offsets(self))
 
     async def _asked(self, call: Callable[[], Coroutine[Any, Any, Result]]) -> Result:
-        """What the worker says, in its own loop."""
+        """Run a coroutine in the worker's event loop and return its result."""
         if self.is_abandoned:
             raise StoreFailed("the task was left behind; another one may run by now")
         return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(call(), self._worker))
 
     def _call(self, call: Callable[[], None]) -> None:
-        """In the worker's loop, unless that is over."""
+        """Schedule a callback in the worker's event loop, unless that loop is closed."""
         if not self._worker.is_closed():
             self._worker.call_soon_threadsafe(lambda: None if self.is_abandoned else call())
 

@@ -1,4 +1,4 @@
-"""Topics that a source writes to, made as `topic.creation.*` says (KIP-158). Without such settings the cluster makes them."""
+"""Creates a source's topics according to `topic.creation.*` (KIP-158). Without these settings, the broker auto-creates them."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _OWN: Final = frozenset({"include", "exclude", "partitions", "replication.factor
 @final
 @dataclass(frozen=True, slots=True)
 class TopicRules:
-    """The settings of each group, the first that matches a name first, and `default` last. Empty where there are none."""
+    """The settings of each topic creation group in match order, with `default` last. Empty if topic creation is not configured."""
 
     groups: Sequence[tuple[str, Mapping[str, str]]] = ()
 
@@ -48,7 +48,7 @@ class TopicRules:
         return cls(groups)
 
     def topic(self, name: str) -> NewTopic | None:
-        """What a topic of this name shall be like; None leaves it to the cluster."""
+        """Return the specification for a new topic, or None to leave its creation to the broker."""
         if not self.groups:
             return None
         fallback = self.groups[-1][1]
@@ -62,21 +62,21 @@ class TopicRules:
 
 
 def _matches(settings: Mapping[str, str], name: str) -> bool:
-    """Several expressions are separated by commas."""
+    """`include` and `exclude` are comma-separated lists of regular expressions."""
     included, excluded = (settings.get(key, "").split(",") for key in ("include", "exclude"))
     return any(re.fullmatch(one.strip(), name) for one in included) and not any(re.fullmatch(one.strip(), name) for one in excluded)
 
 
 @final
 class TopicCreation:
-    """Asks the cluster once for each topic."""
+    """Sends one CreateTopics request per topic."""
 
     def __init__(self, rules: TopicRules, client: ClientSettings) -> None:
         self._rules = rules
         self._client = client
 
     async def ensure(self, name: str) -> None:
-        """Make the topic, if it is missing and the rules say how; raises ClientError."""
+        """Create the topic if it does not exist and topic creation is configured. Raises ClientError."""
         new = self._rules.topic(name)
         if new is None:
             return

@@ -1,1 +1,1 @@
-"""Changes on the way between converters and connectors: Kafka's own transformations and predicates."""
+"""Single message transformations (SMTs) and predicates, which run between the converters and the connector."""

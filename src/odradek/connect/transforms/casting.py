@@ -1,6 +1,6 @@
-"""`org.apache.kafka.connect.transforms.Cast`: values of another type, with Java's idea of what fits.
+"""`org.apache.kafka.connect.transforms.Cast`: converts values to another type, with Java's narrowing rules.
 
-Too large a number keeps its lowest bits, a fraction loses what is behind the point, and text that is no number is an error.
+An integer that is too large keeps its low bits, a fraction is truncated, and a non-numeric string is an error.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from odradek.connect.transforms.part import BySchema, Part, PartChange, fields_i
 
 @dataclass(frozen=True, kw_only=True)
 class CastSettings:
-    """One type for everything, or one for each field."""
+    """Either one type for the whole value, or one type per field."""
 
     spec: tuple[str, ...] = setting("`int32` for the whole, or `a:int32,b:string` for fields.")
     replace_null_with_default: bool = setting("Whether null is taken for the default of its field.", default=True)
@@ -42,7 +42,7 @@ def _integer(bits: int) -> Callable[[Any], int]:
                 raise ValueError(value)
             return number
         if isinstance(value, float):
-            # A fraction first becomes an int or long, which stops at its limits, and is then cut to size.
+            # Java first converts a float to an int or long, saturating at the limits, and then narrows it.
             wide = 1 << (max(bits, 32) - 1)
             value = 0 if math.isnan(value) else max(-wide, min(wide - 1, value if math.isinf(value) else int(value)))
         return (int(value) + half) % (2 * half) - half
@@ -85,7 +85,7 @@ _ACCEPTED: Final = (bool, int, float, str, bytes, Decimal, datetime, date, time)
 
 
 def cast_value(value: Any, schema: Schema | None, kind: TypeName) -> Any:
-    """Raises DataError when a value cannot become one of that type."""
+    """Raises DataError if the value cannot be cast to the type."""
     if value is None:
         return None
     if schema is not None and kind != "string" and not isinstance(value, Decimal):
@@ -100,7 +100,7 @@ def cast_value(value: Any, schema: Schema | None, kind: TypeName) -> Any:
 
 @final
 class Cast(PartChange):
-    """Null stays null."""
+    """Null values pass through unchanged."""
 
     settings_class: ClassVar = CastSettings
 

@@ -1,10 +1,11 @@
-"""The transformations that a configuration asks for, in its order.
+"""Builds the transformation chain of a connector configuration.
 
     transforms=mask
     transforms.mask.type=org.apache.kafka.connect.transforms.MaskField$Value
     transforms.mask.fields=iban
 
-Those of installed packages have an entry point in the group `odradek.connect.transforms`: a class with `settings_class` and `apply`.
+An installed package registers a transformation with an entry point in the group `odradek.connect.transforms`. It names a class with
+`settings_class` and `apply`.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ from odradek.connect.transforms.timestamps import TimestampConverter
 
 ENTRY_POINTS: Final = "odradek.connect.transforms"
 PACKAGE: Final = "org.apache.kafka.connect.transforms."
-# Of keys or values, and so with `$Key` or `$Value` behind their names.
+# Transformations of a key or a value. Their type names end with `$Key` or `$Value`.
 OF_PARTS: Final[Mapping[str, type[PartChange]]] = {
     one.__name__: one
     for one in (
@@ -70,13 +71,12 @@ class Transformation(Protocol):
 
 @final
 class OfKey:
-    """A change applied to keys."""
+    """Applies a `PartChange` to record keys."""
 
     def __init__(self, change: PartChange) -> None:
         self._change = change
 
     def apply(self, record: ConnectRecord) -> ConnectRecord | None:
-        """The record with its key changed."""
         part = Part(record.key, record.key_schema)
         if isinstance(self._change, HeaderFrom):
             record = record.with_headers([*record.headers, *self._change.headers_from(part)])
@@ -85,13 +85,12 @@ class OfKey:
 
 @final
 class OfValue:
-    """A change applied to values."""
+    """Applies a `PartChange` to record values."""
 
     def __init__(self, change: PartChange) -> None:
         self._change = change
 
     def apply(self, record: ConnectRecord) -> ConnectRecord | None:
-        """The record with its value changed."""
         part = Part(record.value, record.value_schema)
         if isinstance(self._change, HeaderFrom):
             record = record.with_headers([*record.headers, *self._change.headers_from(part)])
@@ -100,7 +99,7 @@ class OfValue:
 
 @final
 class Step:
-    """One transformation of a chain, for all records or for some. `class_name` is the type in the configuration, for messages."""
+    """One transformation of a chain, with its optional predicate. `class_name` is the configured type, for error messages."""
 
     def __init__(self, transformation: Transformation, class_name: str, predicate: Predicate | None, *, is_negated: bool) -> None:
         self.class_name = class_name
@@ -109,7 +108,7 @@ class Step:
         self._is_negated = is_negated
 
     def apply(self, record: ConnectRecord) -> ConnectRecord | None:
-        """The record changed, or as it is where the transformation is not for it."""
+        """Transform the record, or return it unchanged if the predicate excludes it."""
         if self._predicate is not None and self._predicate.test(record) is self._is_negated:
             return record
         return self._apply(record)
@@ -121,10 +120,10 @@ def class_name_of(name: str) -> str:
 
 
 def chain_of(config: Mapping[str, str]) -> list[Step]:
-    """What `transforms` and `predicates` ask for.
+    """Build the chain from the `transforms` and `predicates` settings.
 
     Raises:
-        SettingError: with the name of the setting that is wrong.
+        SettingError: a setting is invalid. The message names it.
     """
     predicates = {name: _predicate(name, config) for name in _names(config, "predicates")}
     return [_step(name, config, predicates) for name in _names(config, "transforms")]
@@ -164,7 +163,7 @@ def _step(name: str, config: Mapping[str, str], predicates: Mapping[str, Predica
 
 
 def transformation_of(kind: str, own: Mapping[str, str], prefix: str) -> Transformation:
-    """A transformation by its type, with its own settings; `prefix` is for messages."""
+    """Create a transformation from its type and its settings. `prefix` is used in error messages."""
     name, _, part = kind.rpartition(".")[2].partition("$")
     if change := OF_PARTS.get(name):
         if part.lower() not in ("key", "value"):

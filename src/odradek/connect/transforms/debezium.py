@@ -1,7 +1,7 @@
-"""Two transformations of Debezium that most configurations with its records have.
+"""Debezium's two most commonly used transformations.
 
-`io.debezium.transforms.ExtractNewRecordState` makes the new row of `{"before": ..., "after": ..., "source": ..., "op": ...}`, and
-`io.debezium.transforms.ByLogicalTableRouter` brings tables into one topic.
+`io.debezium.transforms.ExtractNewRecordState` extracts the new row from `{"before": ..., "after": ..., "source": ..., "op": ...}`.
+`io.debezium.transforms.ByLogicalTableRouter` routes several tables to one topic.
 """
 
 from __future__ import annotations
@@ -18,13 +18,13 @@ from odradek.connect.transforms.routing import RegexRouter, RegexRouterSettings
 
 DELETED: Final = "__deleted"
 _PARTS: Final = frozenset({"before", "after", "op"})
-# What the older setting means in words of the newer one.
+# Maps `delete.handling.mode` to the newer `delete.tombstone.handling.mode`.
 _OLDER: Final = {"none": "tombstone", "drop": "drop", "rewrite": "rewrite"}
 
 
 @dataclass(frozen=True, kw_only=True)
 class NewStateSettings:
-    """Names of added fields may have a path, as `source.ts_ms`."""
+    """An added field may be given as a path, such as `source.ts_ms`."""
 
     delete_tombstone_handling_mode: str = setting(
         "What becomes of a deletion: a tombstone, nothing, or the old row with __deleted=true.",
@@ -42,7 +42,7 @@ class NewStateSettings:
 
 @final
 class ExtractNewRecordState:
-    """A record that is no change of a table passes as it is."""
+    """Records that are not change events pass through unchanged."""
 
     settings_class: ClassVar = NewStateSettings
 
@@ -58,10 +58,10 @@ class ExtractNewRecordState:
         self._schemas = BySchema(self._row_schema)
 
     def apply(self, record: ConnectRecord) -> ConnectRecord | None:
-        """The new row, in the place of the change."""
+        """Replace the change event with the new row."""
         value = record.value
         if value is None:
-            # One follows each deletion.
+            # A tombstone follows each delete event.
             return None if self._is_dropping_tombstones else record
         if not isinstance(value, dict) or not value.keys() >= _PARTS:
             return record
@@ -99,7 +99,7 @@ class ExtractNewRecordState:
 
 
 def _part(value: Mapping[str, Any], path: str) -> Any:
-    """`op` stands in the envelope, `table` in its source."""
+    """Look up a path in the change event. A bare name such as `op` is in the envelope, or else, like `table`, in `source`."""
     names = path.partition(":")[0].split(".")
     if len(names) == 1 and names[0] not in value:
         names = ["source", *names]
@@ -120,7 +120,7 @@ def _part_schema(schema: Schema, path: str) -> Schema:
 
 @dataclass(frozen=True, kw_only=True)
 class LogicalTableSettings:
-    """A field in the key tells the tables apart."""
+    """An additional key field identifies the physical table."""
 
     topic_regex: str = setting("The expression that whole names of topics have to match.")
     topic_replacement: str = setting("Their new names; $1 is the first group.")
@@ -130,7 +130,7 @@ class LogicalTableSettings:
 
 @final
 class ByLogicalTableRouter:
-    """Keys of different tables stay different."""
+    """Routes tables to a shared topic while keeping their keys distinct."""
 
     settings_class: ClassVar = LogicalTableSettings
 
@@ -140,7 +140,7 @@ class ByLogicalTableRouter:
         self._schemas = BySchema(lambda schema: replace_schema(schema, fields=(*schema.fields, Field(self._field or "", STRING))))
 
     def apply(self, record: ConnectRecord) -> ConnectRecord | None:
-        """The record for the topic of all such tables."""
+        """Route the record to the topic of its logical table."""
         routed = self._router.apply(record)
         if routed is None or routed is record or self._field is None or not isinstance(record.key, dict):
             return routed

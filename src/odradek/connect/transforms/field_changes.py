@@ -1,5 +1,7 @@
-"""Fields added, left out, renamed, masked, taken out and wrapped (`InsertField`, `ReplaceField`, `MaskField`, `ExtractField`, `HoistField`,
-`ValueToKey`, `SetSchemaMetadata`)."""
+"""Transformations that insert, drop, rename, mask, extract and wrap fields, or set schema metadata.
+
+They are `InsertField`, `ReplaceField`, `MaskField`, `ExtractField`, `HoistField` and `SetSchemaMetadata`.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +23,7 @@ from odradek.connect.transforms.part import BySchema, Part, PartChange, fields_i
 
 @dataclass(frozen=True, kw_only=True)
 class InsertFieldSettings:
-    """A field's name may end with `!`, which makes it required, or with `?`."""
+    """A field name may end with `!` for a required field, or with `?` for an optional one."""
 
     topic_field: str | None = setting("The field that gets the topic.", default=None)
     partition_field: str | None = setting("The field that gets the partition.", default=None)
@@ -40,7 +42,7 @@ class _Insertion(NamedTuple):
 
 @final
 class InsertField(PartChange):
-    """`org.apache.kafka.connect.transforms.InsertField`; null stays null."""
+    """`org.apache.kafka.connect.transforms.InsertField`. Null values pass through unchanged."""
 
     settings_class: ClassVar = InsertFieldSettings
 
@@ -84,7 +86,7 @@ class InsertField(PartChange):
 
 @dataclass(frozen=True, kw_only=True)
 class ReplaceFieldSettings:
-    """What is excluded stays out even when it is included."""
+    """`exclude` takes precedence over `include`."""
 
     include: tuple[str, ...] = setting("Fields to keep; all, if empty.", default=())
     exclude: tuple[str, ...] = setting("Fields to leave out.", default=())
@@ -96,7 +98,7 @@ class ReplaceFieldSettings:
 
 @final
 class ReplaceField(PartChange):
-    """`org.apache.kafka.connect.transforms.ReplaceField`; null stays null."""
+    """`org.apache.kafka.connect.transforms.ReplaceField`. Null values pass through unchanged."""
 
     settings_class: ClassVar = ReplaceFieldSettings
 
@@ -122,7 +124,7 @@ class ReplaceField(PartChange):
 
 
 def pairs_of(name: str, texts: tuple[str, ...]) -> dict[str, str]:
-    """`a:b,c:d` as a mapping; raises SettingError."""
+    """Parse `a:b,c:d` into a mapping. Raises SettingError."""
     pairs = [[one.strip() for one in text.split(":")] for text in texts]
     if any(len(pair) != 2 or not all(pair) for pair in pairs):
         raise SettingError(f"{name}={','.join(texts)} is written as old:new,old:new")
@@ -138,7 +140,7 @@ class MaskFieldSettings:
     replace_null_with_default: bool = setting("Whether null is taken for the default of its field.", default=True)
 
 
-# In this order, because true is an int and a moment is a day.
+# The order matters, because bool is a subclass of int and datetime is a subclass of date.
 _EMPTY: Final[tuple[tuple[type, Any], ...]] = (
     (bool, False),
     (int, 0),
@@ -190,7 +192,7 @@ class MaskField(PartChange):
 
 @dataclass(frozen=True, kw_only=True)
 class ExtractFieldSettings:
-    """With the second syntax, a field may be a path."""
+    """With `field.syntax.version=V2`, the field may be a nested path."""
 
     field: str = setting("The field to take.")
     field_syntax_version: str = setting(
@@ -201,7 +203,7 @@ class ExtractFieldSettings:
 
 @final
 class ExtractField(PartChange):
-    """`org.apache.kafka.connect.transforms.ExtractField`. A field that a schema lacks is an error, a plain one is null."""
+    """`org.apache.kafka.connect.transforms.ExtractField`. A missing field is an error with a schema, and null without one."""
 
     settings_class: ClassVar = ExtractFieldSettings
 
@@ -224,14 +226,14 @@ class ExtractField(PartChange):
 
 @dataclass(frozen=True, kw_only=True)
 class HoistFieldSettings:
-    """One field, and nothing else."""
+    """The settings of `HoistField`."""
 
     field: str = setting("The field that shall hold everything.")
 
 
 @final
 class HoistField(PartChange):
-    """`org.apache.kafka.connect.transforms.HoistField`; of a tombstone it makes a field that is null."""
+    """`org.apache.kafka.connect.transforms.HoistField`. A tombstone becomes a struct with a null field."""
 
     settings_class: ClassVar = HoistFieldSettings
 
@@ -245,7 +247,7 @@ class HoistField(PartChange):
 
 @dataclass(frozen=True, kw_only=True)
 class SchemaMetadataSettings:
-    """What is not given stays."""
+    """An unset setting leaves that schema attribute unchanged."""
 
     schema_name: str | None = setting("The name that the schema gets.", default=None)
     schema_version: int | None = setting("The version that it gets.", default=None)
@@ -254,7 +256,7 @@ class SchemaMetadataSettings:
 
 @final
 class SetSchemaMetadata(PartChange):
-    """`org.apache.kafka.connect.transforms.SetSchemaMetadata`; a plain value is an error, nothing at all is not."""
+    """`org.apache.kafka.connect.transforms.SetSchemaMetadata`. A schemaless value is an error, unless it is null."""
 
     settings_class: ClassVar = SchemaMetadataSettings
 

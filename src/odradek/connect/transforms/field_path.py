@@ -1,4 +1,4 @@
-"""Names of fields as a path: `a.b`, and with backticks around names that have dots themselves (KIP-821)."""
+"""Parses nested field paths such as `a.b`, in which backticks enclose names that contain dots (KIP-821)."""
 
 from __future__ import annotations
 
@@ -11,10 +11,10 @@ _STEP: Final = re.compile(r"`((?:[^`\\]|\\.)+)`|([^.`]+)")
 
 
 def path_of(text: str, syntax_version: str) -> tuple[str, ...]:
-    """The way to a field; in V1 it is the name itself.
+    """Split a path into field names. In syntax V1, the whole text is one name.
 
     Raises:
-        SettingError: backticks or dots are where none can be.
+        SettingError: a backtick or a dot is misplaced.
     """
     if syntax_version.upper() == "V1":
         return (text,)

@@ -1,4 +1,4 @@
-"""Moments in the patterns of Java's `SimpleDateFormat`, in UTC and English, which is what Connect uses them with."""
+"""Formats and parses datetimes with Java's `SimpleDateFormat` patterns, in UTC and in English, as Connect uses them."""
 
 from __future__ import annotations
 
@@ -19,10 +19,10 @@ _OFFSET: Final = re.compile(r"(?:GMT|UTC)?(?:([+-])(\d\d?):?(\d\d)?)?|Z", re.IGN
 
 
 class _Numeric(NamedTuple):
-    """A letter that stands for a number."""
+    """A pattern letter that represents a number."""
 
     value: Callable[[datetime], int]
-    # What `datetime.replace` calls it; empty for what a moment follows from only together with others.
+    # The datetime component that the letter sets; empty if the letter alone determines none.
     part: str
     digits_max: int
 
@@ -45,10 +45,10 @@ _TEXTUAL: Final = frozenset("GyYMLEazZX")
 
 @final
 class JavaDateFormat:
-    """One pattern, to write and to read."""
+    """A compiled pattern for formatting and parsing."""
 
     def __init__(self, pattern: str) -> None:
-        """Raises SettingError when the pattern has a letter that means nothing."""
+        """Raises SettingError if the pattern has an unknown letter or an unterminated quote."""
         self.pattern = pattern
         self._tokens: list[tuple[str, int]] = []
         position = 0
@@ -68,18 +68,18 @@ class JavaDateFormat:
         self._parser, self._groups = _parser_of(self._tokens)
 
     def format(self, moment: datetime) -> str:
-        """The moment as text; one without a zone is one in UTC."""
+        """Format a datetime. A naive datetime is treated as UTC."""
         in_utc = moment.astimezone(UTC) if moment.tzinfo is not None else moment
         return "".join(_written(letter, width, in_utc) if width else letter for letter, width in self._tokens)
 
     def parse(self, text: str) -> datetime:
-        """The moment that a text begins with; raises DataError when it does not."""
+        """Parse the datetime at the start of the text. Raises DataError if the text does not match."""
         found = self._parser.match(text)
         if found is not None:
             try:
                 return _moment_of(dict(zip(self._groups, found.groups(), strict=True)))
             except (ValueError, OverflowError):
-                pass  # such as the 40th of May
+                pass  # an impossible date, such as May 40
         raise DataError(f"Could not parse timestamp: value ({text}) does not match pattern ({self.pattern})")
 
 
@@ -107,7 +107,7 @@ def _written(letter: str, width: int, moment: datetime) -> str:
 
 
 def _parser_of(tokens: Sequence[tuple[str, int]]) -> tuple[re.Pattern[str], list[str]]:
-    """An expression with a group for each letter. Numbers that follow each other have the width of their letters, others any."""
+    """Build a regular expression with a group per letter. A number directly followed by another has a fixed width; others vary."""
     parts, groups = [], []
     for index, (letter, width) in enumerate(tokens):
         if not width:
@@ -140,7 +140,7 @@ def _moment_of(found: dict[str, str]) -> datetime:
     for letter, text in found.items():
         match letter:
             case "yy":
-                # Java takes the century from 80 years ago until 20 years ahead.
+                # Java resolves a two-digit year to the range from 80 years ago to 20 years ahead.
                 values["year"] = (
                     int(text) if len(text) > 2 else (1900 if int(text) > (datetime.now(UTC).year + 20) % 100 else 2000) + int(text)
                 )

@@ -1,4 +1,4 @@
-"""What transformations of keys and of values have in common: one class for each, which Java names with `$Key` or `$Value` behind it."""
+"""The base for transformations of a key or a value. One class serves both the `$Key` and the `$Value` variant."""
 
 from __future__ import annotations
 
@@ -9,21 +9,21 @@ from odradek.connect.data.errors import DataError
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.data.schema import Schema, names_of
 
-# A topic has records of few schemas; whoever has more pays for making the changed ones again.
+# A topic usually has few schemas. Beyond this limit, the derived schemas are rebuilt.
 SCHEMAS_MAX: Final = 100
 
 Made = TypeVar("Made")
 
 
 class Part(NamedTuple):
-    """A key or value with its schema; plain ones have none."""
+    """A key or value with its schema, which is None for schemaless data."""
 
     value: Any
     schema: Schema | None = None
 
 
 class PartChange:
-    """Changes a key or value; the record is there to be read. Settings are those of `settings_class`."""
+    """Transforms a key or value, with read-only access to the record. Its settings are an instance of `settings_class`."""
 
     settings_class: ClassVar[type]
 
@@ -31,12 +31,12 @@ class PartChange:
         raise NotImplementedError
 
     def change(self, part: Part, record: ConnectRecord) -> Part:
-        """The part as it shall be; raises DataError when that cannot be."""
+        """Return the transformed part. Raises DataError if it cannot be transformed."""
         raise NotImplementedError
 
 
 class BySchema(dict[Schema, Made]):
-    """What is made once for each schema."""
+    """A bounded cache of values that are computed once per schema."""
 
     def __init__(self, make: Callable[[Schema], Made]) -> None:
         super().__init__()
@@ -50,10 +50,10 @@ class BySchema(dict[Schema, Made]):
 
 
 def fields_in(part: Part, purpose: str) -> Mapping[str, Any]:
-    """The fields of a struct, or of a plain object.
+    """Return the fields of a struct or of a schemaless object.
 
     Raises:
-        DataError: it is something else, for example nothing.
+        DataError: the part is anything else, including null.
     """
     if isinstance(part.value, dict) and (part.schema is None or part.schema.type == "struct"):
         return part.value

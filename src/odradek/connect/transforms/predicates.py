@@ -1,4 +1,4 @@
-"""Which records a transformation is for."""
+"""Predicates select the records to which a transformation applies."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ from odradek.connect.transforms.routing import java_pattern
 
 
 class Predicate(Protocol):
-    """A question about a record."""
+    """A condition on a record."""
 
     def test(self, record: ConnectRecord) -> bool: ...
 
 
 @dataclass(frozen=True, kw_only=True)
 class HasHeaderKeySettings:
-    """The value does not matter."""
+    """Only the header's name is compared, not its value."""
 
     name: str = setting("The header's name.")
 
@@ -33,7 +33,7 @@ class HasHeaderKey:
         self._name = settings.name
 
     def test(self, record: ConnectRecord) -> bool:
-        """Whether there is such a header."""
+        """Whether the record has a header with the configured name."""
         return any(one.key == self._name for one in record.headers)
 
 
@@ -53,7 +53,7 @@ class RecordIsTombstone:
 
 @dataclass(frozen=True, kw_only=True)
 class TopicNameMatchesSettings:
-    """As a whole."""
+    """The pattern must match the whole topic name."""
 
     pattern: str = setting("An expression that the whole name has to match.")
 

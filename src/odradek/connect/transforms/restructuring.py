@@ -1,4 +1,4 @@
-"""A struct made flat, and a key made of fields of the value (`Flatten`, `ValueToKey`)."""
+"""`Flatten`, which flattens nested structs, and `ValueToKey`, which builds the key from fields of the value."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ from odradek.connect.transforms.part import BySchema, Part, PartChange, fields_i
 
 @dataclass(frozen=True, kw_only=True)
 class FlattenSettings:
-    """Names are joined."""
+    """The names of nested fields are joined with the delimiter."""
 
     delimiter: str = setting("What stands between the names.", default=".")
 
 
 @final
 class Flatten(PartChange):
-    """`org.apache.kafka.connect.transforms.Flatten`. Lists stay as they are; a map inside a record with a schema is an error."""
+    """`org.apache.kafka.connect.transforms.Flatten`. Arrays are unchanged, and a map in a record with a schema is an error."""
 
     settings_class: ClassVar = FlattenSettings
 
@@ -36,7 +36,7 @@ class Flatten(PartChange):
         )
 
     def _flat_fields(self, schema: Schema, prefix: str, default: Any, *, is_optional: bool) -> Iterator[Field]:
-        """What lies inside something optional is optional, and a default of the whole is one of each part."""
+        """The fields of an optional struct become optional, and a struct's default supplies the defaults of its fields."""
         for name, inner in ((one.name, one.schema) for one in schema.fields):
             own_default = (default or {}).get(name) if inner.default is None else inner.default
             if inner.type == "struct":

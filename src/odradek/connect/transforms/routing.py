@@ -1,4 +1,4 @@
-"""Records sent to other topics, dropped, or with other headers: transformations of whole records, without `$Key` or `$Value`."""
+"""Transformations that route records to other topics, drop records, or change their headers."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _GROUP: Final = re.compile(r"\\(.)|\$(\d)|\$\{(\w+)\}", re.DOTALL)
 
 
 def java_pattern(name: str, text: str) -> re.Pattern[str]:
-    """An expression as Java writes it; raises SettingError when it is none."""
+    """Compile a regular expression in Java's syntax. Raises SettingError if it is invalid."""
     try:
         return re.compile(re.sub(r"\(\?<(?![=!])", "(?P<", text))
     except re.error as error:
@@ -30,7 +30,7 @@ def java_pattern(name: str, text: str) -> re.Pattern[str]:
 
 @dataclass(frozen=True, kw_only=True)
 class RegexRouterSettings:
-    """As Java's `String.replaceFirst`, but only for names that match as a whole."""
+    """Works like Java's `String.replaceFirst`, but only if the whole topic name matches."""
 
     regex: str = setting("The expression that whole names of topics have to match.")
     replacement: str = setting("Their new names; $1 is the first group.")
@@ -48,7 +48,7 @@ class RegexRouter:
         self._names: dict[str, str] = {}
 
     def apply(self, record: ConnectRecord) -> ConnectRecord | None:
-        """The record for its new topic."""
+        """Route the record to the renamed topic."""
         renamed = self._names.get(record.topic)
         if renamed is None:
             if len(self._names) >= 10_000:
@@ -68,7 +68,7 @@ class RegexRouter:
 
 @dataclass(frozen=True, kw_only=True)
 class TimestampRouterSettings:
-    """In UTC."""
+    """Timestamps are formatted in UTC."""
 
     topic_format: str = setting("The new name, with ${topic} and ${timestamp}.", default="${topic}-${timestamp}")
     timestamp_format: str = setting("A pattern of Java's SimpleDateFormat.", default="yyyyMMdd")
@@ -85,7 +85,7 @@ class TimestampRouter:
         self._format = JavaDateFormat(settings.timestamp_format)
 
     def apply(self, record: ConnectRecord) -> ConnectRecord | None:
-        """The record for the topic of its time."""
+        """Route the record to the topic for its timestamp."""
         if record.timestamp is None:
             raise DataError(f"Timestamp missing on record: {record}")
         moment = self._format.format(timestamp_of(record.timestamp))
@@ -96,7 +96,7 @@ class TimestampRouter:
 
 @final
 class Filter:
-    """`org.apache.kafka.connect.transforms.Filter`: drops what its predicate lets in."""
+    """`org.apache.kafka.connect.transforms.Filter`: drops the records that match its predicate."""
 
     settings_class: ClassVar = NoSettings
 
@@ -104,13 +104,13 @@ class Filter:
         pass
 
     def apply(self, record: ConnectRecord) -> ConnectRecord | None:
-        """Nothing."""
+        """Drop the record."""
         return None
 
 
 @dataclass(frozen=True, kw_only=True)
 class DropHeadersSettings:
-    """Names are exact."""
+    """Header names must match exactly."""
 
     headers: tuple[str, ...] = setting("Headers to leave out.")
 
@@ -125,13 +125,13 @@ class DropHeaders:
         self._dropped = frozenset(settings.headers)
 
     def apply(self, record: ConnectRecord) -> ConnectRecord | None:
-        """The record without them."""
+        """Remove the configured headers."""
         return record.with_headers([one for one in record.headers if one.key not in self._dropped])
 
 
 @dataclass(frozen=True, kw_only=True)
 class InsertHeaderSettings:
-    """One header for every record."""
+    """The same header is added to every record."""
 
     header: str = setting("The header's name.")
     value_literal: str = setting("Its value: text, a number, a date, as it looks.")
@@ -147,13 +147,13 @@ class InsertHeader:
         self._header = ConnectHeader(settings.header, *value_in_text(settings.value_literal))
 
     def apply(self, record: ConnectRecord) -> ConnectRecord | None:
-        """The record with one header more."""
+        """Append the configured header."""
         return record.with_headers([*record.headers, self._header])
 
 
 @dataclass(frozen=True, kw_only=True)
 class HeaderFromSettings:
-    """The first field goes into the first header, and so on."""
+    """`fields` and `headers` are paired by position."""
 
     fields: tuple[str, ...] = setting("Fields whose values become headers.")
     headers: tuple[str, ...] = setting("Names of the headers, as many.")
@@ -182,7 +182,7 @@ class HeaderFrom(PartChange):
         return replace_schema(schema, fields=tuple(one for one in schema.fields if one.name not in self._names), default=None)
 
     def headers_from(self, part: Part) -> Sequence[ConnectHeader]:
-        """The new headers."""
+        """Build the headers from the configured fields."""
         fields: Any = fields_in(part, "HeaderFrom")
         schemas = {} if part.schema is None else part.schema.by_name
         return [ConnectHeader(header, fields.get(name), schemas.get(name)) for name, header in self._names.items()]

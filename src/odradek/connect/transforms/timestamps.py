@@ -1,4 +1,4 @@
-"""`org.apache.kafka.connect.transforms.TimestampConverter`: moments as text, numbers or Connect's own types."""
+"""`org.apache.kafka.connect.transforms.TimestampConverter`: converts between strings, Unix time and Connect's temporal types."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ from odradek.connect.transforms.part import BySchema, Part, PartChange, fields_i
 
 _TARGETS: Final[dict[str, Schema]] = {"string": STRING, "unix": INT64, "date": DATE, "time": TIME, "timestamp": TIMESTAMP}
 _KNOWN_NAMES: Final = frozenset({DATE_NAME, TIME_NAME, TIMESTAMP_NAME})
-# How many of a unit are a second.
+# Units per second.
 _PRECISIONS: Final = {"seconds": 1, "milliseconds": 1_000, "microseconds": 1_000_000, "nanoseconds": 1_000_000_000}
 _MIDNIGHT: Final = time()
 
 
 @dataclass(frozen=True, kw_only=True)
 class TimestampSettings:
-    """Everything happens in UTC."""
+    """All conversions use UTC."""
 
     field: str = setting("The field with the moment; empty if the whole value is one.", default="")
     target_type: str = setting("What it becomes.", one_of=("string", "unix", "Date", "Time", "Timestamp"))
@@ -35,7 +35,7 @@ class TimestampSettings:
 
 @final
 class TimestampConverter(PartChange):
-    """Null stays null."""
+    """Null values pass through unchanged."""
 
     settings_class: ClassVar = TimestampSettings
 

@@ -1,1 +1,1 @@
-"""A worker: takes its part of the work of a group, and runs it."""
+"""The Connect worker: joins its group, and runs the connectors and tasks assigned to it."""

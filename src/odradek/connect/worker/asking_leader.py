@@ -1,4 +1,4 @@
-"""What one worker asks of the one that leads, signed so that nobody else can."""
+"""Sends internal requests to the leader. They are signed, so that only workers of the cluster can make them."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ from odradek.web.paths import quoted_segment
 
 
 async def ask_leader(connectors: Connectors, method: str, connector: str, what: str, body: bytes) -> None:
-    """`what` is the last part of the path, behind the connector.
+    """`what` is the last path segment, after the connector name.
 
     Raises:
-        RetriableError: the leader does not do it now.
+        RetriableError: the leader is unknown or unreachable, or has rejected the request.
     """
     place = connectors.membership.place
     key = connectors.store.state.configs.session_key

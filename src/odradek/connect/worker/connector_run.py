@@ -1,4 +1,4 @@
-"""A connector at work, as opposed to its tasks: divides the work over them, and looks at times whether that has to change."""
+"""Runs a connector, as opposed to its tasks: generates the task configurations, and periodically checks them for changes."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from odradek.connect.worker.status_writer import StatusWriter
 log = logging.getLogger("odradek.connect")
 
 DIVIDE_S: Final = 120.0
-# New tables of a database are found within a minute, as by the connectors of Java.
+# New database tables are discovered within a minute, as with the Java connectors.
 AGAIN_S: Final = 60.0
 FIRST_PAUSE_S: Final = 0.25
 PAUSE_S_MAX: Final = 60.0
@@ -32,16 +32,17 @@ Publish = Callable[[str, Sequence[Config]], Awaitable[None]]
 
 
 async def task_configs(connector: ConnectorClass, config: Config, providers: ConfigProviders) -> list[Config]:
-    """What each task of a connector gets: the whole configuration, with references to secrets, and what is its own.
+    """Build each task's configuration: the connector's, with secrets still as references, plus the task-specific settings.
+
+    The connector's exceptions propagate.
 
     Raises:
-        ConnectError: there are more tasks than the configuration allows.
-        What the connector raises.
+        ConnectError: the connector generated more tasks than `tasks.max`.
     """
     resolved = providers.resolved(config)
     common = settings_from(ConnectorSettings, resolved)
     own: Any = settings_from(connector.settings_class, resolved)
-    # A class from somewhere else may be asked for the wrong thing; the type of the settings is its own affair.
+    # The type checker cannot match a dynamically loaded class with its settings type.
     task_configs: Callable[[Any, int], Any] = connector.task_configs
     parts = await isolated(lambda: task_configs(own, common.tasks_max), DIVIDE_S, common.name)
     if len(parts) > common.tasks_max and common.tasks_max_enforce:
@@ -54,7 +55,7 @@ async def task_configs(connector: ConnectorClass, config: Config, providers: Con
 
 @final
 class ConnectorRun:
-    """`run` is a task as long as the connector is this worker's and not stopped or paused."""
+    """`run` runs as an asyncio task while the connector is assigned to this worker and is neither stopped nor paused."""
 
     def __init__(
         self,
@@ -66,7 +67,7 @@ class ConnectorRun:
         statuses: StatusWriter,
         publish: Publish,
     ) -> None:
-        """`publish` has the leader write the configurations of tasks."""
+        """`publish` writes the task configurations through the leader."""
         self.config = config
         self._id = TaskId(name, CONNECTOR)
         self._catalog = catalog
@@ -81,7 +82,7 @@ class ConnectorRun:
             try:
                 connector = self._catalog.find(self.config["connector.class"])
                 await self._divide(connector)
-            except Exception as error:  # the connector's
+            except Exception as error:  # any connector error
                 end_if_cancelled(error)
                 pause_s = min(FIRST_PAUSE_S * 2**attempt, PAUSE_S_MAX)
                 log.warning(
@@ -96,7 +97,7 @@ class ConnectorRun:
                 self._statuses.say(self._id, State.RUNNING, version=connector.version)
             attempt, is_running = 0, True
             if issubclass(connector, SinkConnector) or connector.task_configs.__func__ is SourceConnector.task_configs.__func__:  # type: ignore[attr-defined]
-                # The answer would be the same.
+                # The task configurations cannot change, so there is nothing to poll.
                 await asyncio.Event().wait()
             await asyncio.sleep(AGAIN_S)
 

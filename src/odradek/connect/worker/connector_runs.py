@@ -1,4 +1,4 @@
-"""The connectors that are this worker's: each works, rests, or is stopped, as somebody wants."""
+"""Keeps the connectors assigned to this worker running, paused or stopped, according to their target states."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ from odradek.connect.worker.status_writer import StatusWriter
 class _Run:
     config: Config
     target: TargetState
-    # None for one that does not work.
+    # None if the connector is paused or stopped.
     task: asyncio.Task[None] | None
 
 
 @final
 class ConnectorRuns:
-    """Called by the worker's loop whenever something has changed."""
+    """The worker's loop calls `update` after every change."""
 
     def __init__(self, catalog: Catalog, configs: Configs, providers: ConfigProviders, statuses: StatusWriter, publish: Publish) -> None:
         self._catalog = catalog
@@ -40,7 +40,7 @@ class ConnectorRuns:
         return frozenset(TaskId(name, CONNECTOR) for name in self._runs)
 
     def update(self, work: Collection[TaskId]) -> None:
-        """Begin and end what differs."""
+        """Start and stop connectors to match the assignment and the configurations."""
         own = {one.connector for one in work if one.task == CONNECTOR and one.connector in self._configs.connectors}
         for name, run in list(self._runs.items()):
             if name not in own or run.config != self._configs.connectors[name] or run.target is not self._configs.target(name):
@@ -61,7 +61,7 @@ class ConnectorRuns:
         self._runs[name] = _Run(config, target, task)
 
     def end(self, name: str) -> None:
-        """The next `update` begins it anew, if it is still this worker's."""
+        """Stop a connector. The next `update` restarts it if it is still assigned to this worker."""
         run = self._runs.pop(name, None)
         if run is not None and run.task is not None:
             run.task.cancel()

@@ -1,6 +1,6 @@
-"""What people ask of a worker about connectors: read, create, change, pause, restart (`AbstractHerder.java`, `DistributedHerder.java`).
+"""Connector management: read, create, update, pause and restart (`AbstractHerder.java`, `DistributedHerder.java`).
 
-Everything that changes a configuration is for the worker that leads, so that two never write at once.
+Only the leader changes configurations, so that two workers never write them concurrently.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ from odradek.web.refusal import HttpRefusal
 
 log = logging.getLogger("odradek.connect")
 
-# A rebalance that is under way is waited for, instead of refusing everything meanwhile.
+# Requests wait this long for a rebalance in progress instead of failing immediately.
 LEADER_S: Final = 15.0
 SETTLING_S: Final = 5.0
 _CHECK_S: Final = 0.05
@@ -49,7 +49,7 @@ NAME: Final = "name"
 
 @final
 class Connectors:
-    """`restart` has a worker start anew what it runs."""
+    """`restart` restarts a task on this worker, and returns False if the task runs elsewhere."""
 
     def __init__(
         self,
@@ -61,7 +61,7 @@ class Connectors:
         defaults: Config,
         providers: ConfigProviders,
     ) -> None:
-        """`defaults` is the whole configuration of the worker."""
+        """`defaults` is the complete worker configuration."""
         self.defaults = defaults
         self.providers = providers
         self.catalog = catalog
@@ -85,10 +85,10 @@ class Connectors:
         return found
 
     def resolved(self, name: str) -> Config:
-        """For whoever has to use it: with the secrets to which it refers.
+        """Return a connector's configuration with its secrets resolved.
 
         Raises:
-            HttpRefusal: there is no such connector, or one of them is not there.
+            HttpRefusal: the connector does not exist, or a secret cannot be resolved.
         """
         try:
             return self.providers.resolved(self.config(name))
@@ -115,12 +115,12 @@ class Connectors:
         return {"name": name, "connector": own.json(), "tasks": tasks, "type": self.kind(self.store.state.configs.connectors.get(name, {}))}
 
     async def first_status(self, name: str) -> JsonObject:
-        """Of a connector that may just have been created, and has to find its worker."""
+        """Return a connector's status, waiting briefly in case the connector was just created and is not assigned yet."""
         await self.settled([name])
         return self.status(name)
 
     async def settled(self, names: Collection[str]) -> None:
-        """Return when all have a status, or cannot have one in time."""
+        """Wait until all these connectors have a status, for at most SETTLING_S."""
         state = self.store.state
         with suppress(TimeoutError):
             async with asyncio.timeout(SETTLING_S):
@@ -136,11 +136,11 @@ class Connectors:
     # Changing
 
     async def lead(self) -> None:
-        """Return if this worker decides.
+        """Ensure that this worker is the leader.
 
         Raises:
-            LedElsewhere: another one does.
-            HttpRefusal: nobody does in time.
+            LedElsewhere: another worker is the leader.
+            HttpRefusal: no leader was elected in time.
         """
         try:
             async with asyncio.timeout(LEADER_S):
@@ -154,14 +154,14 @@ class Connectors:
             raise LedElsewhere(self.membership.place.leader_url, self.store.catch_up)
 
     async def write(self, records: Sequence[Written]) -> None:
-        """Raises HttpRefusal when the cluster does not take them."""
+        """Write to the config topic. Raises HttpRefusal if the write fails."""
         try:
             await self.store.write(Kind.CONFIG, records)
         except StoreFailed as error:
             raise HttpRefusal(500, f"Failed to write to Kafka: {error}") from error
 
     async def put(self, name: str, config: Config, *, initial: TargetState | None = None, is_new_only: bool = False) -> bool:
-        """Create or change a connector; whether it is new."""
+        """Create or update a connector. Returns whether it was created."""
         await self.lead()
         config = {**config, NAME: config.get(NAME, name)}
         if config[NAME] != name:
@@ -194,7 +194,7 @@ class Connectors:
             await self.write([connector_record(name, None), target_record(name, None)])
 
     async def target(self, name: str, state: TargetState) -> None:
-        """Pause or resume, by any worker; or stop, by the one that leads."""
+        """Set a connector's target state. Any worker can pause or resume, but only the leader can stop."""
         if state is TargetState.STOPPED:
             await self.lead()
         if name not in self.store.state.configs.connectors:
@@ -204,14 +204,14 @@ class Connectors:
             await self.write([*dropped, target_record(name, state)])
 
     async def publish(self, name: str, configs: Sequence[Config]) -> None:
-        """The configurations of a connector's tasks, as the worker found them that runs the connector."""
+        """Write the task configurations generated by the worker that runs the connector."""
         async with self._changing:
             if name in self.store.state.configs.connectors and self.store.state.configs.target(name) is not TargetState.STOPPED:
                 await self.write(task_records(name, configs))
                 self._statuses.forget_tasks(name, len(configs))
 
     async def note_fencing(self, name: str, generation: int) -> None:
-        """Former tasks of a connector were fenced; raises HttpRefusal if it has got others meanwhile."""
+        """Record that a connector's previous tasks were fenced. Raises HttpRefusal if its tasks have changed in the meantime."""
         async with self._changing:
             configs = self.store.state.configs
             if configs.generations[name] != generation:
@@ -219,7 +219,7 @@ class Connectors:
             await self.write([fencing_record(name, configs.task_counts.get(name, 0))])
 
     async def restart(self, name: str, *, includes_tasks: bool, only_failed: bool) -> JsonObject | None:
-        """Start a connector anew, and its tasks if asked for; then the response is the status, with what will start anew."""
+        """Restart a connector, and optionally its tasks. If either option is set, return the status with the affected parts as RESTARTING."""
         await self.lead()
         if name not in self.store.state.configs.connectors:
             raise HttpRefusal(404, f"Unknown connector: {name}")
@@ -240,7 +240,7 @@ class Connectors:
             raise LedElsewhere(self.address_of(status.worker), self.store.catch_up)
 
     def address_of(self, worker: str) -> str:
-        """Where another worker serves REST, which statuses name without a scheme; all speak the same."""
+        """Return another worker's REST URL. Worker IDs have no scheme, so all workers are assumed to use the same one."""
         return f"{self.membership.url.partition('://')[0]}://{worker}"
 
 

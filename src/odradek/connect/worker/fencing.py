@@ -1,7 +1,7 @@
-"""Before a source writes in transactions, no task of its former ones may write any more (`DistributedHerder.fenceZombieSourceTasks`).
+"""Fences a source's zombie tasks before new tasks write transactionally (`DistributedHerder.fenceZombieSourceTasks`).
 
-A task that goes on under its number fences the former one by itself. Others may be left, when there are fewer tasks now or when the work
-is divided in another way: the worker that leads fences as many as there were, once for each time that the tasks have changed.
+A task automatically fences its predecessor with the same number. That is not enough if there are now fewer tasks or the work is divided
+differently, so the leader fences all previous tasks, once per generation of task configurations.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from odradek.web.refusal import HttpRefusal
 
 @final
 class Fencing:
-    """`fence` is for all workers, `carry_out` for the one that leads."""
+    """Any worker can call `fence`. Only the leader runs `carry_out`."""
 
     def __init__(self, connectors: Connectors, settings: WorkerSettings, client: ClientSettings) -> None:
         self._connectors = connectors
@@ -35,7 +35,7 @@ class Fencing:
         self._rounds: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
 
     async def fence(self, name: str) -> None:
-        """Return when the tasks of a connector may begin; raises RetriableError when they may not yet."""
+        """Return when the connector's tasks may start. Raises RetriableError if they may not start yet."""
         if not self._connectors.membership.place.is_leading:
             await ask_leader(self._connectors, "PUT", name, "fence", compact_json({"connector": name}))
             return

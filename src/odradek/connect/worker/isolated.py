@@ -1,4 +1,4 @@
-"""Calls of a connector's class methods, each in a thread with a loop of its own: they ask databases, and may hang."""
+"""Runs a connector's class methods in a separate thread and event loop, because they may query external systems and hang."""
 
 from __future__ import annotations
 
@@ -13,11 +13,10 @@ Result = TypeVar("Result")
 
 
 async def isolated(call: Callable[[], Coroutine[Any, Any, Result]], timeout_s: float, connector: str) -> Result:
-    """The result of a coroutine that runs elsewhere, in the name of a connector.
+    """Run a coroutine in a new thread on behalf of a connector, and return its result. Its exceptions propagate.
 
     Raises:
-        TimeoutError: it takes too long. It is left behind.
-        What it raises.
+        TimeoutError: the call took too long. Its thread is abandoned.
     """
     loop = asyncio.get_running_loop()
     result: asyncio.Future[Result] = loop.create_future()
@@ -35,12 +34,12 @@ async def isolated(call: Callable[[], Coroutine[Any, Any, Result]], timeout_s: f
         try:
             value = asyncio.run(call())
         except BaseException as raised:
-            # A future takes no StopIteration, and nobody shall end because a connector wants to.
+            # A future rejects StopIteration, and a connector's SystemExit must not stop the worker.
             error = raised if isinstance(raised, Exception) and not isinstance(raised, StopIteration) else RuntimeError(repr(raised))
         if not loop.is_closed():
             loop.call_soon_threadsafe(settle, value, error)
 
-    # By this name the end of the process knows that something may have been left behind for which Python would wait.
+    # At shutdown, this name identifies an abandoned call that may have left threads for which Python would wait.
     threading.Thread(target=run, name=f"{THREAD_PREFIX}{connector}-call", daemon=True).start()
     async with asyncio.timeout(timeout_s):
         return await result

@@ -1,4 +1,4 @@
-"""Letters on their way through a connector of their own, one by one. It is also what that connector sees as its context."""
+"""Retries dead letter queue (DLQ) records one by one through a dedicated connector instance, and serves as that instance's context."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ from odradek.connect.tasks.conversion import SinkIntake
 ATTEMPTS: Final = 5
 RETRY_S: Final = 1.0
 RETRY_S_MAX: Final = 10.0
-# Whoever asks for more letters than a slow target takes in this time asks again for the rest.
+# No further record is started after this time. The caller must request the remaining ones again.
 BEGINNING_S: Final = 30.0
 
 
 @final
 class LetterTrial:
-    """`failed` has those that stay letters, `untried` those that there was no time for."""
+    """`failed` holds the records that failed again, and `untried` those for which there was no time."""
 
     def __init__(self, config: Config, letters: Sequence[Letter]) -> None:
         self.connector = config["name"]
@@ -35,30 +35,30 @@ class LetterTrial:
         self.is_dlq_retry = self.tries_letters = True  # the second name is the former one
         self.failed: dict[str, Exception] = {}
         self._letters = letters
-        # Given to the connector, and not refused by it.
+        # The records that the connector has accepted.
         self._given: set[str] = set()
         self._current = ""
         self._is_given_up = False
 
     @property
     def untried(self) -> list[str]:
-        """They are as they were."""
+        """The IDs of the records that were not retried."""
         return [one.id for one in self._letters if one.id not in self._given and one.id not in self.failed]
 
     def give_up(self) -> set[str]:
-        """Begin no other letter. Those of which nobody can say whether they arrived, as the connector hangs or has failed."""
+        """Start no further record. Return the IDs of the records whose outcome is unknown because the connector hung or failed."""
         self._is_given_up = True
         return (self._given | {self._current}) - self.failed.keys() - {""}
 
     async def report(self, record: ConnectRecord, error: Exception) -> None:
-        """It stays a letter."""
+        """Mark the current record as failed, so that it stays in the DLQ."""
         self.failed[self._current] = error
 
     def rewind(self, offsets: Mapping[TopicPartition, int]) -> None:
-        """There is nothing before a letter."""
+        """Does nothing, because a DLQ retry has no position to rewind."""
 
     async def run(self, connector: type[SinkConnector[Any]], intake: SinkIntake) -> None:
-        """Raises what the connector raises, but for what is about a single letter."""
+        """Retry the records. The connector's exceptions propagate, except those from writing an individual record."""
         sink = connector(settings_from(connector.settings_class, self.config), self)
         end_s = asyncio.get_running_loop().time() + BEGINNING_S
         try:
@@ -66,14 +66,14 @@ class LetterTrial:
             partitions = sorted({one.origin for one in self._letters if one.origin is not None})
             await sink.on_assigned(partitions)
             for number, letter in enumerate(self._letters):
-                # In this order: who gives up while a letter begins knows of it.
+                # Set `_current` before checking the flag, so that a concurrent `give_up` includes a record that is just starting.
                 self._current = letter.id
                 if self._is_given_up or (number and asyncio.get_running_loop().time() > end_s):
                     self._current = ""
                     break
                 try:
                     await self._write(sink, intake, letter)
-                except Exception as error:  # the connector's, or why it was a letter before
+                except Exception as error:  # a connector error, or the original failure again
                     self.failed[letter.id] = error
                 else:
                     if letter.id not in self.failed:
@@ -89,7 +89,7 @@ class LetterTrial:
         topic, partition = letter.origin
         original = ConsumerRecord(topic, partition, letter.origin_offset, letter.timestamp_ms, letter.key, letter.value, letter.headers)
         record = intake.read(original)
-        # What a transformation drops now needs nobody.
+        # A record that a transformation now drops counts as resolved.
         ready = [] if record is None else [record]
         for attempt in range(ATTEMPTS if ready else 0):
             try:

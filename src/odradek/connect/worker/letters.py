@@ -1,6 +1,6 @@
-"""The way back for dead letters: read, sorted out, and sent through the connector again, one by one and each of them once.
+"""Lists, discards and retries dead letter queue (DLQ) records. A retry sends each record through the connector once.
 
-Several connectors may share a topic for their letters: each has those that name it, and those that name nobody.
+Connectors can share a DLQ topic. Each sees the records that name it in their headers, and those that name no connector.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from odradek.connect.worker.isolated import isolated
 from odradek.connect.worker.letter_trial import LetterTrial
 from odradek.web.refusal import HttpRefusal
 
-# Whoever has more has another problem than single letters; the oldest come first.
+# Only this many records are listed, oldest first. More than that indicates a systemic problem rather than individual bad records.
 LETTERS_MAX: Final = 10_000
 RETRY_S: Final = 80.0
 READ_S: Final = 5.0
@@ -43,7 +43,7 @@ TOPIC_ID: Final = "id"
 @final
 @dataclass(frozen=True, slots=True)
 class _Box:
-    """Where the letters of a connector are. A topic that was deleted and made anew has other letters at the same places."""
+    """A connector's DLQ topic. The topic ID matters because a recreated topic has different records at the same offsets."""
 
     connector: str
     topic: str
@@ -53,7 +53,7 @@ class _Box:
 
 @final
 class LetterBox:
-    """The letters of all connectors. Everything is for the worker that leads, so that nobody tries a letter twice at once."""
+    """Manages the DLQs of all connectors. Only the leader does so, which prevents concurrent retries of the same record."""
 
     def __init__(self, connectors: Connectors, client: ClientSettings) -> None:
         self._connectors = connectors
@@ -61,7 +61,7 @@ class LetterBox:
         self._trying = asyncio.Lock()
 
     async def listed(self, name: str) -> list[JsonObject]:
-        """Those that were neither written since nor discarded, the oldest first, as people read them."""
+        """Return the records that were neither successfully retried nor discarded, oldest first and decoded for display."""
         box = await self._box(name)
         marks = self._marks(box)
         return [self._decoded(name, one, is_being_tried=one.offset in marks[one.partition].being_tried) for one in await self._waiting(box)]
@@ -73,14 +73,14 @@ class LetterBox:
         if not topic:
             raise HttpRefusal(400, f"The connector {name} has no dead letter queue: set {LETTERS_TOPIC}")
         try:
-            # Another worker may have led until now.
+            # Another worker may have been the leader until now.
             await self._connectors.store.catch_up()
             async with Admin(settings=self._client.of_connector(config).admin()) as admin:
                 found = (await admin.describe_topics([topic])).topics.get(topic)
         except (ClientError, StoreFailed) as error:
             raise HttpRefusal(500, f"The topic {topic} cannot be read: {error}") from error
         if found is None or found.error_code != ErrorCode.NONE:
-            # No letter was written yet.
+            # The topic is only created with the first DLQ record.
             return _Box(name, topic, "", 0)
         return _Box(name, topic, str(found.topic_id), len(found.partitions))
 
@@ -106,14 +106,14 @@ class LetterBox:
         return sorted(found[:LETTERS_MAX], key=lambda one: (one.timestamp_ms, one.partition, one.offset))
 
     def _decoded(self, name: str, letter: Letter, *, is_being_tried: bool) -> JsonObject:
-        """By the connector's converters where they can, else as text."""
+        """Decode the key and value with the connector's converters, or as text if that fails."""
         config, defaults = self._connectors.resolved(name), self._client.worker
         topic = "" if letter.origin is None else letter.origin.topic
         parts: dict[str, JsonValue] = {}
         for part, data in (("key", letter.key), ("value", letter.value)):
             try:
                 value, _ = converter_for("key" if part == "key" else "value", config, defaults).read(topic, data, letter.headers)
-            except Exception:  # that may be why it is here
+            except Exception:  # this failure may be why the record is in the DLQ
                 value = None if data is None else data.decode(errors="backslashreplace")
             parts[part] = value if isinstance(value, str | int | float | bool | dict | list | None) else str(value)
         return {
@@ -129,7 +129,7 @@ class LetterBox:
             **parts,
         }
 
-    # What has become of them
+    # Resolution state
 
     def _marks(self, box: _Box) -> defaultdict[int, Marks]:
         found: defaultdict[int, Marks] = defaultdict(Marks)
@@ -150,7 +150,7 @@ class LetterBox:
             raise HttpRefusal(500, f"Cannot store the state of the DLQ records: {error}") from error
 
     async def discard(self, name: str, ids: Collection[str]) -> int:
-        """Forget letters; how many."""
+        """Mark records as resolved without retrying them, and return their count."""
         async with self._trying:
             box = await self._box(name)
             chosen = await self._chosen(box, ids)
@@ -158,7 +158,7 @@ class LetterBox:
             return len(chosen)
 
     async def retry(self, name: str, ids: Collection[str]) -> JsonObject:
-        """Send letters through the connector again, as it is configured now. What fails again stays a letter."""
+        """Retry records with the connector's current configuration. Records that fail again stay in the DLQ."""
         async with self._trying:
             box = await self._box(name)
             chosen = await self._chosen(box, ids)
@@ -174,7 +174,7 @@ class LetterBox:
             try:
                 await isolated(lambda: trial.run(connector, intake_of(config, self._client.worker)), RETRY_S, name)
             except Exception as error:
-                # Nobody can say which of those arrived that the connector was given, so that somebody has to look.
+                # The outcome of the records passed to the connector is unknown, so they stay marked for an operator to check.
                 unclear = trial.give_up()
                 await self._end(box, [one for one in chosen if one.id not in unclear], [])
                 if unclear:

@@ -1,5 +1,4 @@
-"""Levels of loggers, as people read and set them while a worker runs (KIP-495). A change for all workers comes by the topic of their
-configurations (KIP-976)."""
+"""Reads and sets log levels at run time (KIP-495). Cluster-wide changes arrive through the config topic (KIP-976)."""
 
 from __future__ import annotations
 
@@ -17,19 +16,19 @@ _LEVEL_NAMES: Final = {5: "TRACE", 10: "DEBUG", 20: "INFO", 30: "WARN", 40: "ERR
 
 
 def is_level(word: str) -> bool:
-    """Whether loggers have such a level."""
+    """Whether the word is a valid level name."""
     return word.upper() in _LEVELS
 
 
 @final
 class LogLevels:
-    """Of this process."""
+    """The log levels of this process."""
 
     def __init__(self) -> None:
         self._modified_ms: dict[str, int] = {}
 
     def known(self) -> Iterable[str]:
-        """Loggers with a level of their own, behind the root."""
+        """The root logger, followed by the loggers that have an explicit level."""
         return (
             ROOT,
             *sorted(name for name, one in logging.root.manager.loggerDict.items() if isinstance(one, logging.Logger) and one.level),
@@ -43,7 +42,7 @@ class LogLevels:
         return {"level": _LEVEL_NAMES.get(number, str(number)), "last_modified": self._modified_ms.get(name)}
 
     def change(self, request: LevelRequest) -> list[str]:
-        """Set a logger and those below it; their names. A word that is no level changes nothing."""
+        """Set the level of a logger and its descendants, and return their names. An invalid level changes nothing."""
         level = _LEVELS.get(request.level.upper())
         if level is None:
             return []

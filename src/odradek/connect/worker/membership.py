@@ -1,7 +1,7 @@
-"""The part of a worker in its group: what it is to run, and who leads.
+"""A worker's group membership: its assignment and the current leader.
 
-All members join again when there is something to share out. They go on working meanwhile; only what is taken from one of them stops first.
-One that the group has lost stops everything, since others may run it by now.
+All members rejoin when there is work to assign. They keep running during the rebalance, and stop only the work that is revoked. A member
+that has been removed from the group stops everything, because other workers may already run its work.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ _PAUSE_S: Final = 0.2
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Place:
-    """Where a worker stands in its group. Without a `leader_url` nobody knows who leads."""
+    """A worker's view of its group. `leader_url` is empty while the leader is unknown."""
 
     work: frozenset[TaskId] = frozenset()
     leader_url: str = ""
@@ -43,29 +43,29 @@ class Place:
 
 
 class Membership(Protocol):
-    """`run` is a task as long as the worker works; `on_change` is called when `place` has changed."""
+    """`run` runs as an asyncio task for the worker's lifetime. `on_change` is called when `place` changes."""
 
     place: Place
-    # Where this worker serves REST.
+    # This worker's REST URL.
     url: str
     on_change: Callable[[], None]
-    # What the worker still runs: nobody else may have it.
+    # The connectors and tasks that this worker still runs, which must not be assigned elsewhere.
     held: Callable[[], frozenset[TaskId]]
 
     async def run(self) -> None: ...
 
     def on_config(self) -> None:
-        """There may be more or less to share out."""
+        """Called when the set of connectors and tasks may have changed."""
         ...
 
     def on_given_back(self) -> None:
-        """What was to stop has stopped."""
+        """Called after revoked work has stopped."""
         ...
 
 
 @final
 class SoleMember:
-    """A worker on its own runs everything."""
+    """A standalone worker, which runs everything."""
 
     def __init__(self, configs: Configs, url: str) -> None:
         self._configs = configs
@@ -83,12 +83,12 @@ class SoleMember:
         self.on_change()
 
     def on_given_back(self) -> None:
-        """Nobody waits for it."""
+        """Does nothing, because no other worker waits for revoked work."""
 
 
 @final
 class GroupMember:
-    """A worker among others, known to them by the address of its `access`."""
+    """A distributed worker, which the other members identify by the URL in `access`."""
 
     def __init__(
         self,
@@ -97,7 +97,7 @@ class GroupMember:
         access: GroupAccess,
         catch_up: Callable[[], Awaitable[None]],
     ) -> None:
-        """`catch_up` reads the configurations to their end."""
+        """`catch_up` reads the config topic to its end."""
         self.place = Place()
         self.on_change: Callable[[], None] = lambda: None
         self.held: Callable[[], frozenset[TaskId]] = frozenset
@@ -129,7 +129,7 @@ class GroupMember:
             self._has_to_join.set()
 
     async def run(self) -> None:
-        """Raises StartRefused when the group has members of another kind."""
+        """Raises StartRefused if the group's members use another protocol."""
         try:
             while True:
                 try:
@@ -148,7 +148,7 @@ class GroupMember:
             await self._membership.leave("the worker was stopped")
 
     def _lose(self) -> None:
-        """Others may run what this worker had."""
+        """Drop the assignment, because other workers may now run this worker's tasks."""
         if self.place.work:
             log.error("the group has lost this worker, which stops its work", extra={"own_address": self.url})
         self.place = Place()
@@ -162,7 +162,7 @@ class GroupMember:
         return Claim(url=self.url, config_offset=self._configs.offset, work=self.place.work | self.held()).encode()
 
     async def _share(self, joined: JoinGroupResponse) -> dict[str, bytes]:
-        """What each member is to do. The leader knows everything that any of them knows."""
+        """Compute the assignments as the leader. It catches up first, so that its configuration is at least as new as any member's."""
         await self._catch_up()
         claims = {member.member_id: Claim.read(member.metadata) for member in joined.members}
         now_ms = round(asyncio.get_running_loop().time() * 1_000)
@@ -205,7 +205,7 @@ class GroupMember:
         self.on_given_back()
 
     async def _pause(self) -> bool:
-        """Wait for the next heartbeat, or for a reason to join again; whether there is one."""
+        """Wait until the next heartbeat is due or a rejoin is needed. Returns whether to rejoin."""
         loop = asyncio.get_running_loop()
         pause_s = self._settings.heartbeat_interval_ms / 1_000
         if self._join_again_s is not None:
@@ -216,7 +216,7 @@ class GroupMember:
         return self._has_to_join.is_set() or (self._join_again_s is not None and loop.time() >= self._join_again_s)
 
     def _heed(self, refused: Refused) -> None:
-        """Raises StartRefused when the group has members of another kind."""
+        """Handle a coordinator error. Raises StartRefused if the group's members use another protocol."""
         if refused.code in FORGOTTEN:
             self._lose()
         elif refused.code == ErrorCode.INCONSISTENT_GROUP_PROTOCOL:

@@ -1,4 +1,4 @@
-"""How far connectors have come, as people see and change it (KIP-875). Sinks have a consumer group for that, sources the offset topic."""
+"""Reads, alters and resets connector offsets (KIP-875). Sinks keep them in a consumer group, and sources in the offset topic."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ OFFSET: Final = "kafka_offset"
 
 @final
 class ConnectorOffsets:
-    """Changes are for the worker that leads, and for connectors that are stopped."""
+    """Only the leader changes offsets, and only for stopped connectors."""
 
     def __init__(self, connectors: Connectors, client: ClientSettings, worker: WorkerSettings) -> None:
         self._connectors = connectors
@@ -58,7 +58,7 @@ class ConnectorOffsets:
         }
 
     async def alter(self, name: str, offsets: Sequence[tuple[Mapping[str, Any], Mapping[str, Any] | None]]) -> str:
-        """Set them, or reset those whose offset is None; what there is to say about it."""
+        """Set the offsets, or reset those that are None. Returns the response message."""
         config = await self._stopped(name)
         if self._connectors.kind(config) == "sink":
             places = {_place(partition): None if offset is None else _offset(offset) for partition, offset in offsets}
@@ -69,7 +69,7 @@ class ConnectorOffsets:
         return "The offsets for this connector have been altered successfully"
 
     def _check(self, config: Mapping[str, str], offsets: Sequence[tuple[Mapping[str, Any], Mapping[str, Any] | None]]) -> None:
-        """An offset that the source would never find is no offset."""
+        """Let the source reject offsets that it could not resume from."""
         try:
             connector = self._connectors.catalog.find(config["connector.class"])
         except UnknownConnector:
@@ -80,7 +80,7 @@ class ConnectorOffsets:
                 raise HttpRefusal(400, complaint)
 
     async def reset(self, name: str) -> str:
-        """Have the connector begin anew."""
+        """Delete all offsets, so that the connector starts from scratch."""
         config = await self._stopped(name)
         if self._connectors.kind(config) == "sink":
             try:

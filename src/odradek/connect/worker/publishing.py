@@ -1,4 +1,4 @@
-"""The way of task configurations from the worker that runs a connector to the one that writes them."""
+"""Sends task configurations from the worker that runs a connector to the leader, which writes them."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ from odradek.connect.worker.connectors import Connectors
 
 @final
 class Publisher:
-    """Writes them here, if this worker leads."""
+    """Writes the configurations directly if this worker is the leader."""
 
     def __init__(self, connectors: Connectors) -> None:
         self._connectors = connectors
 
     async def publish(self, name: str, configs: Sequence[Config]) -> None:
-        """Raises RetriableError when the leader does not take them now."""
+        """Raises RetriableError if the leader does not accept the configurations now."""
         if self._connectors.membership.place.is_leading:
             await self._connectors.publish(name, configs)
         else:

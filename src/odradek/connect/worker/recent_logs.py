@@ -1,4 +1,4 @@
-"""Keeps the last lines of the log of each connector: those that name it, and those of the threads of its tasks."""
+"""Keeps the recent log lines of each connector: those that name it, and those from its task threads."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _MILLISECOND: Final = 1_000
 
 @final
 class RecentLogs(logging.Handler):
-    """Attach it to a logger; `lines` are what REST shows."""
+    """A logging handler. The REST API returns its `lines`."""
 
     def __init__(self) -> None:
         super().__init__(logging.INFO)
@@ -48,5 +48,5 @@ def _connector_of(record: logging.LogRecord) -> str | None:
     if isinstance(task, str):
         return task.rpartition("-")[0]
     thread = record.threadName or ""
-    # A configuration that is only looked through may have no name yet.
+    # A configuration that is only being validated may have no name yet.
     return thread.removeprefix(THREAD_PREFIX).rpartition("-")[0] or None if thread.startswith(THREAD_PREFIX) else None

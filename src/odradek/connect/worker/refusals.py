@@ -1,4 +1,4 @@
-"""What workers refuse, in Kafka's words: tools search in them."""
+"""The worker's REST errors. They use Kafka's messages, because tools match on them."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from odradek.web.refusal import HttpRefusal
 
 
 class LedElsewhere(Exception):
-    """Another worker decides; `url` is its address. `catch_up` waits until this one knows what was changed there."""
+    """The request must be forwarded to the worker at `url`. `catch_up` waits until this worker has seen the resulting change."""
 
     def __init__(self, url: str, catch_up: Callable[[], Awaitable[None]]) -> None:
         super().__init__(url)
@@ -45,7 +45,7 @@ def one_address(url: str) -> HttpRefusal:
 
 
 def invalid(problems: Mapping[str, Sequence[str]]) -> HttpRefusal:
-    """All that is wrong with a configuration, one a line."""
+    """The error for an invalid configuration, with one validation error per line."""
     lines = [line for found in problems.values() for line in found]
     return HttpRefusal(
         400,

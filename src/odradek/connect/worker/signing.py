@@ -1,4 +1,4 @@
-"""Signatures on what workers ask of each other, with a key that the leader renews (KIP-507)."""
+"""Signs and verifies internal requests between workers, with a session key that the leader rotates (KIP-507)."""
 
 from __future__ import annotations
 
@@ -23,17 +23,17 @@ def new_key(now_ms: int) -> SessionKey:
 
 
 def is_due(key: SessionKey | None, now_ms: int) -> bool:
-    """Whether the leader has to write a new one."""
+    """Whether the leader must write a new session key."""
     return key is None or now_ms - key.created_ms >= KEY_MS
 
 
 def signed(key: SessionKey, body: bytes) -> dict[str, str]:
-    """The headers of a request."""
+    """Return the signature headers for a request body."""
     return {ALGORITHM_HEADER: ALGORITHM, SIGNATURE_HEADER: b64encode(_signature(key, body)).decode()}
 
 
 def check(key: SessionKey | None, headers: Mapping[str, str], body: bytes) -> None:
-    """Raises HttpRefusal if no worker of this cluster has sent this."""
+    """Raises HttpRefusal unless a worker of this cluster signed the request."""
     algorithm, signature = headers.get(ALGORITHM_HEADER), headers.get(SIGNATURE_HEADER)
     if algorithm != ALGORITHM or signature is None:
         raise HttpRefusal(

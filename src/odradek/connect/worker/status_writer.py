@@ -1,4 +1,4 @@
-"""Says in the status topic how things are, in the order in which they happened."""
+"""Writes status changes to the status topic, in the order in which they happened."""
 
 from __future__ import annotations
 
@@ -16,19 +16,19 @@ from odradek.connect.store.state import Kind, Store
 
 log = logging.getLogger("odradek.connect")
 
-# A cluster that takes nothing for so long has other troubles; the newest words count.
+# If the cluster is unavailable for so long that this many records are pending, the oldest are dropped.
 WAITING_MAX: Final = 10_000
 _PAUSE_S: Final = 1.0
-# What a stop waits for a cluster that takes nothing now.
+# How long shutdown waits for the final statuses to be written.
 LAST_WORDS_S: Final = 5.0
 
 
 @final
 class StatusWriter:
-    """`run` is a task as long as the worker works; the other methods never wait."""
+    """`run` runs as an asyncio task for the worker's lifetime. The synchronous methods only queue records."""
 
     def __init__(self, store: Store, worker: str, hidden: Callable[[str], str]) -> None:
-        """`hidden` takes secrets out of what errors say."""
+        """`hidden` masks secrets in error messages."""
         self._store = store
         self._worker = worker
         self._hidden = hidden
@@ -37,27 +37,27 @@ class StatusWriter:
         self.generation = 0
 
     def say(self, task: TaskId, state: State, error: BaseException | None = None, *, version: str | None = None) -> None:
-        """What a connector or task does now."""
+        """Queue the new state of a connector or task."""
         trace = None if error is None else self._hidden(trace_of(error))
         status = Status(state=state, worker=self._worker, generation=self.generation, trace=trace, version=version)
         configs = self._store.state.configs
         if task.connector not in configs.connectors:
             return
         if task.task != CONNECTOR and task not in configs.tasks_of(task.connector):
-            # There are fewer tasks than before.
+            # The task no longer exists, because the task count has decreased.
             self._put(status_record(task, None))
         elif self._store.state.statuses.may_write(task, status):
             self._put(status_record(task, status))
 
     def forget(self, connector: str) -> None:
-        """A connector is gone, with its tasks and topics."""
+        """Delete the statuses and tracked topics of a deleted connector."""
         statuses = self._store.state.statuses
         for index in (CONNECTOR, *statuses.tasks_of(connector)):
             self._put(status_record(TaskId(connector, index), None))
         self.forget_topics(connector)
 
     def forget_tasks(self, connector: str, count: int) -> None:
-        """There are only `count` tasks from now on."""
+        """Delete the statuses of all tasks beyond the first `count`."""
         for index in self._store.state.statuses.tasks_of(connector):
             if index >= count:
                 self._put(status_record(TaskId(connector, index), None))
@@ -71,7 +71,7 @@ class StatusWriter:
             self._put(topic_record(topic, TaskId(connector, 0), None))
 
     def _put(self, record: Written) -> None:
-        # Only the last word about something counts, and it comes where it was said.
+        # Keep only the latest record for a key, and move it to the end of the queue.
         self._waiting.pop(record[0], None)
         self._waiting[record[0]] = record
         while len(self._waiting) > WAITING_MAX:
@@ -79,13 +79,13 @@ class StatusWriter:
         self._has_more.set()
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Write queued records until cancelled."""
         while True:
             await self._has_more.wait()
             await self.flush()
 
     async def flush(self) -> None:
-        """Write what waits."""
+        """Write the queued records."""
         self._has_more.clear()
         taken, self._waiting = self._waiting, {}
         try:
@@ -97,7 +97,7 @@ class StatusWriter:
             await asyncio.sleep(_PAUSE_S)
 
     async def end(self) -> None:
-        """Write what waits, if the cluster takes it."""
+        """Write the queued records at shutdown, waiting at most LAST_WORDS_S."""
         with suppress(TimeoutError):
             async with asyncio.timeout(LAST_WORDS_S):
                 await self.flush()

@@ -50,10 +50,10 @@ class Validated:
 
 
 async def validated(catalog: Catalog, config: Config, worker: Config, providers: ConfigProviders) -> Validated:
-    """`worker` is its whole configuration, whose converters count where the connector names none.
+    """Validate a connector configuration. `worker` is the worker configuration, which supplies the default converters.
 
     Raises:
-        HttpRefusal: nobody can say which connector it is for.
+        HttpRefusal: `connector.class` is missing or unknown.
     """
     if not config.get(CLASS):
         raise HttpRefusal(400, "Connector config contains no connector type")
@@ -90,7 +90,7 @@ async def _problems(connector: ConnectorClass, config: Config, worker: Config, u
 
 
 def _exactness_problems(connector: ConnectorClass, config: Config, worker: Config) -> Iterator[tuple[str, str]]:
-    """What a source cannot promise, in Kafka's words."""
+    """Yield the exactly-once requirements that a source cannot meet, with Kafka's messages."""
     if config.get(BOUNDARY, "").strip().lower() == "connector":
         yield BOUNDARY, "The connector does not support connector-defined transaction boundaries with the given configuration."
     if config.get(EXACTLY_ONCE, "").strip().lower() != "required":
@@ -102,7 +102,7 @@ def _exactness_problems(connector: ConnectorClass, config: Config, worker: Confi
 
 
 def _with_others(found: Mapping[str, list[str]], config: Config, worker: Config, *, is_sink: bool) -> dict[str, list[str]]:
-    """Also what is wrong with converters, transformations and settings for clients."""
+    """Add the errors in converter, transformation and client settings."""
     problems = dict(found)
     client = ClientSettings(worker, config)
     checks: tuple[tuple[str, Callable[[], object]], ...] = (
@@ -126,6 +126,6 @@ async def _own_problems(connector: ConnectorClass, config: Config) -> dict[str, 
     settings: Any = settings_from(connector.settings_class, config)
     try:
         found: Mapping[str, str] = await isolated(lambda: validate(settings), VALIDATE_S, config.get("name", ""))
-    except Exception as error:  # the connector's
+    except Exception as error:  # any connector error
         return {CLASS: [f"{type(error).__name__} while the connector validated its configuration: {error}"]}
     return {name: [problem] for name, problem in found.items()}

@@ -1,6 +1,6 @@
-"""Runs what belongs to this worker: begins and ends tasks as configurations and the group say, and starts failed ones again.
+"""Runs this worker's assignment: starts and stops tasks as the configurations and the group change, and restarts failed tasks.
 
-Everything that happens sets `_changed`; the loop then compares what should run with what does (`core.reconciling`), and acts.
+Every event sets `_changed`. The loop then reconciles the desired state with the running tasks (`core.reconciling`).
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ TICK_S: Final = 5.0
 
 @final
 class Worker:
-    """`run` is its whole life."""
+    """`run` covers the worker's whole lifecycle."""
 
     def __init__(
         self,
@@ -54,7 +54,7 @@ class Worker:
         publish: Publish,
         fence: Callable[[str], Awaitable[None]],
     ) -> None:
-        """`fence` returns when no former task of a connector can write any more."""
+        """`fence` returns when a connector's previous tasks can no longer write."""
         self.membership = membership
         self.log_levels = LogLevels()
         self._settings = settings
@@ -75,7 +75,7 @@ class Worker:
         store.state.on_config = self._on_config
 
     async def run(self) -> None:
-        """Until cancelled; then everything is stopped in good order."""
+        """Run until cancelled, then stop everything gracefully."""
         running = [asyncio.create_task(self.membership.run(), name="group"), asyncio.create_task(self._statuses.run(), name="statuses")]
         running.append(asyncio.create_task(self._reconcile(), name="work"))
         try:
@@ -107,7 +107,7 @@ class Worker:
         self.membership.on_config()
         self._changed.set()
 
-    # What should run
+    # Reconciliation
 
     async def _reconcile(self) -> None:
         while True:
@@ -119,7 +119,7 @@ class Worker:
             due = self._due()
             if due.stop or self._to_restart:
                 await self._stop(due.stop | self._to_restart)
-                # That took time, in which anything may have changed.
+                # The desired state may have changed while the tasks were stopping.
                 due = self._due()
             for one in sorted(due.start):
                 self._start(one)
@@ -132,7 +132,7 @@ class Worker:
         tasks = [one for one in self.membership.place.work if one.task != CONNECTOR]
         self._failed = {one: config for one, config in self._failed.items() if one in tasks}
         generations = self._store.state.configs.generations
-        # Those of former generations are fenced, and have to begin anew though their own part may be the same.
+        # Tasks of earlier generations are fenced, so they must restart even if their own configuration is unchanged.
         running = {
             one: {} if self._settings.is_exactly_once and thread.plan.generation != generations[one.connector] else thread.plan.config
             for one, thread in self._tasks.items()
@@ -159,7 +159,7 @@ class Worker:
         config = configs.tasks[task]
         try:
             connector = self._catalog.find(config["connector.class"])
-        except Exception as error:  # a package that is not installed here
+        except Exception as error:  # the connector's package is not installed on this worker
             self._fail(task, config, error)
             return
         plan = TaskPlan(
@@ -176,7 +176,7 @@ class Worker:
         self._tasks[task] = TaskThread(plan, self, is_paused=is_paused)
 
     async def _stop(self, tasks: Collection[TaskId]) -> None:
-        """All at once: each may take its time."""
+        """Stop the tasks concurrently, so that each gets the full shutdown timeout."""
         grace_s = self._settings.task_shutdown_graceful_timeout_ms / 1_000
         await asyncio.gather(*(self._tasks[one].stop(grace_s) for one in tasks if one in self._tasks))
         for one in tasks:
@@ -200,7 +200,7 @@ class Worker:
         self._changed.set()
 
     def restart(self, connector: str, task: int | None, *, only_failed: bool) -> None:
-        """Start tasks anew, all or one, if they are this worker's; and the connector itself, for `task` CONNECTOR."""
+        """Restart one local task, the connector itself if `task` is CONNECTOR, or the connector and all its local tasks if it is None."""
         if task in (None, CONNECTOR):
             self._connectors.end(connector)
         for one in [*self._tasks, *self._failed]:
@@ -212,16 +212,16 @@ class Worker:
         self._changed.set()
 
     def restart_task(self, connector: str, task: int) -> bool:
-        """Start one task anew; False if it is another worker's."""
+        """Restart one task. Returns False if it is not assigned to this worker."""
         is_own = TaskId(connector, task) in self.membership.place.work
         if is_own:
             self.restart(connector, task, only_failed=False)
         return is_own
 
-    # What tasks say
+    # Task callbacks
 
     def on_event(self, thread: TaskThread, event: Event, error: BaseException | None) -> None:
-        """See `Owner`; what was replaced meanwhile has nothing to say."""
+        """See `Owner`. Events from a thread that has been replaced are ignored."""
         if self._tasks.get(thread.id) is not thread:
             return
         if event is Event.RUNNING:

@@ -1,1 +1,1 @@
-"""Topics into search indexes of Elasticsearch and OpenSearch."""
+"""The sink connector for Elasticsearch and OpenSearch."""

@@ -1,7 +1,7 @@
-"""Many documents in one request, and what the cluster says of each (`POST /_bulk`).
+"""Sends bulk requests (`POST /_bulk`) and handles the result of each document.
 
-The status of the request says nothing about the documents in it. One that the cluster was too busy for is sent again; a conflict of
-versions is a record that came twice; the rest is reported, with the cluster's reason.
+The HTTP status does not reflect the individual documents. A document is retried if the cluster was overloaded. A version conflict means
+that the record is a duplicate. Other failures are reported with the cluster's reason.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from odradek.connect.plugin.errors import ConnectError
 log = logging.getLogger("odradek.connect.elasticsearch")
 
 PATH: Final = "/_bulk?timeout=1m"
-# What the cluster says when a document is at fault, and not the cluster.
+# Error types that indicate a malformed document rather than a cluster problem.
 MALFORMED: Final = frozenset(
     f"{kind}_exception"
     for kind in ("mapper_parsing", "document_parsing", "strict_dynamic_mapping", "illegal_argument", "action_request_validation")
@@ -31,7 +31,7 @@ _ALL_WELL: Final = b'"errors":false'
 
 
 class Rejected(NamedTuple):
-    """A document that the cluster did not take."""
+    """A document that the cluster rejected."""
 
     action: Action
     kind: str
@@ -39,13 +39,12 @@ class Rejected(NamedTuple):
 
     @property
     def is_malformed(self) -> bool:
-        """Whether the document is at fault."""
         return self.kind in MALFORMED
 
 
 @final
 class BulkRequests:
-    """Sends documents until each has a final answer."""
+    """Retries documents until each has a final result."""
 
     def __init__(self, server: HttpServer, *, retries: int, is_compressed: bool) -> None:
         self._server = server
@@ -53,11 +52,11 @@ class BulkRequests:
         self._is_compressed = is_compressed
 
     async def send(self, actions: Sequence[Action]) -> list[Rejected]:
-        """What was not taken.
+        """Send the actions and return the rejected ones.
 
         Raises:
-            ServerUnreachable: the cluster did not answer.
-            ConnectError: it refuses the request, or stays busy.
+            ServerUnreachable: the cluster did not respond.
+            ConnectError: the cluster rejected the request, or was still overloaded after all retries.
         """
         rejected: list[Rejected] = []
         for attempt in range(self._retries + 1):

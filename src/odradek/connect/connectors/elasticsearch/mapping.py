@@ -1,4 +1,4 @@
-"""The types that fields of an index get from a schema, where the cluster shall not guess them."""
+"""Derives an explicit index mapping from a Connect schema, as an alternative to dynamic mapping."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def mapping_of(schema: Schema, *, has_compact_maps: bool) -> dict[str, Any]:
 
 
 def _with_null_value(mapping: dict[str, Any], schema: Schema) -> dict[str, Any]:
-    """Text and binary fields know no value for null."""
+    """Add the schema's default as `null_value`, which text and binary fields do not support."""
     if schema.default is None or mapping["type"] == "binary":
         return mapping
     default = iso_text(schema.default) if schema.name == TIMESTAMP_NAME else schema.default

@@ -1,10 +1,10 @@
-"""Indexes topics in Elasticsearch (from 7 on) or OpenSearch, with the configuration of Confluent's connector.
+"""Indexes topics in Elasticsearch 7 or later, or in OpenSearch, with the configuration of Confluent's connector.
 
     {"connector.class": "io.confluent.connect.elasticsearch.ElasticsearchSinkConnector", "topics": "my_topic",
      "connection.url": "http://elasticsearch:9200", "key.ignore": "true", "schema.ignore": "true"}
 
-The records of one call go in several requests at one time, `max.in.flight.requests` of them, and are all answered when the call returns.
-While the cluster cannot be reached, the same records come again.
+Each `write` sends up to `max.in.flight.requests` concurrent requests and waits for all responses. While the cluster is unreachable, the
+same records are retried.
 """
 
 from __future__ import annotations
@@ -36,12 +36,12 @@ _EXISTS: Final = "resource_already_exists_exception"
 
 
 class UnfitDocument(OdradekError):
-    """The cluster does not take a document; the text is its reason."""
+    """The cluster rejected a document. The message is the cluster's reason."""
 
 
 @final
 class ElasticsearchSink(SinkConnector[ElasticsearchSettings]):
-    """Documents are known by their place in Kafka, or by their key, so that none is there twice."""
+    """A document's ID is its record's key, or its topic, partition and offset, so redelivery creates no duplicates."""
 
     aliases = ("io.confluent.connect.elasticsearch.ElasticsearchSinkConnector", "opensearch-sink")
     ignored_settings: ClassVar[Mapping[str, str]] = IGNORED
@@ -64,7 +64,7 @@ class ElasticsearchSink(SinkConnector[ElasticsearchSettings]):
         return {}
 
     async def open(self) -> None:
-        """Connect; raises ConnectError when the cluster is none that is understood."""
+        """Connect to the cluster. Raises ConnectError if the cluster is not supported."""
         self._documents = Documents(self.settings)
         self._indexes: set[str] = set()
         self._server = _server_of(self.settings, retries=self.settings.max_retries)
@@ -98,7 +98,7 @@ class ElasticsearchSink(SinkConnector[ElasticsearchSettings]):
             raise RetriableError(f"the search cluster cannot be used now: {error}") from error
 
     async def _send(self, actions: Sequence[Action]) -> None:
-        # Where records change documents, their order counts.
+        # Upserts must be applied in order.
         in_flight_max = 1 if self._documents.is_ordered else self.settings.max_in_flight_requests
         requests: set[asyncio.Task[list[Rejected]]] = set()
         try:
@@ -113,7 +113,7 @@ class ElasticsearchSink(SinkConnector[ElasticsearchSettings]):
                 request.cancel()
 
     def _batches(self, actions: Sequence[Action]) -> Iterator[list[Action]]:
-        """As many documents in each as the settings allow."""
+        """Split the actions into batches within `batch.size` and `bulk.size.bytes`."""
         remaining = iter(actions)
         while batch := list(islice(remaining, self.settings.batch_size)):
             begin = size = 0
@@ -125,7 +125,7 @@ class ElasticsearchSink(SinkConnector[ElasticsearchSettings]):
             yield batch[begin:]
 
     async def _settled(self, requests: set[asyncio.Task[list[Rejected]]]) -> set[asyncio.Task[list[Rejected]]]:
-        """Wait for one at least; those that are still on their way."""
+        """Wait for at least one request to complete, and return the requests still in flight."""
         finished, running = await asyncio.wait(requests, return_when=asyncio.FIRST_COMPLETED)
         for request in finished:
             for rejected in request.result():
@@ -157,7 +157,7 @@ class ElasticsearchSink(SinkConnector[ElasticsearchSettings]):
             raise RetriableError(f"the search cluster cannot be used now: {error}") from error
 
     async def _ensure_index(self, action: Action) -> None:
-        """Make the index, unless it is there; a data stream makes itself."""
+        """Create the index if it does not exist. The cluster creates data streams automatically."""
         path = f"/{action.target}"
         if self.settings.data_stream_type.lower() == "none":
             found = await self._server.ask("HEAD", path)
@@ -173,7 +173,7 @@ class ElasticsearchSink(SinkConnector[ElasticsearchSettings]):
         self._indexes.add(action.target)
 
     async def _ensure_mapping(self, path: str, mapping: Mapping[str, Any]) -> None:
-        """Give an index that has no fields yet those of the schema."""
+        """Set the mapping if the index has none yet."""
         found = await self._server.ask("GET", f"{path}/_mapping")
         if found.status == 200 and any(one.get("mappings") for one in json.loads(found.content).values()):
             return
@@ -199,10 +199,10 @@ def _server_of(settings: ElasticsearchSettings, *, retries: int) -> HttpServer:
 
 
 async def _check_version(server: HttpServer) -> None:
-    """Raises ConnectError when the server is no search cluster, or one from before version 7."""
+    """Raises ConnectError unless the server is OpenSearch, or Elasticsearch 7 or later."""
     response = await server.ask("GET", "/")
     if response.status == 403:
-        return  # it is there, and this user may only write
+        return  # the cluster is reachable, but this user may only write
     if response.status == 401:
         raise ConnectError("the search cluster wants a user: set connection.username and connection.password")
     try:

@@ -1,1 +1,1 @@
-"""Topics into tables of databases and back, with the settings of Confluent's JDBC connector: PostgreSQL, MySQL, MariaDB, SQLite."""
+"""The JDBC sink and source for PostgreSQL, MySQL, MariaDB and SQLite, with the settings of Confluent's JDBC connector."""

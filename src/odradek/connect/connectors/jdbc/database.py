@@ -30,7 +30,7 @@ DECIMAL_SCALE_MAX: Final = 30
 KEY_LENGTH: Final = 256
 # By SQLSTATE: connection, transaction rolled back, resources, operator intervention.
 _PASSING_STATES: Final = ("08", "40", "53", "57", "55P03")
-# Of MySQL: too many connections, lock wait, deadlock, shutdown, cannot connect, gone, lost.
+# MySQL error codes: too many connections, lock wait timeout, deadlock, shutdown, cannot connect, server gone, connection lost.
 _PASSING_CODES: Final = frozenset({1040, 1205, 1213, 1053, 2002, 2003, 2006, 2013})
 
 
@@ -126,7 +126,7 @@ class Database:
         quote = self.engine.dialect.identifier_preparer
         for name, schema in columns.items():
             kind = self._type_of(schema, is_key=False).compile(self.engine.dialect)
-            # A percent sign is quoted already, where the driver wants that.
+            # SQLAlchemy has already escaped percent signs if the driver requires it.
             connection.exec_driver_sql(f"ALTER TABLE {quote.format_table(table)} ADD {quote.quote_identifier(name)} {kind}")
         self._tables.pop((table.schema, table.name), None)
         found = self.table(connection, table.schema, table.name)
@@ -138,7 +138,7 @@ class Database:
         self._tables.clear()
 
     def _type_of(self, schema: Schema, *, is_key: bool) -> TypeEngine[Any]:
-        """The column for a field, as Confluent's connector makes it."""
+        """The column type that Confluent's connector uses for a field."""
         match schema.name:
             case _ if schema.name in (DECIMAL_NAME, VARIABLE_SCALE_DECIMAL.name):
                 scale = min(scale_of(schema), DECIMAL_SCALE_MAX) if schema.name == DECIMAL_NAME else DECIMAL_SCALE_MAX

@@ -1,4 +1,4 @@
-"""SQLAlchemy, where it is installed. Whoever lists connectors need not be able to run them all, so nothing fails before it is used."""
+"""Imports SQLAlchemy if it is installed. A missing library fails only on use, so that the connectors can still be listed."""
 
 from __future__ import annotations
 
@@ -15,6 +15,6 @@ except ImportError:
 
 
 def check_library() -> None:
-    """Raises Misuse when it is missing."""
+    """Raises Misuse if SQLAlchemy is not installed."""
     if sqlalchemy is None:
         raise Misuse(f"the database connectors need SQLAlchemy and a driver: {install_command('connect')}")

@@ -26,14 +26,14 @@ _ROUNDED: Final = "odradek_moment"
 
 @dataclass(frozen=True, slots=True)
 class Position:
-    """How far was read. In a topic it has the names that Confluent's connector gives its parts."""
+    """The read position. The stored source offset uses the field names of Confluent's connector."""
 
     incrementing: int | None = None
     timestamp: datetime | None = None
 
     @classmethod
     def read(cls, stored: Mapping[str, Any]) -> Position:
-        """What was stored."""
+        """Parse a stored source offset."""
         milliseconds, nanoseconds = stored.get("timestamp"), stored.get("timestamp_nanos")
         moment = None if milliseconds is None else timestamp_of(int(milliseconds))
         if moment is not None and nanoseconds is not None:
@@ -41,7 +41,7 @@ class Position:
         return cls(stored.get("incrementing"), moment)
 
     def as_json(self) -> dict[str, int]:
-        """What is stored."""
+        """The source offset to store."""
         found = {} if self.incrementing is None else {"incrementing": self.incrementing}
         if self.timestamp is not None:
             found |= {"timestamp": milliseconds_of(self.timestamp), "timestamp_nanos": self.timestamp.microsecond * 1_000}
@@ -50,7 +50,7 @@ class Position:
 
 @final
 class NewRows:
-    """Of one table or query, which `everything` selects."""
+    """Queries the new rows of the table or query that `everything` selects."""
 
     def __init__(
         self,
@@ -64,7 +64,7 @@ class NewRows:
         delay: timedelta,
         is_sqlite: bool,
     ) -> None:
-        """`number` and `moments` are columns, where the mode has them."""
+        """`number` is the incrementing column and `moments` are the timestamp columns, if the mode uses them."""
         self._everything = everything
         self._decode = decode
         self._is_sqlite = is_sqlite
@@ -76,12 +76,12 @@ class NewRows:
         if moments:
             self._moment = moments[0] if len(moments) == 1 else sqlalchemy.func.coalesce(*moments)
         if moments and is_sqlite:
-            # It has text for moments, which may be written in several ways; and only it knows how it rounds them.
+            # SQLite stores timestamps as text in several formats, so SQLite itself must normalize and round them.
             self._moment = sqlalchemy.func.strftime(_SQLITE_FORMAT, self._moment, type_=sqlalchemy.String())
             self._everything = everything.add_columns(self._moment.label(_ROUNDED))
 
     def after(self, connection: Connection, position: Position, now: datetime) -> tuple[list[tuple[Row, Position]], bool]:
-        """The next rows, each with the position behind it, and whether there are more already."""
+        """Return the next rows, each with the position after it, and whether more rows are available."""
         statement = self._everything
         if not self._moments:
             statement = statement.where(self._number.is_not(None)).order_by(self._number)
@@ -107,7 +107,7 @@ class NewRows:
         rows = self._fetched(connection, statement.order_by(self._moment).limit(self._count_max))
         is_more = len(rows) == self._count_max
         if is_more:
-            # The last moment may have further rows. They come together: with the next answer, or all with this one.
+            # More rows may have the last timestamp. Keep them together: defer them to the next batch, or fetch all of them now.
             last = self._moment_of(rows[-1])
             whole = [row for row in rows if self._moment_of(row) != last]
             rows = whole or self._fetched(connection, self._everything.where(self._moment == self._bound(last)))

@@ -48,21 +48,21 @@ class Row:
 
 @final
 class RowRules:
-    """By the settings of one sink."""
+    """Maps records to rows according to a sink's settings."""
 
     def __init__(self, settings: JdbcSinkSettings) -> None:
         self._settings = settings
         self._mode = settings.pk_mode.lower()
         self._fields = settings.pk_fields
         self._allowed = frozenset(settings.fields_whitelist)
-        # Only a dot of the format stands between schema and table; topics have dots of their own.
+        # Split the format before substitution, because a dot in a topic name does not separate schema and table.
         self._schema_format, _, self._table_format = settings.table_name_format.rpartition(".")
 
     def row(self, record: ConnectRecord) -> Row | None:
-        """The row of a record, or None for a tombstone that changes nothing.
+        """Return the row for a record.
 
         Raises:
-            DataError: the record has no key, or no fields, where the settings want some.
+            DataError: the record lacks the key or the fields that the settings require.
         """
         schema = self._schema_format.replace("${topic}", record.topic) or None
         table = self._table_format.replace("${topic}", record.topic)
@@ -105,7 +105,7 @@ class RowRules:
         if key is None:
             raise DataError("pk.mode=record_key needs keys, and this record has none; ValueToKey makes one of its fields")
         if isinstance(key, str) and key.startswith("{"):
-            # Where nobody has named a converter, keys are text: this one holds fields.
+            # The default converter reads keys as strings, and this one contains a JSON object.
             key, schema = parsed_json(key.encode()), None
         if isinstance(key, dict):
             return _chosen(key, (schema or inferred_schema(key)).by_name, self._fields or tuple(key), "key")

@@ -30,12 +30,12 @@ if TYPE_CHECKING:
 
 
 class UnfitRow(OdradekError):
-    """The database does not take a row; the text is its reason."""
+    """The database rejected a row. The message is the database's reason."""
 
 
 @final
 class JdbcSink(SinkConnector[JdbcSinkSettings]):
-    """Rows are inserted, changed and deleted by their keys."""
+    """Inserts rows, and updates and deletes them by primary key."""
 
     aliases = ("io.confluent.connect.jdbc.JdbcSinkConnector", "io.aiven.connect.jdbc.JdbcSinkConnector")
     ignored_settings: ClassVar[Mapping[str, str]] = SINK_IGNORED
@@ -53,7 +53,7 @@ class JdbcSink(SinkConnector[JdbcSinkSettings]):
         return problems
 
     async def open(self) -> None:
-        """Prepare; the first rows connect."""
+        """Prepare the sink. The first write connects to the database."""
         settings = self.settings
         self._database = Database(settings.connection_url, settings.connection_user, settings.connection_password, settings.tls_over)
         self._database.warn_of_ignored_options(self.context.connector)
@@ -68,7 +68,7 @@ class JdbcSink(SinkConnector[JdbcSinkSettings]):
             await asyncio.to_thread(self._database.close)
 
     async def write(self, records: Sequence[ConnectRecord]) -> None:
-        """Write rows; raises RetriableError while the database cannot be used."""
+        """Write the rows. Raises RetriableError while the database is unavailable."""
         rows = []
         for record in records:
             try:
@@ -90,13 +90,13 @@ class JdbcSink(SinkConnector[JdbcSinkSettings]):
             await self.context.report(record, UnfitRow(reason))
 
     def _write(self, rows: Sequence[Row]) -> list[tuple[ConnectRecord, str]]:
-        """Those that the database does not take, with its reasons."""
+        """Write the rows, and return the rejected records with the database's reasons."""
         try:
             self._in_transaction(rows)
             return []
         except (sqlalchemy.exc.SQLAlchemyError, DataError, OSError) as error:
             self._raise_if_passing(error)
-        # A table may have changed since it was looked at.
+        # A table may have been altered since its definition was cached.
         self._database.forget_tables()
         refused = []
         for row in rows:
@@ -119,14 +119,14 @@ class JdbcSink(SinkConnector[JdbcSinkSettings]):
                 self._statements.execute(connection, table, names, batch)
 
     def _batches(self, rows: Sequence[Row]) -> Iterator[list[Row]]:
-        """Neighbours of one shape, so that rows change in the order of their records."""
+        """Group consecutive rows of the same shape, so that rows are written in record order."""
         for _, group in groupby(rows, key=lambda row: row.shape):
             alike = list(group)
             for begin in range(0, len(alike), self.settings.batch_size):
                 yield alike[begin : begin + self.settings.batch_size]
 
     def _table(self, connection: Connection, batch: Sequence[Row]) -> tuple[Table, dict[str, str]]:
-        """The table with all columns that these rows need, and what it calls them."""
+        """Return the table, created or altered to fit the rows if necessary, and the column name of each field."""
         first = batch[0]
         shown = f"{first.schema}.{first.table}" if first.schema else first.table
         table = self._database.table(connection, first.schema, first.table)
@@ -146,7 +146,7 @@ class JdbcSink(SinkConnector[JdbcSinkSettings]):
 
 
 def _column_names(table: Table, fields: Mapping[str, object]) -> dict[str, str]:
-    """The column of each field that has one: of the same name, or else the only one that differs in case alone."""
+    """Map each field to the column of the same name, or else to the only column whose name differs just in case."""
     by_case: dict[str, list[str]] = {}
     for column in table.columns:
         by_case.setdefault(column.name.lower(), []).append(column.name)

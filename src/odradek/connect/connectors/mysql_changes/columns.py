@@ -50,7 +50,7 @@ def column_of(kind: ColumnType, settings: MySqlSettings) -> Column:
 
 
 def zero_date(kind: ColumnType) -> date | None:
-    """What stands for a date such as 0000-00-00. As in Debezium, it is null, or the epoch if the column is not nullable."""
+    """The replacement for a date such as 0000-00-00. As in Debezium, it is null, or the epoch if the column is not nullable."""
     return None if kind.is_nullable else EPOCH.date() if kind.name == "date" else EPOCH
 
 

@@ -1,1 +1,1 @@
-"""What the CDC source and the JDBC connectors know about PostgreSQL: its types and their text formats."""
+"""PostgreSQL's types and their text formats, shared by the CDC source and the JDBC connectors."""

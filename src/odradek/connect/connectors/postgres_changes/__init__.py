@@ -1,1 +1,1 @@
-"""Every change of PostgreSQL's tables into topics, as Debezium writes them."""
+"""Change data capture (CDC) from PostgreSQL, in Debezium's event format."""

@@ -200,7 +200,7 @@ class ColumnReaders:
 
 
 def unavailable_value(schema: Schema, placeholder: str) -> Any:
-    """The value that stands for an unchanged TOASTed value; None if the schema has no way to express it."""
+    """The placeholder for an unchanged TOASTed value; None if the schema has no way to express it."""
     if schema.type == "map":
         return {placeholder: placeholder}
     if schema.items is None:

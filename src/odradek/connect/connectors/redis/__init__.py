@@ -1,1 +1,1 @@
-"""Redis: records into its strings, hashes, streams and collections, and out of its streams and keys."""
+"""The Redis connectors: a sink for strings, hashes, streams and collections, and sources for streams and keys."""

@@ -1,7 +1,8 @@
-"""What Redis is told for a record: pure, and one place for all kinds of keys.
+"""Maps a record to Redis commands, for all Redis data types. It does no I/O.
 
-Strings, hashes and JSON documents have a key each, made of the topic and the record's key, and a tombstone deletes it. Streams, lists,
-sets, sorted sets and time series have one for the whole topic. In lists and sets a record's key is the member, and a tombstone removes it.
+Strings, hashes and JSON documents use one Redis key per record key, prefixed with the topic, and a tombstone deletes that key. Streams,
+lists, sets, sorted sets and time series use one Redis key per topic. In lists and sets, the record key is the member, and a tombstone
+removes it.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from odradek.connect.data.record import ConnectRecord
 Command: TypeAlias = tuple[bytes | str | int | float, ...]
 
 COMMANDS: Final = ("XADD", "HSET", "SET", "JSONSET", "LPUSH", "RPUSH", "SADD", "ZADD", "TSADD")
-# Newer versions of Redis' connector name what a command makes.
+# Newer versions of Redis' connector are configured with a data type instead of a command.
 COMMAND_BY_TYPE: Final[Mapping[str, str]] = {
     "STREAM": "XADD", "HASH": "HSET", "STRING": "SET", "JSON": "JSONSET", "LIST": "RPUSH", "SET": "SADD", "ZSET": "ZADD",
     "TIMESERIES": "TSADD",
@@ -29,7 +30,7 @@ TOPIC: Final = "${topic}"
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Layout:
-    """How records become keys. `keyspace` may have `${topic}`; without one, keys of Redis are those of the records."""
+    """How records map to Redis keys. `keyspace` may contain `${topic}`. If it is empty, the Redis key is the record key."""
 
     command: str
     keyspace: str = TOPIC
@@ -39,10 +40,10 @@ class Layout:
 
 
 def commands_of(record: ConnectRecord, layout: Layout) -> list[Command]:
-    """What has to be sent for a record, in this order; nothing for a tombstone where nothing can be deleted.
+    """Return the commands for a record, in order. A tombstone has none if the data type does not support deletion.
 
     Raises:
-        DataError: the record does not fit.
+        DataError: the record does not fit the data type.
     """
     keyspace = layout.keyspace.replace(TOPIC, record.topic).encode(layout.charset)
     if layout.command in ("SET", "HSET", "JSONSET"):
@@ -76,7 +77,7 @@ def _of_own_key(record: ConnectRecord, layout: Layout, keyspace: bytes) -> list[
         return [("JSON.SET", key, "$", value if isinstance(value, str | bytes) else json_text(value)), *_expiry(key, layout)]
     fields = _fields(record.value)
     given = [part for name, value in fields.items() if value is not None for part in (name.encode(layout.charset), _bytes(value, layout))]
-    # A field that was given before and is null now is gone.
+    # Delete null fields, which an earlier record may have set.
     gone = [name.encode(layout.charset) for name, value in fields.items() if value is None]
     commands: list[Command] = [("HSET", key, *given)] if given else []
     return [*commands, *([("HDEL", key, *gone)] if gone else ()), *_expiry(key, layout)]
@@ -110,7 +111,7 @@ def _number(value: Any) -> float | int:
 
 
 def _bytes(value: Any, layout: Layout) -> bytes:
-    """Text as it is, bytes too, and the rest as JSON writes it; moments without quotes."""
+    """Encode strings and bytes unchanged, and other values as JSON. Timestamps lose their quotes."""
     if isinstance(value, bytes | bytearray | memoryview):
         return bytes(value)
     text = value if isinstance(value, str) else json_text(value)

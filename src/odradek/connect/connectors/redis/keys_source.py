@@ -1,7 +1,7 @@
-"""Brings keys of Redis into a topic whenever they change, with the configuration of `com.redis.kafka.connect.RedisKeysSourceConnector`.
+"""Publishes Redis keys to a topic when they change, with the configuration of `com.redis.kafka.connect.RedisKeysSourceConnector`.
 
-Redis says that a key has changed, and what it is now is read then; so changes in quick succession become one. It says so to whoever listens
-at that moment alone: after a break everything that is there comes again, unless `mode=LIVEONLY`.
+A keyspace notification only names the key, and the task then reads the current value, so rapid changes are coalesced. Redis notifies only
+connected subscribers, so after a disconnect the task publishes all existing keys again, unless `mode=LIVEONLY`.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from odradek.connect.plugin.connector import SourceConnector
 from odradek.connect.plugin.errors import ConnectError
 from odradek.connect.plugin.settings import setting
 
-# Those of Redis' connector, but for sorted sets: there a score could have one member only.
+# The schema of Redis' connector, except for sorted sets, where that schema allows only one member per score.
 VALUE_SCHEMA: Final = struct_of(
     {
         "key": STRING, "ttl": INT64.as_optional(), "type": STRING, "hash": map_of(STRING, STRING, is_optional=True),
@@ -44,7 +44,7 @@ class RedisKeysSettings(RedisServerSettings):
 
 @final
 class RedisKeysSource(SourceConnector[RedisKeysSettings]):
-    """One task; a key that is gone has the type `none`."""
+    """Runs one task. A deleted key has the type `none`."""
 
     aliases = ("com.redis.kafka.connect.RedisKeysSourceConnector",)
     ignored_settings: ClassVar[Mapping[str, str]] = {
@@ -54,14 +54,14 @@ class RedisKeysSource(SourceConnector[RedisKeysSettings]):
     }
 
     async def open(self) -> None:
-        """See whether the server tells of changes."""
+        """Check that keyspace notifications are enabled."""
         self._partition = {"keys": self.settings.redis_keys_pattern}
         self._listener: Any = None
         self._scan: AsyncIterator[bytes] | None = None
         self._client = redis_client(self.settings, self.context.config)
         try:
             flags = (await self._client.config_get(_EVENTS)).get(_EVENTS, "KA")
-        except Exception as error:  # the library's; hosted servers keep their configuration to themselves
+        except Exception as error:  # a redis library error; managed servers often disable CONFIG
             if "unknown command" not in str(error).lower() and "noperm" not in str(error).lower():
                 raise failure_of(error) from error
             flags = "KA"
@@ -76,7 +76,7 @@ class RedisKeysSource(SourceConnector[RedisKeysSettings]):
             await self._client.aclose()
 
     async def poll(self) -> Sequence[ConnectRecord]:
-        """Keys that have changed, and meanwhile those that were there before."""
+        """Return changed keys, and fill the batch from the scan of existing keys."""
         try:
             if self._listener is None:
                 await self._listen()
@@ -88,14 +88,14 @@ class RedisKeysSource(SourceConnector[RedisKeysSettings]):
                 else:
                     keys[key] = None
             return [await self._record(key) for key in keys]
-        except Exception as error:  # the library's
+        except Exception as error:  # a redis library error
             if self._listener is not None:
                 await self._listener.aclose()
             self._listener = None
             raise failure_of(error) from error
 
     async def _listen(self) -> None:
-        """Listen first, and look then: so nothing is missed between the two."""
+        """Subscribe before scanning, so that no change is missed in between."""
         database = self._client.connection_pool.connection_kwargs.get("db") or 0
         listener = self._client.pubsub(ignore_subscribe_messages=True)
         await listener.psubscribe(f"__keyspace@{database}__:{self.settings.redis_keys_pattern}")

@@ -1,6 +1,6 @@
-"""Where a Redis server is, and a client for it. The settings are those of Redis' own connectors, and of the one by Jeremy Custenborder.
+"""Redis connection settings and the client, compatible with Redis' own connectors and with Jeremy Custenborder's.
 
-Nothing is sent twice behind a connector's back: an XADD that was cut off may have arrived. The connector says what happens then.
+The client never retries automatically, because an interrupted XADD may have been applied. The connector decides whether to retry.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from odradek.connect.plugin.errors import ConnectError, RetriableError
 from odradek.connect.plugin.settings import Password, setting
 
 DEFAULT_PORT: Final = 6379
-# The one whose keys and values go as they are, into database 1.
+# This connector writes keys and values unchanged, to database 1 by default.
 CACHE_CLASS: Final = "com.github.jcustenborder.kafka.connect.redis.RedisSinkConnector"
 
 INERT: Final[Mapping[str, str]] = {
@@ -35,7 +35,7 @@ INERT: Final[Mapping[str, str]] = {
 
 @dataclass(frozen=True, kw_only=True)
 class RedisServerSettings(TlsSettings):
-    """`redis.uri` has everything in one line; the others are for those who write it in parts."""
+    """The server is specified either by `redis.uri` or by the individual settings."""
 
     redis_uri: str = setting("The server, as redis://127.0.0.1:6379/0, or rediss:// for TLS.", default="")
     redis_host: str = setting("The server, where there is no redis.uri.", default="localhost")
@@ -57,23 +57,23 @@ class RedisServerSettings(TlsSettings):
 
     @property
     def is_cluster(self) -> bool:
-        """Whether keys are divided among several servers."""
+        """Whether the server is a Redis Cluster."""
         return self.redis_cluster or self.redis_client_mode.lower() == "cluster"
 
 
 def uses_cache_defaults(config: Mapping[str, str]) -> bool:
-    """Whether a configuration was written for the connector that keeps keys and values as they are."""
+    """Whether the configuration names Jeremy Custenborder's connector, which writes keys and values unchanged."""
     return config.get("connector.class") == CACHE_CLASS
 
 
 def redis_client(settings: RedisServerSettings, config: Mapping[str, str]) -> Any:
-    """A client of `redis.asyncio` that connects when it is first used. Its types say that everything may be text, which nothing is here.
+    """Create a `redis.asyncio` client that connects on first use. Sequential commands use the same connection.
 
-    Who asks one thing after the other has the same connection each time.
+    The return type is `Any` because the library's annotations allow `str` replies, which this client never returns.
 
     Raises:
-        Misuse: the library is missing.
-        SettingError: the address is none.
+        Misuse: the library is not installed.
+        SettingError: the address is invalid.
     """
     try:
         from redis.asyncio import Redis, RedisCluster
@@ -81,7 +81,7 @@ def redis_client(settings: RedisServerSettings, config: Mapping[str, str]) -> An
         from redis.backoff import NoBackoff
     except ImportError:
         raise Misuse(f"the Redis connectors need the redis library: {install_command('connect')}") from None
-    # Protocol 2: its servers say plainly that a password is missing, and all have it.
+    # All servers support RESP2, and with it they report a missing password clearly.
     options: dict[str, Any] = {"socket_timeout": settings.redis_timeout, "socket_connect_timeout": settings.redis_timeout, "protocol": 2}
     options |= {"username": settings.redis_username} if settings.redis_username else {}
     options |= {"password": str.__str__(settings.redis_password)} if settings.redis_password else {}
@@ -141,7 +141,7 @@ def _tls_options(tls: Tls) -> dict[str, Any]:
 
 
 def failure_of(error: Exception) -> OdradekError:
-    """What a connector raises when the server could not be asked: to try again later, or to end."""
+    """Translate a client error to a RetriableError if it is transient, and to a ConnectError otherwise."""
     from redis import exceptions
 
     passing = (

@@ -1,7 +1,8 @@
-"""Writes topics into Redis, with the configuration of `com.redis.kafka.connect.RedisSinkConnector`.
+"""Writes topics to Redis, with the configuration of `com.redis.kafka.connect.RedisSinkConnector`.
 
-A batch is one round trip. Strings, hashes and sets can be written again without harm; streams and lists cannot. With `redis.multiexec=true`
-a batch and how far it goes are one transaction of Redis, so each record counts once, also after a crash: what comes again is passed over.
+Each batch takes one round trip. Writes to strings, hashes and sets are idempotent; writes to streams and lists are not. With
+`redis.multiexec=true`, a batch and its offsets are written in one Redis transaction and redelivered records are skipped, so each record is
+applied exactly once, even after a crash.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ from odradek.connect.plugin.settings import setting
 
 @dataclass(frozen=True, kw_only=True)
 class RedisSinkSettings(RedisServerSettings):
-    """`redis.type` and `redis.keyspace` are newer names."""
+    """`redis.type` and `redis.keyspace` are newer alternatives to `redis.command` and `redis.key`."""
 
     redis_command: str = setting(
         "What is done with each record: XADD unless said otherwise, or SET for the configurations of Jeremy Custenborder's connector.",
@@ -52,14 +53,14 @@ class RedisSinkSettings(RedisServerSettings):
 
 @final
 class RedisSink(SinkConnector[RedisSinkSettings]):
-    """Topics into strings, hashes, streams, lists, sets, sorted sets, JSON documents and time series."""
+    """Writes records to strings, hashes, streams, lists, sets, sorted sets, JSON documents and time series."""
 
     aliases = ("com.redis.kafka.connect.RedisSinkConnector", "com.redislabs.kafka.connect.RedisSinkConnector", CACHE_CLASS)
     ignored_settings: ClassVar[Mapping[str, str]] = INERT
 
     @classmethod
     async def validate(cls, settings: RedisSinkSettings) -> Mapping[str, str]:
-        """Whether the encoding exists, and what a cluster cannot do is not asked of it."""
+        """Check the charset, and reject settings that a Redis Cluster does not support."""
         problems = {}
         try:
             "".encode(settings.redis_charset)
@@ -73,7 +74,7 @@ class RedisSink(SinkConnector[RedisSinkSettings]):
 
     async def open(self) -> None:
         """Connect."""
-        # A letter is older than what was written since, and is no reason to write that again.
+        # A DLQ record is older than the stored offset. It must neither be skipped nor move that offset back.
         self._counts_once = self.settings.redis_multiexec and not self.context.is_dlq_retry
         self._layout = layout_of(self.settings, self.context.config)
         self._next_offsets: dict[TopicPartition, int] = {}
@@ -86,11 +87,11 @@ class RedisSink(SinkConnector[RedisSinkSettings]):
             await self._client.aclose()
 
     async def on_assigned(self, partitions: Collection[TopicPartition]) -> None:
-        """Another task may have written them since."""
+        """Clear the cached offsets, because another task may have written the partitions in the meantime."""
         self._next_offsets.clear()
 
     async def write(self, records: Sequence[ConnectRecord]) -> None:
-        """Send everything at once."""
+        """Send the commands for all records in one pipeline."""
         commands: list[Command] = []
         senders: list[ConnectRecord] = []
         ends: dict[TopicPartition, int] = {}
@@ -128,14 +129,14 @@ class RedisSink(SinkConnector[RedisSinkSettings]):
             pipeline.execute_command(*command)
         try:
             results: list[Any] = await pipeline.execute(raise_on_error=False)
-        except Exception as error:  # the library's
-            # Whether the transaction counts, the server knows.
+        except Exception as error:  # a redis library error
+            # The transaction may or may not have committed, so reread the offsets from the server.
             self._next_offsets.clear()
             raise failure_of(error) from error
         return results
 
     async def _judge(self, senders: Sequence[ConnectRecord], results: Sequence[Any]) -> None:
-        """Report records that Redis has refused; a server that cannot write now is asked again."""
+        """Report the records that Redis rejected. Raises RetriableError if the server is temporarily unable to write."""
         for record, result in zip(senders, results, strict=False):
             if not isinstance(result, Exception):
                 continue
@@ -149,14 +150,16 @@ class RedisSink(SinkConnector[RedisSinkSettings]):
                 raise
 
     async def _take_back(self, record: ConnectRecord) -> None:
-        """What was refused has to come again, though the transaction says that it was written."""
+        """Rewind the stored offset to a rejected record, which the transaction has marked as written, so that its redelivery is not
+        skipped.
+        """
         if self._counts_once:
             place = TopicPartition(record.original_topic, record.original_partition or 0)
             self._next_offsets[place] = record.offset or 0
             await self._ask(("SET", self._offset_key(place), record.offset or 0))
 
     async def _wait(self) -> None:
-        """Ask on the connection that has written: the server counts replicas for what came by that."""
+        """Send WAIT on the connection that wrote the batch, because WAIT covers only the writes of its own connection."""
         wanted = self.settings.redis_wait_replicas
         found = await self._ask(("WAIT", wanted, self.settings.redis_wait_timeout))
         if found < wanted:
@@ -165,7 +168,7 @@ class RedisSink(SinkConnector[RedisSinkSettings]):
     async def _ask(self, command: Command) -> Any:
         try:
             return await self._client.execute_command(*command)
-        except Exception as error:  # the library's
+        except Exception as error:  # a redis library error
             raise failure_of(error) from error
 
     def _offset_key(self, place: TopicPartition) -> str:
@@ -173,7 +176,7 @@ class RedisSink(SinkConnector[RedisSinkSettings]):
 
 
 def layout_of(settings: RedisSinkSettings, config: Mapping[str, str]) -> Layout:
-    """What the settings say of keys, with the defaults of the connector for which they were written."""
+    """Build the key layout from the settings, with the defaults of the configured connector class."""
     is_cache = uses_cache_defaults(config)
     command = settings.redis_command.upper() or COMMAND_BY_TYPE.get(settings.redis_type.upper()) or ("SET" if is_cache else "XADD")
     keyspace = settings.redis_key if settings.redis_keyspace is None else settings.redis_keyspace

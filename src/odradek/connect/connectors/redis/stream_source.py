@@ -1,7 +1,7 @@
-"""Brings the entries of a Redis stream into a topic, with the configuration of `com.redis.kafka.connect.RedisStreamSourceConnector`.
+"""Publishes the entries of a Redis stream to a topic, with the configuration of `com.redis.kafka.connect.RedisStreamSourceConnector`.
 
-The id of an entry says exactly where to go on, and it is kept with the offsets of Connect. So no group of consumers is needed in Redis, and
-each entry can count once.
+The entry ID is the source offset and identifies exactly where to resume. The connector therefore needs no Redis consumer group, and
+supports exactly-once delivery.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ VALUE_SCHEMA: Final = struct_of(
 
 @dataclass(frozen=True, kw_only=True)
 class RedisStreamSettings(RedisServerSettings):
-    """One stream, one topic."""
+    """The settings for copying one stream to one topic."""
 
     redis_stream_name: str = setting("The stream.")
     topic: str = setting("The topic that gets its entries; ${stream} is the stream.", default=STREAM)
@@ -35,7 +35,7 @@ class RedisStreamSettings(RedisServerSettings):
 
 @final
 class RedisStreamSource(SourceConnector[RedisStreamSettings]):
-    """One task; keys are the ids of entries, values have `id`, `stream` and `body`."""
+    """Runs one task. The record key is the entry ID, and the value has the fields `id`, `stream` and `body`."""
 
     aliases = ("com.redis.kafka.connect.RedisStreamSourceConnector",)
     ignored_settings: ClassVar[Mapping[str, str]] = {
@@ -48,10 +48,10 @@ class RedisStreamSource(SourceConnector[RedisStreamSettings]):
     supports_exactly_once = True
 
     async def open(self) -> None:
-        """Go on behind the last entry that was brought."""
+        """Resume after the last delivered entry."""
         self._name = self.settings.redis_stream_name
         self._partition = {"stream": self._name}
-        # Redis' connector has kept its place without saying of which stream.
+        # Redis' connector stores its offset under an empty source partition.
         found = await self.context.offset(self._partition) or await self.context.offset({}) or {}
         self._last_id = str(found.get("offset") or self.settings.redis_stream_offset)
         self._client = redis_client(self.settings, self.context.config)
@@ -62,12 +62,12 @@ class RedisStreamSource(SourceConnector[RedisStreamSettings]):
             await self._client.aclose()
 
     async def poll(self) -> Sequence[ConnectRecord]:
-        """The next entries, as soon as there are some."""
+        """Wait for the next entries and return them."""
         try:
             found: Any = await self._client.xread(
                 {self._name: self._last_id}, count=self.settings.batch_size, block=self.settings.redis_stream_block
             )
-        except Exception as error:  # the library's
+        except Exception as error:  # a redis library error
             raise failure_of(error) from error
         entries = [entry for _, of_stream in found or () for entry in of_stream]
         if entries:
@@ -88,5 +88,5 @@ class RedisStreamSource(SourceConnector[RedisStreamSettings]):
 
 
 def text_of(value: bytes) -> str:
-    """Text of Redis; a byte that is none stays visible as `\\\\xff`."""
+    """Decode as UTF-8. An invalid byte is escaped, as in `\\xff`."""
     return value.decode(errors="backslashreplace")

@@ -1,1 +1,1 @@
-"""Topics into objects of S3, and of what speaks like it."""
+"""The sink and source connectors for S3 and compatible object stores."""

@@ -1,4 +1,4 @@
-"""Into which folder a record goes: by its partition in Kafka, by fields, or by its time."""
+"""The S3 sink's partitioners, which choose a record's folder by its Kafka partition, its fields or its timestamp."""
 
 from __future__ import annotations
 
@@ -21,17 +21,17 @@ _DAILY: Final = "'year'=YYYY/'month'=MM/'day'=dd"
 
 @final
 class Folders:
-    """`now_ms` is the clock for those whose time is that of writing."""
+    """`now_ms` is the clock for `timestamp.extractor=Wallclock`."""
 
     def __init__(self, settings: S3Settings, now_ms: Callable[[], int]) -> None:
-        """Raises SettingError when the partitioner is none, or lacks something."""
+        """Raises SettingError if the partitioner is unknown or lacks a required setting."""
         self._settings = settings
         self._now_ms = now_ms
         self._extractor = settings.timestamp_extractor.lower()
         kind = settings.partitioner_class.rpartition(".")[2].lower().removesuffix("partitioner")
         formats = {"daily": _DAILY, "hourly": f"{_DAILY}/'hour'=HH", "timebased": settings.path_format}
         self._zone = zone_named(settings.timezone)
-        # Folders begin with the day, wherever they are.
+        # Time buckets are aligned to local midnight in every time zone.
         self._duration = min(
             _DAY, timedelta(milliseconds={"hourly": HOUR_MS, "daily": 24 * HOUR_MS}.get(kind, settings.partition_duration_ms))
         )
@@ -47,7 +47,7 @@ class Folders:
         self._is_by_field = kind == "field"
 
     def folder(self, record: ConnectRecord) -> str:
-        """Raises DataError when the record lacks what it is sorted by."""
+        """Return the record's folder. Raises DataError if the record lacks the partitioning field."""
         if self._format is not None:
             local = timestamp_of(self.time_ms(record)).astimezone(self._zone).replace(tzinfo=None)
             midnight = datetime.combine(local.date(), time())
@@ -58,7 +58,7 @@ class Folders:
         return f"partition={record.original_partition}"
 
     def time_ms(self, record: ConnectRecord) -> int:
-        """The time of a record, as timestamp.extractor sees it; raises DataError when it has none."""
+        """Return the record's time according to `timestamp.extractor`. Raises DataError if it is missing or invalid."""
         if self._extractor == "wallclock":
             return self._now_ms()
         if self._extractor == "record":
@@ -84,6 +84,6 @@ def _field(record: ConnectRecord, path: str) -> Any:
 
 
 def _safe(value: object) -> str:
-    """A value may not lead into another folder."""
+    """Escape a field value so that it cannot traverse into another folder."""
     text = ("true" if value else "false") if isinstance(value, bool) else str(value)
     return text.replace("%", "%25").replace("/", "%2F") if text not in (".", "..") else text.replace(".", "%2E")

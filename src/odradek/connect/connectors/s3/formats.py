@@ -78,7 +78,7 @@ _FORMATS: Final[Mapping[str, ObjectFormat]] = {
 
 
 def format_named(name: str, *, is_compressed: bool) -> ObjectFormat:
-    """By the name of Java's class; raises SettingError."""
+    """Look up a format by its Java class name. Raises SettingError."""
     short = name.rpartition(".")[2].lower().removesuffix("format")
     found = _FORMATS.get(short)
     if found is None:

@@ -1,11 +1,11 @@
-"""Writes topics into objects of S3 and what speaks like it, of Google and of Azure.
+"""Writes topics to objects in S3, S3-compatible stores, Google Cloud Storage or Azure Blob Storage.
 
 It has the configuration of `io.confluent.connect.s3.S3SinkConnector`:
 
     topics/orders/partition=0/orders+0+0000000042.json
 
-An object is named after its first offset, and offsets are committed behind whole objects only. So a record that comes twice ends up in the
-same object again, and is there once; unless objects end by the clock.
+An object is named after its first offset, and offsets are committed only at object boundaries. Redelivered records therefore overwrite the
+same object and cause no duplicates, unless objects are rotated by wall-clock time.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ _HEADERS: Final = array_of(struct_of({"key": STRING, "value": OPTIONAL_STRING}))
 
 @dataclass(slots=True)
 class _Partition:
-    """What is not written yet of a partition, by folder."""
+    """The buffered records of a partition, by folder."""
 
     folders: dict[str, list[ConnectRecord]] = field(default_factory=dict)
     count: int = 0
@@ -50,7 +50,7 @@ class _Partition:
 
 @final
 class S3Sink(SinkConnector[S3Settings]):
-    """Objects are written when enough records are there, or enough time has passed."""
+    """Buffers records and writes an object when `flush.size` or a rotation interval is reached."""
 
     aliases = ("io.confluent.connect.s3.S3SinkConnector",)
     ignored_settings: ClassVar[Mapping[str, str]] = IGNORED
@@ -79,7 +79,7 @@ class S3Sink(SinkConnector[S3Settings]):
         return problems
 
     async def open(self) -> None:
-        """Prepare; the first object connects."""
+        """Prepare the sink. The first upload connects to the store."""
         settings = self.settings
         self._store = store_of(settings)
         is_compressed = settings.s3_compression_type.lower() == "gzip"
@@ -94,7 +94,7 @@ class S3Sink(SinkConnector[S3Settings]):
         self._partitions: dict[TopicPartition, _Partition] = {}
 
     async def write(self, records: Sequence[ConnectRecord]) -> None:
-        """Keep records, and write the objects that are whole."""
+        """Buffer the records, and upload the objects that are complete."""
         for record in records:
             if record.value is None:
                 if self.settings.behavior_on_null_values.lower() == "fail":
@@ -115,15 +115,15 @@ class S3Sink(SinkConnector[S3Settings]):
         await self._write_overdue()
 
     async def flush(self) -> None:
-        """Write what is due by the clock; the rest is kept, and its offsets are not committed."""
+        """Upload the objects that are due by wall-clock time. Other records stay buffered, and their offsets are not committed."""
         await self._write_overdue()
 
     def safe_offsets(self, offsets: Mapping[TopicPartition, int]) -> Mapping[TopicPartition, int]:
-        """Up to the first record that is still kept."""
+        """Limit each offset to the first buffered record."""
         return {place: self._partitions[place].first_offset if place in self._partitions else offset for place, offset in offsets.items()}
 
     async def on_revoked(self, partitions: Collection[TopicPartition]) -> None:
-        """Forget what was kept: whoever reads these partitions next gets it again."""
+        """Discard the buffered records. The next owner of the partitions consumes them again."""
         for place in partitions:
             self._partitions.pop(place, None)
 
@@ -170,7 +170,7 @@ class S3Sink(SinkConnector[S3Settings]):
         try:
             content = object_format.encode(records)
         except DataError as error:
-            # Most of these records came with earlier calls, and cannot be given up one by one any more.
+            # Most of these records came from earlier calls, so they can no longer be reported individually.
             raise ConnectError(f"{path} cannot be written: {error}") from error
         try:
             obstore.put(
