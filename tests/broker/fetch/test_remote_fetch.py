@@ -7,6 +7,7 @@ from dataclasses import replace
 import pytest
 
 from odradek.base.error_codes import ErrorCode
+from odradek.base.identifiers import Uuid
 from odradek.broker.fetch.plan import READ_COMMITTED
 from odradek.broker.fetch.remote_fetch import RemoteFetch
 from odradek.config.topic.log_configuration import LogConfiguration
@@ -419,5 +420,25 @@ def test_truncated_object_is_an_error_until_it_is_restored(kept_ratio: float) ->
             await settle()
             partition = reader.partition
             assert (partition.error_code, first_bytes(values_of(partition))) == expected
+
+    with_loop(scenario)
+
+
+def test_deleted_duplicate_does_not_reset_a_consumer_while_the_leader_epochs_are_lost() -> None:
+    async def scenario() -> None:
+        node = node_with_records()
+        partition = node.partition(TOPIC)
+        (remote,) = node.remote_logs.values()
+        duplicate = replace(remote.segments()[0], segment_id=Uuid(b"a duplicate copy"), state=SegmentState.COPY_STARTED)
+        assert remote.replay(duplicate.record())
+        bring_to(remote, duplicate, SegmentState.COPY_FINISHED, SegmentState.DELETE_STARTED)
+        partition.log.leader_epochs.truncate_from_start(6)
+        reader = Reader(node)
+
+        reader.fetch(by_id(partition.topic_id, at(0)))
+        await settle()
+        node.advance(500)
+
+        assert reader.partition.error_code == ErrorCode.NONE
 
     with_loop(scenario)

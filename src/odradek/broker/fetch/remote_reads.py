@@ -282,11 +282,12 @@ class RemoteReads:
     def _on_not_found(self, read: RemoteRead, remote_log: RemoteLog) -> None:
         """No remote segment holds the read's next offset. OFFSET_OUT_OF_RANGE makes consumers skip, so it needs a recorded deletion."""
         offset = read.next_offset
-        if remote_log.skip_deleted(offset) > offset:
-            self._finish(read, ErrorCode.OFFSET_OUT_OF_RANGE)
-        elif read.partition.log.leader_epochs.epoch_for_offset(offset) < 0:
+        if read.partition.log.leader_epochs.epoch_for_offset(offset) < 0:
             # Reconciliation with the store is about to restore the epoch or advance the log start. The client fetches again.
+            # A recorded deletion proves nothing yet, because the deleted segment may have been a duplicate.
             read.part = None
+        elif remote_log.skip_deleted(offset) > offset:
+            self._finish(read, ErrorCode.OFFSET_OUT_OF_RANGE)
         else:
             self.on_failure(read, NotInStore(f"the remote log metadata has no segment with offset {offset}"))
 

@@ -43,6 +43,8 @@ log = logging.getLogger("odradek.broker.tiering")
 
 # An unknown topic may just be newer than this node's metadata, so its segments are reported only after this long.
 UNKNOWN_TOPIC_MS: Final = 600_000
+# How long after tiering is enabled again a deletion can still be recorded: by a request in flight, or by a broker with stale metadata.
+LATE_DELETION_MS: Final = 60_000
 # How soon what is not read yet, or was changed, is looked at again.
 SOON_S: Final = 0.5
 
@@ -61,6 +63,7 @@ class TieredStorage:
     __slots__ = (
         "_copier",
         "_creation",
+        "_distrusted_until_ms",
         "_expirer",
         "_hurry",
         "_image",
@@ -88,6 +91,8 @@ class TieredStorage:
         self._known_ids: set[Uuid] = set()
         # When to report segments that belong to no tiered topic.
         self._report_at_ms: dict[Identity, int] = {}
+        # Partitions whose tiering was disabled, and when their remaining copies count again. None until tiering is enabled again.
+        self._distrusted_until_ms: dict[Identity, int | None] = {}
 
     @property
     def store(self) -> SegmentStore:
@@ -109,6 +114,10 @@ class TieredStorage:
             topic = image.topics.by_name.get(name)
             if topic is not None and (self._has_remote_storage(topic.id) or self._deletion_reason(topic.id) is not None):
                 self._known_ids.add(topic.id)
+                if not self._has_remote_storage(topic.id):
+                    self._distrusted_until_ms.update({(topic.id, index): None for index in topic.partitions})
+        if delta.topics.deleted_topics:
+            self._distrusted_until_ms = {key: ms for key, ms in self._distrusted_until_ms.items() if key[0] in image.topics.by_id}
         if delta.topics.changed_topics or delta.topics.deleted_topics or delta.configs.changed_topics:
             self._hurry.set()
 
@@ -150,13 +159,26 @@ class TieredStorage:
 
     def _look_at(self, partition: Partition, remote: RemoteLog) -> None:
         held = partition.log
+        identity = (partition.topic_id, partition.index)
         self._restore_epochs(held, remote)
+        if self._may_still_be_deleted(identity, remote):
+            return
         held.highest_remote_offset = copied_offset(remote, held.leader_epochs.entries, held.local_log_start_offset, held.log_end_offset)
         if partition.is_leader:
             leadership = Leadership(partition, partition.leader_epoch)
-            identity = (partition.topic_id, partition.index)
             self._begin(_Work(identity, "copy"), self._copier.copy_all(leadership))
             self._begin(_Work(identity, "expire"), self._expirer.expire(leadership, remote))
+
+    def _may_still_be_deleted(self, identity: Identity, remote: RemoteLog) -> bool:
+        """Whether the partition has copies from before tiering was disabled that local retention must not rely on yet."""
+        if identity not in self._distrusted_until_ms:
+            return False
+        now_ms = self._parts.clock.monotonic_ms()
+        until_ms = self._distrusted_until_ms.pop(identity) or now_ms + LATE_DELETION_MS
+        if now_ms >= until_ms or remote.start_offset is None:
+            return False
+        self._distrusted_until_ms[identity] = until_ms
+        return True
 
     def _restore_epochs(self, held: Log, remote: RemoteLog) -> None:
         """Recover the leader epochs of the remote segments if the checkpoint has lost them. Reads find segments by epoch."""

@@ -254,9 +254,15 @@ class Log(ReadableLog):
     def truncate_to(self, offset: int) -> bool:
         """Remove all records from `offset` on. Returns False if the log ends at or before `offset`.
 
+        If `offset` is only in the remote store, the log restarts at its log start offset, and the follower rebuilds its state from the
+        leader. Apache Kafka moves the log start to `offset`, and deletes the remote segments below it once this replica leads.
+
         Raises:
             StorageFailure: the disk refused; the log is offline, after `NoRoom` only if it `is_half_cut`.
         """
+        self.finish_cut()
+        if self.configuration.remote_storage_enable and offset < self.segments.first.base_offset:
+            offset = min(offset, self.log_start_offset)
         self._prepare_truncation(offset, removes_records=offset < self.staged_end_offset)
         try:
             has_shrunk = self._truncation.truncate_to(offset)

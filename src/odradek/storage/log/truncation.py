@@ -85,17 +85,18 @@ class LogTruncation:
         self._tail.write_staged()
         self._writer.cut(partial(self._cut_all, offset, log_start_offset))
 
-    def _cut_all(self, offset: int, log_start_offset: int | None) -> None:
+    def _cut_all(self, offset: int, log_start_offset: int | None, producers: Sequence[ProducerEntry] = ()) -> None:
         tail = self._tail
         self._flusher.truncations_count += 1
         self._take_recovery_point_back(offset)
         write_restart_offset(self._location, offset)
         self._remove_for_good(list(self._segments))
+        # The snapshot comes before the segment, so that no recovery finds the log at `offset` without its open transactions.
+        self._producers.start_with(producers, offset)
         self._segments.add(self._location.new_segment(offset, self._writer.configuration))
         self._writer.names_version += 1
         self._leader_epochs.clear()
         self._leader_epochs.write_changes()
-        self._producers.start_empty_at(offset)
         tail.log_start_offset = offset if log_start_offset is None else log_start_offset
         self._writer.attach_active(offset)
         tail.high_watermark = max(offset, int(tail.log_start_offset))
@@ -121,7 +122,7 @@ class LogTruncation:
     def _begin_with(
         self, offset: int, log_start_offset: int, leader_epochs: Sequence[EpochStart], producers: Sequence[ProducerEntry]
     ) -> None:
-        self._cut_all(offset, log_start_offset)
+        self._cut_all(offset, log_start_offset, producers)
         for entry in leader_epochs:
             if entry.start_offset < offset:
                 self._leader_epochs.assign(entry.epoch, entry.start_offset)
@@ -130,7 +131,6 @@ class LogTruncation:
         self._leader_epochs.is_partial = log_start_offset < offset and self._leader_epochs.starts_after(log_start_offset)
         self._leader_epochs.write_changes()
         self._tail.leader_epoch = self._leader_epochs.written_epoch
-        self._producers.start_with(producers, offset)
 
     def delete_records_before(self, offset: int) -> bool:
         """As `Log.delete_records_before`."""

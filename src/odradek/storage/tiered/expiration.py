@@ -70,7 +70,9 @@ def expire(remote: RemoteLog, log: LogState, now_ms: int, being_copied: Containe
             found.segments.append((segment, reason))
         elif segment.state is SegmentState.COPY_FINISHED and is_of_lineage(segment, epochs, log.log_end_offset):
             readable.append(segment)
-    _hold_limits(found, readable, log, now_ms)
+    # A copy that follows an uncopied local segment is already counted in `only_local_bytes`.
+    copied = max(copied_offset(remote, epochs, log.local_log_start_offset, log.log_end_offset), log.local_log_start_offset - 1)
+    _hold_limits(found, [segment for segment in readable if segment.start_offset <= copied], log, now_ms)
     return found
 
 
