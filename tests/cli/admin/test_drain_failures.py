@@ -70,6 +70,21 @@ def test_drain_reports_a_target_that_died_and_then_chooses_another(monkeypatch, 
         assert operator.replicas("orders") == [{1}, {1}]
 
 
+def test_stale_plan_does_not_return_a_replica_to_a_drained_broker():
+    with KafkaCluster(3) as cluster:
+        operator = Operator(cluster.nodes[1].inner_address)
+        operator.create("orders", [3, 1])
+        planned = Move(TopicPartition("orders", 0), (3, 1), (1, 3))
+        assert operator.drain() == ExitCode.DONE
+        for node in cluster.nodes.values():
+            until(lambda node=node: Operator(node.inner_address).replicas("orders") == [{1, 2}])
+
+        failed = operator(lambda admin: replica_mover.move_replicas(admin, [planned], {}, lambda _: None))
+
+        assert "has been moved off broker 3" in str(failed.get(planned.partition))
+        assert operator.replicas("orders") == [{1, 2}]
+
+
 def test_topic_that_the_user_may_not_describe_fails_drain_and_remove(capsys, monkeypatch, tmp_path):
     listeners = kafka._listeners
 
@@ -83,14 +98,25 @@ def test_topic_that_the_user_may_not_describe_fails_drain_and_remove(capsys, mon
         operator = Operator(cluster.nodes[1].inner_address)
         allow = ["--add", "--allow-principal", "User:ops", "--operation", "All", "--cluster"]
         assert main(["kafka-acls", "--bootstrap-server", operator.bootstrap, *allow]) == ExitCode.DONE
-        operator.create("payroll", [1, 3])
-        until(lambda: "payroll" in str(operator(lambda admin: admin.log_directories.describe([1])).done))
-        until(lambda: "payroll" in str(operator(lambda admin: admin.log_directories.describe([3])).done))
+        assert main(["kafka-acls", "--bootstrap-server", operator.bootstrap, *allow[:-1], "--topic", "orders"]) == ExitCode.DONE
+        operator.create("orders", [3])
         credentials = ["security.protocol=SASL_PLAINTEXT", "sasl.mechanism=PLAIN", "sasl.username=ops", "sasl.password=secret"]
         assert main(["context", "add", "ops", "-b", cluster.bootstrap, *(f"--set={one}" for one in credentials)]) == ExitCode.DONE
+        move_replicas = replica_moves.move_replicas
 
-        assert main(["broker", "drain", "3", "--yes", "--context", "ops"]) != ExitCode.DONE
-        assert "may not describe: payroll" in capsys.readouterr().err
+        def create_hidden():
+            operator.create("payroll", [1, 3])
+            until(lambda: "payroll" in str(operator(lambda admin: admin.log_directories.describe([1])).done))
+            until(lambda: "payroll" in str(operator(lambda admin: admin.log_directories.describe([3])).done))
+
+        async def create_during_move(*arguments):
+            await asyncio.to_thread(create_hidden)
+            return await move_replicas(*arguments)
+
+        monkeypatch.setattr(replica_moves, "move_replicas", create_during_move)
+        for _ in ("created during the drain", "exists before the drain"):
+            assert main(["broker", "drain", "3", "--yes", "--context", "ops"]) != ExitCode.DONE
+            assert "may not describe: payroll" in capsys.readouterr().err
 
         stop(cluster, 3)
         assert main(["broker", "remove", "3", "--yes", "--context", "ops"]) != ExitCode.DONE

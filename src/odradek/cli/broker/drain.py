@@ -38,9 +38,7 @@ def run(options: argparse.Namespace) -> int:
     async def effect(admin: AdminClient) -> Report:
         layout = await replica_layout(admin)
         refuse_unknown(leaving, {*layout.brokers.racks, *(one for broker_ids in layout.replicas.values() for one in broker_ids)})
-        live = layout.brokers.live
-        # Only the other brokers can reveal the topics of one that is down.
-        await refuse_hidden_topics(admin, layout.cluster, leaving if live.issuperset(leaving) else live)
+        await _check_visible(admin, layout, leaving)
         throttle = CommandThrottle(admin, layout.listing.cluster_id)
         report = await _drain(admin, options, layout, leaving, throttle)
         if options.dry_run:
@@ -70,6 +68,7 @@ async def _drain(
         options = argparse.Namespace(**{**vars(options), "yes": True})
         layout = await replica_layout(admin)
         try:
+            await _check_visible(admin, layout, leaving)
             moves, lost = _plan(layout, leaving)
         except CommandFailed as failure:
             report.failures.append(failure)
@@ -84,6 +83,12 @@ async def _drain(
             )
     report.failures += [_lost(partition, broker_ids) for partition, broker_ids in lost.items()]
     return report
+
+
+async def _check_visible(admin: AdminClient, layout: ReplicaLayout, leaving: Sequence[int]) -> None:
+    live = layout.brokers.live
+    # Only the other brokers can reveal the topics of one that is down.
+    await refuse_hidden_topics(admin, layout.cluster, leaving if live.issuperset(leaving) else live)
 
 
 def _plan(layout: ReplicaLayout, leaving: Sequence[int]) -> tuple[list[Move], ReplicaIds]:

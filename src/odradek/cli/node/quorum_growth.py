@@ -122,8 +122,10 @@ class _Candidate:
         observers = [one for one in quorum.observers if one not in quorum.voters and (quorum.silent_ms(one) or 0) < SILENT_MS_MIN]
         if not new_voters(len(quorum.voters), observers):
             return False
-        serving = [one for one, broker in (await admin.describe_cluster()).brokers.items() if not broker.is_fenced]
-        if self._raising is None and len(quorum.voters) < FULL_REPLICATION_FACTOR <= len(serving):
+        brokers = (await admin.describe_cluster()).brokers
+        serving = [one for one, broker in brokers.items() if not broker.is_fenced]
+        # Fenced brokers count, because a voter never gets here again. `raise_replication` waits until three brokers serve.
+        if self._raising is None and len(quorum.voters) < FULL_REPLICATION_FACTOR <= len(brokers):
             self._raising = asyncio.create_task(raise_replication(admin, self._settings))
         return await self._add_voters(quorum, [one for one in observers if one in serving])
 

@@ -110,15 +110,19 @@ async def move_replicas(
 
 
 async def _outdated(admin: AdminClient, moves: Mapping[TopicPartition, Move]) -> dict[TopicPartition, ClientError]:
-    """The moves that would undo a change of the replication factor, or start to copy to a broker that has gone down since the plan."""
+    """The moves that would undo a drain or a change of the replication factor, or copy to a broker that has gone down since the plan."""
     ongoing = ongoing_moves(await admin.reassignments())
     cluster = await admin.describe_topics({partition.topic for partition in moves})
     current = target_replicas(cluster, ongoing)
     outdated = {}
     for partition in moves.keys() & current.keys():
         move, replica_ids = moves[partition], current[partition]
+        found = cluster.partition(partition)
+        holders = {*replica_ids, *(() if found is None else found.replica_ids)}
         if len(replica_ids) not in (len(move.before), len(move.after)):
             outdated[partition] = ClientError("its replication factor has changed since the move was planned; repeat the command")
+        elif left := [one for one in move.after if one in move.before and one not in holders]:
+            outdated[partition] = ClientError(f"it has been moved off broker {left[0]} since the move was planned; repeat the command")
         elif down := [one for one in move.added_ids if one not in replica_ids and one not in cluster.brokers]:
             outdated[partition] = ClientError(f"broker {down[0]} has gone down since the move was planned; repeat the command")
     return dict(sorted(outdated.items()))
