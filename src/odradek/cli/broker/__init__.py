@@ -1,4 +1,4 @@
-"""`odradek broker`: list brokers, and empty and remove one that shall go."""
+"""`odradek broker`: lists, drains and removes brokers."""
 
 from typing import Final
 

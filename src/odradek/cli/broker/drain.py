@@ -105,10 +105,10 @@ def _plan(layout: ReplicaLayout, leaving: Sequence[int]) -> tuple[list[Move], Re
 
 
 def refuse_unknown(broker_ids: Collection[int], known: Collection[int]) -> None:
-    """Refuse brokers that the cluster does not know, and of which no partition has a replica.
+    """Reject broker ids that are neither registered nor assigned a replica.
 
     Raises:
-        CommandFailed: there is one.
+        CommandFailed: an id is unknown.
     """
     for broker_id in broker_ids:
         if broker_id not in known:

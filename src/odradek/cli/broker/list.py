@@ -1,4 +1,4 @@
-"""`odradek broker list`: every broker, whether it serves, and how much it has."""
+"""`odradek broker list`: shows the state, leaderships, replicas and data size of every broker."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def run(options: argparse.Namespace) -> int:
         for replica, size in found.items():
             sizes[replica.broker_id] += size
         rows = []
-        # Replicas can be on a broker that the cluster has forgotten.
+        # An unregistered broker can still be assigned replicas.
         for broker_id in sorted({*brokers.brokers, *replicas}):
             broker = brokers.brokers.get(broker_id)
             size_bytes = sizes[broker_id] if broker_id in serving else None

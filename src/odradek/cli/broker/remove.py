@@ -1,4 +1,4 @@
-"""`odradek broker remove`: has the cluster forget a node that is gone for good, as broker and as voter (`kafka-cluster unregister`,
+"""`odradek broker remove`: unregisters a decommissioned broker and removes it from the quorum (`kafka-cluster unregister`,
 `kafka-metadata-quorum remove-controller`).
 """
 
@@ -43,7 +43,7 @@ def run(options: argparse.Namespace) -> int:
                 await _check_removable(admin, broker_ids)
             for broker_id in broker_ids:
                 if broker_id in voters and broker_id not in fixed:
-                    # First, because a broker that is forgotten is not found by this command any more.
+                    # The voter is removed first, because this command cannot be repeated for an unregistered broker.
                     await admin.remove_voter(broker_id, voters[broker_id].directory_id)
                 await admin.unregister_broker(broker_id)
         rows = [{"broker": broker_id, "result": "would be removed" if options.dry_run else "removed"} for broker_id in broker_ids]

@@ -1,4 +1,4 @@
-"""`odradek cluster`: show how a cluster is doing, and balance it."""
+"""`odradek cluster`: shows a cluster's health and rebalances it."""
 
 from typing import Final
 

@@ -1,4 +1,4 @@
-"""`odradek cluster balance`: gives every broker its share of replicas and leaderships, for instance a new one that has none yet."""
+"""`odradek cluster balance`: spreads replicas and leaderships evenly over the brokers, for example after adding one."""
 
 from __future__ import annotations
 

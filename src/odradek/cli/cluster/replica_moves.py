@@ -24,7 +24,7 @@ from odradek.client.admin.replica_mover import leader_sizes, move_replicas
 from odradek.config.broker.automatic_replication import MIN_ISR_NAME
 from odradek.config.resource_type import ResourceType
 
-# So that a plan fits on a screen; `-o json` has all.
+# Keeps a plan on one screen. `-o json` lists every move.
 MOVES_SHOWN_MAX: Final = 20
 _COLUMNS: Final = ("topic", "partition", "replicas", "new_replicas", "size")
 _RATE: Final = re.compile(r"(\d+(?:\.\d+)?)\s*(?:([kmg])(i?))?b?(?:/s)?", re.IGNORECASE | re.ASCII)
@@ -44,7 +44,7 @@ def add_move_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def byte_rate(text: str) -> int:
-    """The bytes a second in `50MB`, `20MiB` or `1000000`, for argparse."""
+    """Parse a rate such as `50MB`, `20MiB` or `1000000` into bytes per second, for argparse."""
     found = _RATE.fullmatch(text.strip())
     rate = 0 if found is None else round(float(found[1]) * (1024 if found[3] else 1000) ** _POWERS.get((found[2] or "").lower(), 0))
     if rate < 1:
@@ -93,13 +93,12 @@ async def _blocked_topics(admin: AdminClient, moves: Sequence[Move]) -> list[str
 
 
 def moved_text(moves: Sequence[Move], sizes: Mapping[TopicPartition, int]) -> str:
-    """What was done, in one line."""
+    """A one-line summary of the completed moves."""
     copies = _counted(sum(len(move.added_ids) for move in moves), "replica")
     return f"moved {copies} of {_counted(len(moves), 'partition')}, {_copied(moves, sizes)}"
 
 
 def progress_text(progress: MoveProgress) -> str:
-    """Partitions, bytes, rate, time left."""
     parts = [f"moving: {progress.partitions_done:,} of {progress.partitions_total:,} partitions"]
     if progress.bytes_total:
         parts.append(f"{bytes_text(progress.bytes_done)} of {bytes_text(progress.bytes_total)}")

@@ -1,6 +1,6 @@
-"""`odradek cluster status`: on one screen which nodes serve, who leads the quorum, and which partitions lack replicas in sync.
+"""`odradek cluster status`: shows the nodes, the quorum leader and the under-replicated partitions on one screen.
 
-Kafka has it in several tools: `kafka-cluster`, `kafka-metadata-quorum`, and `kafka-topics` with `--under-replicated-partitions`.
+Kafka spreads this over `kafka-cluster`, `kafka-metadata-quorum` and `kafka-topics --under-replicated-partitions`.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from odradek.client.admin.core.cluster_calls import BrokerListing, ClusterListin
 from odradek.client.connection.core.cluster import NO_LEADER, Cluster, PartitionDescription
 from odradek.client.errors import UnsupportedByBroker
 
-# So that everything fits on a screen; `-o json` has all.
+# Keeps the status on one screen. `-o json` lists every partition.
 PARTITIONS_SHOWN_MAX: Final = 10
 # A controller fetches the metadata log at least twice a second.
 SILENT_MS_MIN: Final = 3_000
@@ -32,7 +32,7 @@ _PARTITION_COLUMNS: Final = ("topic", "partition", "leader", "replicas", "in_syn
 
 @dataclass(frozen=True, slots=True)
 class ClusterStatus:
-    """What was found; `quorum` is None where the cluster has none, `incomplete` are the partitions without all replicas in sync."""
+    """`quorum` is None for a cluster without KRaft. `incomplete` has the offline and under-replicated partitions."""
 
     listing: ClusterListing
     quorum: QuorumDescription | None
@@ -70,7 +70,7 @@ async def _status(cluster: ClusterView) -> ClusterStatus:
 
 
 def incomplete_partitions(cluster: Cluster) -> list[tuple[TopicPartition, PartitionDescription]]:
-    """The partitions that have no leader, or not all replicas in sync."""
+    """The partitions that are offline or under-replicated."""
     return [
         (TopicPartition(name, index), found)
         for name, topic in sorted(cluster.topics.items())
@@ -104,7 +104,7 @@ def _state(node_id: int, broker: BrokerListing | None, quorum: QuorumDescription
     silent_ms = quorum.silent_ms(node_id) if quorum is not None else None
     silence = f", silent for {duration_text(silent_ms)}" if silent_ms is not None and silent_ms >= SILENT_MS_MIN else ""
     if broker is not None and broker.is_fenced:
-        # It is registered, and nobody is sent there: it has ended, or it is starting or stopping.
+        # A fenced broker is registered but not advertised to clients: it is down, starting or stopping.
         return f"fenced{silence}"
     return "serves" + silence if broker is not None else f"votes{silence}"
 
@@ -124,7 +124,7 @@ def status_lines(status: ClusterStatus) -> list[str]:
     if not incomplete:
         return [*lines, f"partitions {status.partitions_count}, all of them with every replica in sync"]
     lines.append(f"partitions {status.partitions_count}, {incomplete} of them without every replica in sync, {leaderless} without a leader")
-    # Without a leader they are of no use to anybody, so they come first.
+    # Offline partitions are the most urgent, so they come first.
     shown = sorted(status.incomplete, key=lambda found: found[1].leader_id != NO_LEADER)[:PARTITIONS_SHOWN_MAX]
     lines += table_lines(_PARTITION_COLUMNS, [partition_row(*found) for found in shown], width=width)
     if incomplete > len(shown):
@@ -133,7 +133,6 @@ def status_lines(status: ClusterStatus) -> list[str]:
 
 
 def partition_row(partition: TopicPartition, found: PartitionDescription) -> dict[str, object]:
-    """A partition for a table."""
     return {
         "topic": partition.topic,
         "partition": partition.partition,

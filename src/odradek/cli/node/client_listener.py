@@ -1,7 +1,8 @@
-"""The client listener of `odradek up`: how `--host` and `--port` change the `listeners` of a file.
+"""Applies `--host` and `--port` of `odradek up` to the `listeners` of a configuration file.
 
-The options mean the first listener that is not the controller's. Its name and with it its security stay, and so do all other listeners.
-Its entry in `advertised.listeners` is dropped, because it has the old address; the node then advertises the address that a client dialled.
+The options change the first listener that is not a controller listener. It keeps its name and therefore its security protocol, and the
+other listeners are unchanged. Its entry in `advertised.listeners` has the old address and is dropped, so the node advertises the address
+that a client connected to.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ from collections.abc import Mapping
 from typing import Final
 
 PORT_DEFAULT: Final = 9092
-# Both loopback addresses: some clients take the first one that `localhost` stands for, and it is ::1 on many machines.
+# Binds both loopback addresses. Some clients use only the first address of `localhost`, which is ::1 on many machines.
 HOST_DEFAULT: Final = "localhost"
 
 
@@ -45,5 +46,5 @@ def _name(listener: str) -> str:
 
 
 def bracketed(host: str) -> str:
-    """`host` as it stands in front of a port."""
+    """`host` in the form for `host:port`, with brackets around an IPv6 address."""
     return f"[{host}]" if ":" in host and not host.startswith("[") else host

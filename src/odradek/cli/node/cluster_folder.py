@@ -1,11 +1,10 @@
-"""The data of a cluster on this machine: one folder with a directory for each node, and a file that says how many there are.
+"""The data folder of a local cluster: a directory for each node, and `cluster.properties` with the number of nodes.
 
-The file `cluster.properties` comes first and the directories follow, so that a first start that was interrupted is simply continued. It
-also names the controllers that the quorum begins with, each with the id of its directory. Without them it is of an earlier version, whose
-clusters have fixed voters and therefore one size for ever; all others can grow.
+`cluster.properties` is written before the directories, so an interrupted first start can be resumed. It also lists the initial controllers
+with their directory ids. A file without them comes from an earlier version, whose clusters have a static quorum and cannot change size.
 
-A node whose directory is gone begins anew and copies from the others, but only while a majority is there: without one nobody could lead,
-or, where voters are fixed, nodes that have forgotten everything would outvote those that remember.
+A node whose directory is missing is formatted again and replicates from the others, but only if a majority still has its data. Otherwise no
+leader could be elected or, in a static quorum, the empty nodes would outvote the nodes with data.
 """
 
 from __future__ import annotations
@@ -32,7 +31,7 @@ from odradek.storage.files.filesystem import RealFileSystem
 
 CLUSTER_PROPERTIES: Final = "cluster.properties"
 _CLUSTER_ID: Final = "cluster.id"
-# What is left of the file where its last writing was interrupted.
+# The temporary file that an interrupted write leaves.
 _UNFINISHED: Final = "cluster.properties.new"
 _NODES: Final = "nodes"
 _CONTROLLERS: Final = "initial.controllers"
@@ -40,7 +39,7 @@ _CONTROLLERS: Final = "initial.controllers"
 
 @dataclass(frozen=True, slots=True)
 class ClusterDescription:
-    """What the file says. `controllers` are in the form of `storage format --initial-controllers`, and None where voters are fixed."""
+    """The content of `cluster.properties`. `controllers` has the format of `--initial-controllers`, and is None for a static quorum."""
 
     cluster_id: str
     nodes_count: int
@@ -48,10 +47,10 @@ class ClusterDescription:
 
 
 def described_cluster(folder: Path) -> ClusterDescription | None:
-    """The cluster that has its data in `folder`; None where there is none.
+    """The cluster whose data is in `folder`, or None if there is none.
 
     Raises:
-        CommandFailed: the file that should describe it does not.
+        CommandFailed: `cluster.properties` is invalid.
     """
     file = folder / CLUSTER_PROPERTIES
     if not file.exists():
@@ -65,16 +64,16 @@ def described_cluster(folder: Path) -> ClusterDescription | None:
 
 
 def has_fixed_voters(folder: Path) -> bool:
-    """Whether an earlier version made the cluster in `folder`, and its settings have to name the voters."""
+    """Whether an earlier version created the cluster in `folder` with a static quorum."""
     found = described_cluster(folder)
     return found is not None and found.controllers is None
 
 
 def refuse_cluster(directory: Path) -> None:
-    """Refuse a directory for a single node that is the folder of a cluster.
+    """Reject a cluster's folder as the data directory of a single node.
 
     Raises:
-        CommandFailed: it is; the message says how one goes on with it.
+        CommandFailed: `directory` belongs to a cluster.
     """
     found = described_cluster(directory)
     if found is not None:
@@ -86,10 +85,10 @@ def refuse_cluster(directory: Path) -> None:
 
 
 def refuse_other_data(folder: Path, node_count: int) -> None:
-    """Refuse a folder that holds anything but the data of a cluster that can have this size; changes nothing.
+    """Check that `folder` is empty or holds a cluster that can run with `node_count` nodes. Changes nothing.
 
     Raises:
-        CommandFailed: it does; the message says whose data it is, and how one goes on with it.
+        CommandFailed: the folder holds other data.
     """
     found = described_cluster(folder)
     beside = f"begin a cluster of {node_count} in another directory with --data"
@@ -130,10 +129,10 @@ def _refuse_other_size(folder: Path, found: ClusterDescription, node_count: int,
 
 
 def format_nodes(folder: Path, settings_by_node: Mapping[int, Settings], only: Collection[int] | None = None) -> list[int]:
-    """Format the directories that are not, of all nodes or of `only` some; the ids of those that begin anew in a cluster that has run.
+    """Format the unformatted directories of all nodes, or of those in `only`. Returns the ids of the nodes that had lost their data.
 
     Raises:
-        CommandFailed: too few directories are left of a cluster that has run, or nothing can be written.
+        CommandFailed: too few directories of an existing cluster remain, or the folder is not writable.
         StartRefused: a directory belongs to another cluster or node.
     """
     cluster = described_cluster(folder)
@@ -156,13 +155,13 @@ def format_nodes(folder: Path, settings_by_node: Mapping[int, Settings], only: C
         request = _format_request(cluster, settings_by_node[node_id], is_new=not has_run and node_id in former_ids)
         format_directories(settings_by_node[node_id], request, filesystem=RealFileSystem(), clock=SystemClock(), rng=random.SystemRandom())
     if cluster.nodes_count != len(node_ids):
-        # Last, so that an interrupted start leaves new nodes that nobody misses, and not old ones that seem to be lost.
+        # This is written last, so that after an interruption the new nodes are not mistaken for existing nodes that lost their data.
         _write(folder, ClusterDescription(cluster.cluster_id, len(node_ids), cluster.controllers))
     return [node_id for node_id in lost if node_id in wanted]
 
 
 def _format_request(cluster: ClusterDescription, settings: Settings, *, is_new: bool) -> FormatRequest:
-    """`is_new` is a node that its cluster begins with; every other finds a quorum that is there."""
+    """`is_new` marks an initial voter of a new cluster. Any other node discovers the existing quorum."""
     if cluster.controllers is None:
         return FormatRequest(cluster_id=cluster.cluster_id, quorum=InitialQuorum.STATIC)
     if not is_new:

@@ -1,11 +1,10 @@
-"""Runs the nodes of a cluster on this machine, each in a process of its own, until a signal stops all of them.
+"""Runs each node of a local cluster in a separate process until a signal stops them all.
 
-The processes are forked from one that has loaded the broker and has no threads: a node then starts in a fraction of the time, shares the
-memory of what was loaded, and is back at once when it has died. Each has a process group of its own, so that a Ctrl-C of the terminal
-reaches only the process that started them, which ends them in good order. They hold the reading end of a pipe (`lifeline`) whose other end
-only that process has: if it is killed, they stop by themselves.
+The processes are forked from a supervisor that has imported the broker and has no threads. A node therefore starts and restarts quickly and
+shares the memory of the imported modules. Each node has its own process group, so Ctrl-C reaches only the supervisor, which stops the nodes
+gracefully. The nodes hold the read end of a pipe (`lifeline`) whose write end only the supervisor has, so they stop if it is killed.
 
-What to do about a node that ends is decided by `node_supervision`.
+`node_supervision` decides what happens when a node exits.
 """
 
 from __future__ import annotations
@@ -40,7 +39,7 @@ _REPORT_BYTES_MAX: Final = 1 << 16
 @final
 @dataclass(frozen=True, slots=True)
 class NodePlan:
-    """One node: its settings, where its metrics are served, and what its process does before it starts the node, each time."""
+    """A node's settings, its metrics address, and a function that its process calls before every start."""
 
     settings: Settings
     metrics: MetricsAddress | None
@@ -52,17 +51,17 @@ class NodePlan:
 @final
 @dataclass(frozen=True, slots=True)
 class ServingNode:
-    """What a node has reported once it served."""
+    """The addresses that a node reports when it is ready."""
 
     client_addresses: tuple[str, ...]
     metrics_address: str | None
 
 
 class Companion(Protocol):
-    """A server that needs the nodes, and is stopped before they are."""
+    """A server that depends on the nodes and is stopped before them."""
 
     def look_after(self) -> bool:
-        """Called whenever a process has ended; False if it was this one, and has to be the end of all."""
+        """Called whenever a child process exits. Returns False if this server has exited and the cluster must stop."""
         ...
 
     def stop(self) -> None: ...
@@ -71,13 +70,13 @@ class Companion(Protocol):
 @dataclass(slots=True)
 class _Process:
     process_id: int
-    # The reading end of the pipe in which the node says that it serves.
+    # The read end of the pipe on which the node reports that it is ready.
     report: int
 
 
 @final
 class ClusterRun:
-    """`run` is the whole life of the cluster; `on_serving` is called once, with the nodes that serve."""
+    """Supervises the cluster from start to shutdown. `on_serving` is called once, with the nodes that are ready."""
 
     def __init__(
         self, plans: Mapping[int, NodePlan], on_serving: Callable[[Mapping[int, ServingNode]], None], companion: Companion | None = None
@@ -98,13 +97,13 @@ class ClusterRun:
         os.set_blocking(self._woken, False)
         os.set_blocking(self._waker, False)
         signal.set_wakeup_fd(self._waker, warn_on_full_buffer=False)
-        # A handler that does nothing: the number of the signal arrives in the pipe.
+        # The handler does nothing, because the signal number arrives through the wakeup pipe.
         signal.signal(signal.SIGCHLD, _ignore)
         for number in STOP_SIGNALS:
-            # Who starts a cluster with nohup wants it to outlive the terminal.
+            # A cluster that is started with nohup must outlive the terminal.
             if number != signal.SIGHUP or signal.getsignal(number) != signal.SIG_IGN:
                 signal.signal(number, _ignore)
-        # What is loaded now is shared with every node as long as nobody writes to it, and the collector would.
+        # The nodes share the loaded objects copy-on-write, and the garbage collector would write to them.
         gc.collect()
         gc.freeze()
         self._perform(self._supervision.begin())
@@ -123,7 +122,7 @@ class ClusterRun:
         return ExitCode.REFUSED if self._supervision.has_failed else ExitCode.DONE
 
     def _wait(self) -> None:
-        """Until a signal comes, a node reports, or one is due to be started."""
+        """Wait until a signal arrives, a node reports, or a restart is due."""
         deadline_ms = self._supervision.deadline_ms
         wait_s = None if deadline_ms is None else max(deadline_ms - _now_ms(), 0) / 1000
         reports = {process.report: node_id for node_id, process in self._processes.items() if process.report >= 0}
@@ -140,7 +139,7 @@ class ClusterRun:
                 continue
             if number == signal.SIGINT and sys.stderr.isatty():
                 end_line()
-            # The kernel and the shell both signal a closed window: that is one request to stop.
+            # The kernel and the shell both send SIGHUP when a terminal closes. That counts as one request to stop.
             if self._stop_signal is not None and number == signal.SIGHUP:
                 continue
             self._is_told_twice = self._stop_signal is not None
@@ -188,7 +187,7 @@ class ClusterRun:
 
     def _start(self, node_id: int) -> _Process:
         reading, writing = os.pipe()
-        # A signal that comes before the new process has let go of the handlers of this one would be lost.
+        # A signal would be lost if it arrived before the child has reset the inherited handlers.
         signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)
         process_id = os.fork()
         if process_id == 0:
@@ -198,7 +197,7 @@ class ClusterRun:
         return _Process(process_id, reading)
 
     def _become_node(self, node_id: int, report: int) -> NoReturn:
-        """The rest of the life of a process that was forked: it must not come back from here."""
+        """Run a node in the forked child. This must never return."""
         code = int(ExitCode.REFUSED)
         try:
             os.setpgid(0, 0)
@@ -234,7 +233,7 @@ def _report(descriptor: int, ready: ReadyReport, plan: NodePlan) -> None:
 
 
 def _end_with(lifeline: int) -> None:
-    """Stop this process in good order when the one that started it is gone."""
+    """Stop this process gracefully when the supervisor has exited."""
     os.read(lifeline, 1)
     os.kill(os.getpid(), signal.SIGTERM)
 
@@ -251,4 +250,4 @@ def _now_ms() -> int:
 
 
 def _ignore(number: int, frame: object) -> None:
-    """Have the system report a signal instead of acting by itself."""
+    """Replaces a signal's default action, so that the signal is only reported through the wakeup pipe."""

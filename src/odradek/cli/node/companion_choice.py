@@ -1,4 +1,4 @@
-"""`--registry` and `--connect` of `odradek up`, each with its port: which servers run beside the nodes, and where."""
+"""The `--registry` and `--connect` options of `odradek up`, which choose the servers that run alongside the nodes and their ports."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def connect_port(options: argparse.Namespace) -> int:
 
 
 def check_companions(options: argparse.Namespace) -> None:
-    """Before anything is written.
+    """Validate the options before anything is written.
 
     Raises:
         CommandFailed: a library is missing, or a port is in use.

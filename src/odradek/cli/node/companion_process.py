@@ -1,7 +1,8 @@
-"""A server of `odradek up --registry --connect`, in a process of its own that `up_companions` begins once the nodes serve.
+"""The process of a schema registry or Connect worker, which `up_companions` spawns once the nodes are ready.
 
-Its arguments are its kind, the two parts of the line that says so, between which its address comes, and then those of its own command. It
-stops when its standard input ends, and with it the process that began it, however that ends. The first line there is how a client gets in.
+Its arguments are the kind of server, the two parts of the ready line that surround its address, and the arguments of the server's command.
+The first line of standard input has the client's security settings. The process stops when standard input closes, which happens however the
+parent exits.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ log = logging.getLogger("odradek.cli")
 
 
 def main() -> int:
-    """Serve until told to stop; returns the exit code."""
+    """Run the server until it is stopped. Returns the exit code."""
     kind, first, last, *words = sys.argv[1:]
     if kind == "connect":
         from odradek.cli.connect.run import add_arguments
@@ -55,7 +56,7 @@ def main() -> int:
 
 
 def _end_with_input() -> None:
-    # Not through sys.stdin, whose lock a thread that waits would keep at the end of the program.
+    # A thread that blocks in sys.stdin would hold its lock during interpreter shutdown.
     os.read(0, 1)
     os.kill(os.getpid(), signal.SIGTERM)
 

@@ -1,4 +1,4 @@
-"""The server.properties that `odradek start --example` prints: one node, ready to be formatted and started as it stands."""
+"""The server.properties that `odradek start --example` prints: a single node that can be formatted and started without changes."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ log.retention.hours=168
 
 
 class PrintExample(argparse.Action):
-    """Prints the file and ends, as `--help` does: nothing else that the command needs has to be given."""
+    """Prints the example and exits. As with `--help`, the required arguments can be omitted."""
 
     def __call__(self, parser: argparse.ArgumentParser, *_: object) -> None:
         print(EXAMPLE, end="")

@@ -10,7 +10,7 @@ from odradek.config.settings import Settings
 
 
 def exposure_notice(settings: Settings) -> str | None:
-    """A warning; None where only this machine reaches the node, or everybody says who they are."""
+    """The warning, or None if every listener is local or requires authentication."""
     open_listeners = [
         endpoint for endpoint in listeners(settings) if _is_far_reaching(endpoint.host) and not requires_authentication(settings, endpoint)
     ]
@@ -31,11 +31,11 @@ def requires_authentication(settings: Settings, endpoint: Endpoint) -> bool:
 
 
 def _is_far_reaching(host: str) -> bool:
-    """Whether other machines may get to a listener on `host`."""
+    """Whether other machines may be able to reach a listener on `host`."""
     if host.lower() == LOCALHOST:
         return False
     try:
         return not ip_address(host).is_loopback
     except ValueError:
-        # Every interface, or a name, which is rarely one of loopback.
+        # The host is a wildcard or a name, and names rarely resolve to loopback.
         return True

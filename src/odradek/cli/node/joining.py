@@ -46,10 +46,10 @@ class Invitation:
 
 
 def ask_cluster(addresses: Sequence[Address], login: Mapping[str, str]) -> Invitation:
-    """Ask the cluster behind `addresses`; `login` are settings of a client that it lets in.
+    """Describe the cluster at `addresses`. `login` has the client's security settings.
 
     Raises:
-        CommandFailed: it cannot be reached, or its controllers cannot be reached from other machines.
+        CommandFailed: the cluster is unreachable, or other machines cannot reach its controllers.
     """
     names = ", ".join(map(str, addresses))
 
@@ -66,10 +66,10 @@ def ask_cluster(addresses: Sequence[Address], login: Mapping[str, str]) -> Invit
 
 
 def invitation(listing: ClusterListing, quorum: QuorumDescription) -> Invitation:
-    """What follows from the descriptions of a cluster.
+    """Derive the next node id and the controllers' addresses from the cluster's description.
 
     Raises:
-        CommandFailed: its controllers are fixed.
+        CommandFailed: the cluster has a static quorum.
     """
     if any(voter.directory_id == ZERO_UUID for voter in quorum.voters.values()):
         raise CommandFailed(

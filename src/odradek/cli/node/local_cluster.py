@@ -1,9 +1,8 @@
-"""The settings of a cluster on this machine, node by node, for `odradek up --nodes N`.
+"""The settings of each node of a local cluster, for `odradek up --nodes N`.
 
-Every node is broker and controller and gets a vote. Clients find them at ports in a row, their controllers at ports in a row
-`CONTROLLER_PORT_DISTANCE` above. The addresses can be others at every start, though the metadata log names those of the last one: each node
-is told where all controllers are now. What makes a node the one that it is (`CHOSEN_SETTINGS`) is decided here and nowhere else; every
-other setting holds for all nodes alike.
+Every node is a broker and a voter. The client ports are consecutive, and the controller ports are `CONTROLLER_PORT_DISTANCE` higher. The
+addresses can change between starts while the metadata log still has the old ones, so each node is given the current addresses of all
+controllers. Only this module chooses the per-node settings (`CHOSEN_SETTINGS`). All other settings are the same on every node.
 """
 
 from __future__ import annotations
@@ -30,7 +29,7 @@ from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.config.broker.automatic_replication import AUTOMATIC_NAMES, FULL_REPLICATION_FACTOR, automatic_value, full_value
 from odradek.config.broker.own_settings import AUTOMATIC_REPLICATION_SETTINGS, CONTROLLER_ADDRESSES
 
-# More voters make every change of the metadata slower and the cluster no safer; Kafka advises three or five.
+# More voters slow down every metadata change and add little safety. Kafka recommends three or five.
 NODES_MAX: Final = 9
 CHOSEN_SETTINGS: Final = frozenset(
     {
@@ -48,9 +47,9 @@ CHOSEN_SETTINGS: Final = frozenset(
         "metadata.log.dir",
     }
 )
-# On one machine a vote is answered in moments, so that a second candidate need not wait as long as across a network.
+# Votes are fast on one machine, so a second candidate can wait less than it would across a network.
 _ELECTION_TIMEOUT_MS: Final = 200
-# Below the ports that the kernel gives to outgoing connections: none of those can take a port while its node is down.
+# Below the kernel's ephemeral ports, so that no outgoing connection takes a port while its node is down.
 _FREE_PORTS: Final = range(20_000, 31_000)
 _ATTEMPTS_MAX: Final = 100
 
@@ -58,12 +57,12 @@ _ATTEMPTS_MAX: Final = 100
 def cluster_properties(
     node_count: int, *, host: str | None, port: int | None, data: Path, given: Mapping[str, str], has_fixed_voters: bool = False
 ) -> dict[int, dict[str, str]]:
-    """The settings of each node, by its id. `given` are those of the user, which hold for all; port 0 stands for any free ones in a row.
+    """The settings of each node by id. `given` has the user's settings for all nodes. Port 0 picks free consecutive ports.
 
-    With `has_fixed_voters` the settings name the voters, as in clusters of earlier versions; else the metadata log does.
+    With `has_fixed_voters` the quorum is static, as in clusters of earlier versions. Otherwise the voters are stored in the metadata log.
 
     Raises:
-        CommandFailed: `given` has what is chosen for each node, or the ports do not fit.
+        CommandFailed: `given` contains a per-node setting, or the ports are out of range.
     """
     chosen = sorted(CHOSEN_SETTINGS & given.keys())
     if chosen:
@@ -76,7 +75,7 @@ def cluster_properties(
     if first + node_count - 1 > PORT_MAX:
         raise CommandFailed(f"{node_count} nodes need the ports from {first} on, and the last one is {PORT_MAX}", code=ExitCode.WRONG_USAGE)
     node_ids = range(1, node_count + 1)
-    # All of them on the same side of the first port, however near the end of the range it is.
+    # All controller ports are on the same side of the client ports, even near the end of the port range.
     first_controller = controller_port(first + node_count - 1) - node_count + 1
     own_host = bracketed(controller_host(host))
     controllers = {node_id: f"{own_host}:{first_controller + node_id - 1}" for node_id in node_ids}
@@ -99,7 +98,7 @@ def cluster_properties(
             **shared,
             "node.id": str(node_id),
             "listeners": f"PLAINTEXT://{bracketed(client_host)}:{first + node_id - 1},{CONTROLLER_LISTENER}://{controllers[node_id]}",
-            # So that every node gives a client the same address of each.
+            # An explicit address makes all nodes advertise the same address for this one.
             "advertised.listeners": f"PLAINTEXT://{dialable(client_host)}:{first + node_id - 1}",
             "log.dirs": str(data / node_directory(node_id)),
         }
@@ -114,7 +113,7 @@ def _quorum_properties(controllers: Mapping[int, str], *, has_fixed_voters: bool
     return {
         "controller.quorum.bootstrap.servers": ",".join(controllers.values()),
         CONTROLLER_ADDRESSES.name: named,
-        # A node that is new, or whose directory was lost, gets its vote by itself.
+        # A new node, or one that lost its directory, becomes a voter automatically.
         "controller.quorum.auto.join.enable": "true",
     }
 
@@ -125,10 +124,10 @@ def node_directory(node_id: int) -> str:
 
 
 def free_ports(node_count: int) -> int:
-    """The first of as many free ports in a row as there are nodes, with those of their controllers free too.
+    """The first of `node_count` consecutive free ports whose controller ports are free too.
 
     Raises:
-        CommandFailed: no such row was found.
+        CommandFailed: no such range was found.
     """
     rng = random.SystemRandom()
     for _ in range(_ATTEMPTS_MAX):

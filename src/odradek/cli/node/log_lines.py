@@ -1,4 +1,4 @@
-"""Log lines that say which of several nodes wrote them, because all of them share one terminal."""
+"""Labels each log line with the node that wrote it, because the nodes of a local cluster share one terminal."""
 
 from __future__ import annotations
 
@@ -7,13 +7,13 @@ from typing import Final, final
 
 from odradek.base.structured_log import ROOT_LOGGER_NAME, LogFormat
 
-# `node` is taken: many events are about another one.
+# Many events already use the field `node` for another node.
 SOURCE_FIELD: Final = "source_node"
 
 
 @final
 class NodeLineFormatter(logging.Formatter):
-    """Puts the node in front of each line, or into the object that a line is."""
+    """Prefixes each text line with the node, or adds the node to a JSON line."""
 
     def __init__(self, inner: logging.Formatter, node_id: int, log_format: LogFormat) -> None:
         super().__init__()
@@ -34,6 +34,6 @@ def in_name_of(node_id: int, text: str) -> str:
 
 
 def name_node_in_log(node_id: int, log_format: LogFormat) -> None:
-    """Have every log line of this process say that it is from this node."""
+    """Label every log line of this process with `node_id`."""
     for handler in logging.getLogger(ROOT_LOGGER_NAME).handlers:
         handler.setFormatter(NodeLineFormatter(handler.formatter or logging.Formatter(), node_id, log_format))

@@ -33,7 +33,7 @@ JOINED_PROPERTIES: Final = "joined.properties"
 
 @dataclass(frozen=True, slots=True)
 class Membership:
-    """The settings that a cluster has given to the node in `directory`, none for a node of its own; `cluster_id` is set while it joins."""
+    """The settings that the node in `directory` got from its cluster; empty for a standalone node. `cluster_id` is set while it joins."""
 
     directory: Path
     properties: Mapping[str, str]
@@ -60,10 +60,10 @@ class Membership:
 
 
 def membership_of(options: argparse.Namespace, file: Mapping[str, str], assignments: Mapping[str, str]) -> Membership:
-    """The membership of the node that the options of `odradek up` mean.
+    """The membership of the node that the options of `odradek up` describe.
 
     Raises:
-        CommandFailed: the cluster to join cannot be joined.
+        CommandFailed: the cluster cannot be joined.
     """
     planned = up_properties(host=options.host, port=options.port, data=options.data, file=file, assignments=assignments, is_alone=False)
     directory = Path((planned.get("log.dirs") or planned["log.dir"]).split(",")[0])
@@ -94,10 +94,10 @@ def membership_of(options: argparse.Namespace, file: Mapping[str, str], assignme
 
 
 def cluster_addresses(text: str) -> Sequence[Address]:
-    """The addresses in an argument of `--join`, for argparse.
+    """Parse the argument of `--join`, for argparse.
 
     Raises:
-        argparse.ArgumentTypeError: there is none, or one is malformed.
+        argparse.ArgumentTypeError: the list is empty, or an address is malformed.
     """
     from odradek.client.connection.core.address import parse_addresses
 

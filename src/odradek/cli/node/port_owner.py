@@ -1,7 +1,7 @@
-"""The process that listens on a port of this machine, as far as the system shows it, so that "the address is in use" names it.
+"""Finds the process that listens on a local port, so that an "address in use" error can name it.
 
-Linux shows the listening sockets in `/proc/net/tcp` and `tcp6`, each with the number of its inode, and every process's open sockets
-under `/proc/<pid>/fd`. The result is None for another user's process, and on systems without `/proc`.
+Linux lists the listening sockets with their inodes in `/proc/net/tcp` and `tcp6`, and each process's open sockets under `/proc/<pid>/fd`.
+The result is None for another user's process, and on systems without `/proc`.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ COMMAND_CHARACTERS_MAX: Final = 80
 
 @dataclass(frozen=True, slots=True)
 class PortOwner:
-    """A process that listens; `command` is its command line, cut to one line. `data` are the log directories that it has locked."""
+    """A listening process. `command` is its shortened command line, and `data` has the log directories that it has locked."""
 
     process_id: int
     command: str
@@ -69,7 +69,7 @@ def _open_files(process: Path) -> Iterator[str]:
 
 
 def _log_directories(targets: Iterable[str]) -> Iterator[str]:
-    """A node of Kafka's kind holds a file `.lock` open in each of its directories."""
+    """An Odradek or Apache Kafka node keeps a `.lock` file open in each log directory."""
     for path in map(Path, targets):
         if path.name == ".lock" and (path.parent / "meta.properties").exists():
             yield str(path.parent)

@@ -1,7 +1,7 @@
-"""The settings of a node as the command line gives them: Kafka's names, merged from a file, options, and what `up` chooses itself.
+"""Merges a node's settings from a file, the command line and the defaults of `up`.
 
-`odradek up` starts a node that is broker and controller at once, with the defaults below. Later sources win: these defaults, `--config`,
-`--host`, `--port` and `--data`, `--set`. Only the form `name=value` is checked here; `config` checks names and values.
+`odradek up` starts a combined broker and controller with the defaults below. Later sources win: these defaults, `--config`, `--host`,
+`--port` and `--data`, `--set`. This module checks only the form `name=value`; `config` validates names and values.
 """
 
 from __future__ import annotations
@@ -24,10 +24,10 @@ log = logging.getLogger("odradek.cli")
 CONTROLLER_HOST: Final = "127.0.0.1"
 PORT_MAX: Final = 65_535
 CONTROLLER_LISTENER: Final = "CONTROLLER"
-# The controller's port follows from the client's, so that a second node on a machine needs only one other port.
+# The controller port is derived from the client port, so a second node on a machine needs only another `--port`.
 CONTROLLER_PORT_DISTANCE: Final = 1000
 
-# A single node cannot have three replicas of the internal topics, and on a laptop there are no further members to wait for.
+# A single node cannot have three replicas of the internal topics, and in development a group need not wait for more members.
 SINGLE_NODE_PROPERTIES: Final[Mapping[str, str]] = {
     "process.roles": "broker,controller",
     "node.id": "1",
@@ -37,10 +37,10 @@ SINGLE_NODE_PROPERTIES: Final[Mapping[str, str]] = {
     "share.coordinator.state.topic.replication.factor": "1",
     "share.coordinator.state.topic.min.isr": "1",
     "group.initial.rebalance.delay.ms": "0",
-    # A consumer that restarts within a second gets its partitions at once, not at its next heartbeat.
+    # A consumer that restarts within a second gets its partitions immediately instead of at its next heartbeat.
     "group.consumer.assignment.interval.ms": "0",
 }
-# Given only where tiered storage is enabled: Kafka describes whatever a node was given.
+# These are set only if tiered storage is enabled, because DescribeConfigs reports every setting that a node was given.
 REMOTE_METADATA_REPLICAS: Final = "rlmm.config.remote.log.metadata.topic.replication.factor"
 REMOTE_METADATA_MIN_IN_SYNC: Final = "rlmm.config.remote.log.metadata.topic.min.isr"
 # Settings that are at most 1 on a single node.
@@ -62,10 +62,10 @@ def up_properties(
     assignments: Mapping[str, str],
     is_alone: bool = True,
 ) -> dict[str, str]:
-    """The settings of `odradek up`; None stands for an option that was not given. A node that is not alone can have several replicas.
+    """The settings of `odradek up`. None means that an option was omitted. Unless `is_alone`, replication factors above 1 are kept.
 
     Raises:
-        CommandFailed: `data` has a comma, or is not given and the user has no home directory.
+        CommandFailed: `data` contains a comma, or is omitted and the user has no home directory.
     """
     properties = {**SINGLE_NODE_PROPERTIES, **with_client_address(file, host=host, port=port)}
     if data is not None or not (file.keys() & {"log.dir", "log.dirs"}):
@@ -77,19 +77,19 @@ def up_properties(
 
 
 def controller_host(host: str | None) -> str:
-    """Where the controller listens: where other machines reach it if `host` is a name or an address of this one, else on loopback."""
+    """The controller listener's host: `host` if that is a specific name or address, otherwise loopback."""
     return CONTROLLER_HOST if host is None or host in (HOST_DEFAULT, *WILDCARD_HOSTS) else host
 
 
 def with_remote_metadata(properties: Mapping[str, str], *, replicas: str = "1", min_in_sync: str = "1") -> dict[str, str]:
-    """`properties` with so many replicas for `__remote_log_metadata`, where tiered storage is enabled and they say nothing else."""
+    """`properties` with replication defaults for `__remote_log_metadata` if tiered storage is enabled."""
     if not REMOTE_LOG_STORAGE_SYSTEM_ENABLE.parse(properties.get(REMOTE_LOG_STORAGE_SYSTEM_ENABLE.name, "false")):
         return dict(properties)
     return {REMOTE_METADATA_REPLICAS: replicas, REMOTE_METADATA_MIN_IN_SYNC: min_in_sync, **properties}
 
 
 def for_one_node(properties: Mapping[str, str]) -> dict[str, str]:
-    """`properties` with at most one replica: with more, topics could not be created or written to."""
+    """`properties` with replication factors and minimum ISRs capped at 1. Higher values would fail topic creation or writes."""
     lowered = [name for name in REPLICAS_PROPERTIES if properties.get(name, "").isdecimal() and int(properties[name]) > 1]
     if lowered:
         log.warning(f"a single node keeps one replica: {', '.join(lowered)} are taken as 1")
@@ -97,7 +97,7 @@ def for_one_node(properties: Mapping[str, str]) -> dict[str, str]:
 
 
 def with_controller_listener(properties: Mapping[str, str], *, host: str = CONTROLLER_HOST) -> dict[str, str]:
-    """`properties` with a listener for the controller at `host`, where they name none."""
+    """`properties` with a controller listener at `host`, unless they already have one."""
     name = properties.get("controller.listener.names", CONTROLLER_LISTENER).split(",")[0].strip()
     if f"{name}://".upper() in properties["listeners"].upper():
         return dict(properties)
@@ -114,7 +114,7 @@ def with_controller_listener(properties: Mapping[str, str], *, host: str = CONTR
 
 
 def controller_port(client_port: int) -> int:
-    """A port for the controller beside `client_port`: any free one if the client's is; below it at the end of the range."""
+    """The controller port for `client_port`. It is 0 (any free port) for 0, and below `client_port` near the end of the range."""
     if client_port == 0:
         return 0
     above = client_port + CONTROLLER_PORT_DISTANCE
@@ -122,7 +122,7 @@ def controller_port(client_port: int) -> int:
 
 
 def port_number(text: str) -> int:
-    """The number in an argument of `--port`, for argparse.
+    """Parse the argument of `--port`, for argparse.
 
     Raises:
         argparse.ArgumentTypeError: it is not a port.
@@ -150,10 +150,10 @@ def data_directory_default(environment: Mapping[str, str]) -> Path:
 
 
 def read_properties_file(path: Path) -> PropertiesFile:
-    """The settings in a server.properties.
+    """Read a server.properties.
 
     Raises:
-        CommandFailed: the file cannot be read, or is no properties file.
+        CommandFailed: the file is unreadable or not a valid properties file.
     """
     try:
         file = parse_properties_file(str(path), path.read_bytes())

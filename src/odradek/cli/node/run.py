@@ -1,7 +1,6 @@
-"""Running a node in the foreground, for `up` and `start`.
+"""Runs a node in the foreground, for `up` and `start`.
 
-Each step makes the errors of the next one clearer: logging is set up, the settings are validated as a whole, ports that are in use are
-refused with the name of the process, and then the node runs until it stops.
+The order of the steps gives the clearest errors: set up logging, validate all settings, check that the ports are free, then run the node.
 """
 
 from __future__ import annotations
@@ -51,10 +50,10 @@ def add_log_arguments(parser: argparse.ArgumentParser, *, level_default: str) ->
 
 
 def start_logging(options: argparse.Namespace) -> None:
-    """Log to stderr as the options say.
+    """Configure logging to stderr from the options.
 
     Raises:
-        CommandFailed: a level does not exist.
+        CommandFailed: a log level is unknown.
     """
     level_by_logger = {ROOT_LOGGER_NAME: str(options.log_level_default), **_levels(options.log_level)}
     configure(sys.stderr, LogFormat(options.log_format), level_by_logger.pop(ROOT_LOGGER_NAME))
@@ -63,7 +62,7 @@ def start_logging(options: argparse.Namespace) -> None:
 
 
 def check_start(settings: Settings, *, chosen: Container[str] = ()) -> None:
-    """Log which settings have no effect, and refuse ports in use. `chosen` are the names of settings that the program set itself.
+    """Log the settings that have no effect, and check that the ports are free. `chosen` names the settings that the command set itself.
 
     Raises:
         CommandFailed: a port is in use.
@@ -85,7 +84,7 @@ def add_metrics_argument(parser: argparse.ArgumentParser) -> None:
 
 
 def metrics_address(text: str) -> MetricsAddress:
-    """The address in an argument of `--metrics-port`, for argparse.
+    """Parse the argument of `--metrics-port`, for argparse.
 
     Raises:
         argparse.ArgumentTypeError: it is neither a port nor host:port.
@@ -97,10 +96,10 @@ def metrics_address(text: str) -> MetricsAddress:
 
 
 def take_metrics_setting(properties: dict[str, str]) -> MetricsAddress | None:
-    """Take the address for metrics out of `properties`, because its name is ours and no setting of Kafka's.
+    """Remove the metrics address from `properties` and return it, because it is not a Kafka setting.
 
     Raises:
-        SettingError: it is no address.
+        SettingError: the address is invalid.
     """
     text = properties.pop(METRICS_SETTING, "").strip()
     try:
@@ -110,12 +109,12 @@ def take_metrics_setting(properties: dict[str, str]) -> MetricsAddress | None:
 
 
 def run_node(settings: Settings, metrics: MetricsAddress | None = None, *, ready: Callable[[ReadyReport], None] | None = None) -> int:
-    """Run the node of `settings` until it is stopped; returns the exit code. `ready` is called once it serves, instead of `print_ready`.
+    """Run a node until it is stopped, and return the exit code. `ready` replaces `print_ready`.
 
     Raises:
-        StartRefused: the node cannot start; the message says why.
+        StartRefused: the node cannot start.
     """
-    # Loads asyncio and the broker, which takes longer than reporting an error found before.
+    # Importing asyncio and the broker is slow, so it is deferred until the earlier checks have passed.
     with without_collector(is_for_good=True):
         from odradek.broker.main import serve
 
@@ -134,9 +133,9 @@ def run_node(settings: Settings, metrics: MetricsAddress | None = None, *, ready
 
 
 def refuse_ports_in_use(endpoints: Iterable[Endpoint]) -> None:
-    """Try every port before any file is changed, and name the process that uses one.
+    """Probe every port before any file is changed, and name the process that uses one.
 
-    The node's own bind can still fail if another process is faster; its message does not name it.
+    The node's own bind can still fail if another process takes the port first. That error does not name the process.
 
     Raises:
         CommandFailed: a port is in use.
@@ -156,15 +155,15 @@ def refuse_ports_in_use(endpoints: Iterable[Endpoint]) -> None:
 
 
 def print_ready(report: ReadyReport) -> None:
-    """Print the line that says where the node serves."""
+    """Print the ready line with the node's addresses."""
     print_line("".join(ready_line(report.client_addresses, report.log_directories, report.metrics_address)))
 
 
 def ready_line(client_addresses: Iterable[str], log_directories: Iterable[str], metrics_address: str | None) -> tuple[str, str]:
-    """The line of a node in two parts: where it serves, and what else there is to know."""
+    """The two parts of the ready line: the node's addresses, and the remaining details."""
     addresses = ", ".join(client_addresses)
     metrics = "" if metrics_address is None else f"   metrics: {metrics_address}"
-    # A controller without the role of a broker has none.
+    # A dedicated controller has no client address.
     return (
         f"Odradek serves Kafka clients at {addresses}" if addresses else "Odradek runs a controller",
         f"   data: {', '.join(log_directories)}{metrics}   stop: Ctrl-C",
@@ -172,9 +171,9 @@ def ready_line(client_addresses: Iterable[str], log_directories: Iterable[str], 
 
 
 def print_line(line: str) -> None:
-    """Print a line on stdout; flushed, because its reader may wait at a pipe.
+    """Print a line to stdout and flush it, because a reader may be waiting on a pipe.
 
-    If the reader or the terminal has gone, the node serves all the same.
+    The node keeps running if the reader or the terminal is gone.
     """
     try:
         print(line, flush=True)

@@ -105,10 +105,10 @@ def secured(properties: Mapping[str, str], data: Path, host: str | None) -> tupl
 
 
 def check_folder_of_member(data: Path) -> None:
-    """A node that joins has the folder of its cluster already.
+    """Check that a joining node has a copy of its cluster's security folder.
 
     Raises:
-        CommandFailed: it has not.
+        CommandFailed: the folder is missing.
     """
     folder = security_folder_of(data)
     if not folder.authority.exists() or not folder.secrets.exists():
@@ -119,12 +119,12 @@ def check_folder_of_member(data: Path) -> None:
 
 
 def how_clients_connect(folder: SecurityFolder, address: str) -> str:
-    """What `up` prints beside the address."""
+    """The connection hint that `up` prints after the ready line."""
     return f"Clients log in with {folder.properties}, as in: odradek context add secured -b {address} --config {folder.properties} --use"
 
 
 def reached_by(host: str | None, advertised: str = "") -> list[str]:
-    """The names that stand in the certificate of a node that listens on `host`, and says `advertised` to clients."""
+    """The subject alternative names for the certificate of a node with this `host` and these `advertised` listeners."""
     names = ["localhost", "127.0.0.1", "::1"]
     if host is not None:
         names.append(socket.gethostname() if host in WILDCARD_HOSTS else host)

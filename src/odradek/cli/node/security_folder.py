@@ -1,7 +1,7 @@
-"""The folder in which `odradek up --secure` keeps certificates and logins: `DIR.security`, beside the data.
+"""`DIR.security`, the folder next to the data directory in which `odradek up --secure` keeps certificates and credentials.
 
-All of it is made once and used again. A copy of the folder makes another machine one of the cluster: it has what the nodes have in common,
-and each makes a certificate of its own, which the common authority signs. A certificate that is about to expire is made anew.
+The files are generated once and reused. A copy of the folder lets another machine join the cluster: it has the shared secrets, and each
+node issues its own certificate from the shared certificate authority (CA). A certificate that is about to expire is reissued.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ _TOKEN_SECRET: Final = "delegation.token.secret.key"
 
 @dataclass(frozen=True, slots=True)
 class NodeSecrets:
-    """What every node of a cluster knows: the passwords of `USER` and of the nodes themselves, and what delegation tokens are made with."""
+    """The secrets that all nodes share: the passwords of `USER` and of the nodes, and the key for delegation tokens."""
 
     user_password: str
     node_password: str
@@ -39,23 +39,23 @@ class NodeSecrets:
 
 @dataclass(frozen=True, slots=True)
 class SecurityFolder:
-    """The names of its files."""
+    """The paths of the files in a security folder."""
 
     directory: Path
 
     @property
     def properties(self) -> Path:
-        """What clients need; the certificate is in it, so that it can be copied alone."""
+        """The client configuration. It embeds the CA certificate, so it can be copied alone."""
         return self.directory / "client.properties"
 
     @property
     def certificate(self) -> Path:
-        """That of the authority: whom clients and nodes trust."""
+        """The CA certificate, which clients and nodes trust."""
         return self.directory / "certificate.pem"
 
     @property
     def authority(self) -> Path:
-        """The same with its key. Whoever has it can pass for a node."""
+        """The CA certificate and its private key. Anyone with this file can impersonate a node."""
         return self.directory / "authority.pem"
 
     @property
@@ -65,12 +65,12 @@ class SecurityFolder:
 
     @property
     def secrets(self) -> Path:
-        """What nodes tell each other to get in."""
+        """The nodes' password and the key for delegation tokens."""
         return self.directory / "nodes.properties"
 
     @property
     def users(self) -> Path:
-        """The same user, for servers that speak HTTP."""
+        """The credentials of `USER` for the HTTP servers."""
         return self.directory / "users.json"
 
 
@@ -81,10 +81,10 @@ def security_folder_of(data: Path) -> SecurityFolder:
 
 
 def complete_folder(folder: SecurityFolder, hosts: Sequence[str]) -> NodeSecrets:
-    """Make what is missing in `folder`. `hosts` are the names by which the node is reached.
+    """Generate the missing files in `folder`. `hosts` are the node's host names.
 
     Raises:
-        CommandFailed: a file cannot be written or understood, or the library for certificates is missing.
+        CommandFailed: a file cannot be written or parsed, or the certificate library is missing.
     """
     try:
         folder.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -114,14 +114,14 @@ def _renew_certificates(folder: SecurityFolder, hosts: Sequence[str]) -> None:
         key, certificate = new_authority(now)
         _write_secret(folder.authority, key + certificate)
         folder.certificate.write_text(certificate, encoding="ascii")
-        # It has the certificate of the authority in it.
+        # The client configuration embeds the CA certificate.
         _write_client_properties(folder, _user_password(folder) if folder.properties.exists() else secrets.token_urlsafe(PASSWORD_BYTES))
     if is_renewed or not folder.node.exists() or not is_good(folder.node.read_bytes(), hosts, now):
         _write_secret(folder.node, "".join(issued(folder.authority.read_bytes(), hosts, now)))
 
 
 def _user_password(folder: SecurityFolder) -> str:
-    # A node without logins asks only whether there is such a folder.
+    # Imported late, because an unsecured node uses this module only to check whether the folder exists.
     from odradek.security.jaas import parse_login_module
 
     text = _properties(folder.properties).get("sasl.jaas.config", "")
@@ -137,7 +137,7 @@ def _write_client_properties(folder: SecurityFolder, password: str) -> None:
         "sasl.mechanism": "PLAIN",
         "sasl.jaas.config": f'{module} required username="{USER}" password="{password}";',
     }
-    # Without the escapes before each = that Java's own writer makes: people copy passwords out of it.
+    # Unlike Java's writer, this does not escape `=`, because users copy the password from the file.
     _write_secret(folder.properties, "".join(f"{name}={value}\n" for name, value in settings.items()))
 
 
@@ -163,6 +163,6 @@ def _properties(path: Path) -> dict[str, str]:
 
 
 def _write_secret(path: Path, text: str) -> None:
-    """For this user alone, from the first byte on."""
+    """Write a file that only its owner can read, from the time it is created."""
     with os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "w", encoding="utf-8") as file:
         file.write(text)

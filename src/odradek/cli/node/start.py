@@ -1,7 +1,7 @@
-"""`odradek start FILE`: the node that a server.properties describes, in directories that are formatted.
+"""`odradek start FILE`: runs the node that a server.properties describes.
 
-Like Kafka, it refuses directories that are not formatted: formatting decides which cluster a node belongs to, and with a wrong `log.dirs` a
-node that did it by itself would start empty instead of not at all.
+Like Kafka, it rejects unformatted directories. Formatting decides which cluster a node belongs to, and a node that formatted automatically
+would start empty after a typo in `log.dirs`.
 """
 
 from __future__ import annotations

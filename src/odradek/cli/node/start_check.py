@@ -32,7 +32,7 @@ LABEL_WIDTH: Final = 15
 
 @dataclass(slots=True)
 class StartReport:
-    """What the check has found. `settings` is None where they are wrong; then nothing else is checked."""
+    """The result of the check. `settings` is None if they are invalid, in which case nothing else is checked."""
 
     settings: Settings | None = None
     directories: dict[str, MetaProperties | None] = field(default_factory=dict)
@@ -66,7 +66,7 @@ def check(properties: Mapping[str, str], file: PropertiesFile) -> StartReport:
 
 
 def print_report(report: StartReport, *, as_json: bool) -> int:
-    """Print the report; the exit code says whether the node would start."""
+    """Print the report. Returns a failure exit code if the node would not start."""
     print(json.dumps(_as_data(report)) if as_json else "\n".join(_lines(report)))
     return ExitCode.REFUSED if report.problems else ExitCode.DONE
 
@@ -75,7 +75,7 @@ def _identity(filesystem: FileSystem, path: str) -> MetaProperties | None:
     try:
         return read_meta_properties(filesystem, path)
     except (OdradekError, OSError):
-        # The report has the reason among its problems.
+        # The report already lists the reason as a problem.
         return None
 
 
@@ -93,7 +93,7 @@ def _lines(report: StartReport) -> Iterator[str]:
 
 
 def _block(label: str, lines: list[str]) -> Iterator[str]:
-    """`lines` below each other, the label before the first."""
+    """Indent `lines`, with the label before the first."""
     for position, line in enumerate(lines):
         yield f"  {label if position == 0 else '':<{LABEL_WIDTH}} {line}"
 

@@ -1,8 +1,7 @@
-"""`odradek up`: starts one node, broker and controller at once, without a configuration file, or with `--nodes` a cluster of several.
+"""`odradek up`: starts a combined broker and controller without a configuration file, or a local cluster with `--nodes`.
 
-A directory that does not exist or is empty is formatted as by `odradek storage format --standalone`, with a new cluster id; a formatted one
-is used as it is. `--config` and `--set` reach every setting of Kafka. What concerns several nodes begins in `up_cluster`, and what a node
-needs to join others in `membership`.
+A missing or empty directory is formatted as by `odradek storage format --standalone`, with a new cluster id. A formatted one is used
+unchanged. `--config` and `--set` accept every Kafka setting. `up_cluster` implements `--nodes`, and `membership` implements `--join`.
 """
 
 from __future__ import annotations
@@ -70,7 +69,7 @@ def run(options: argparse.Namespace) -> int:
         raise CommandFailed("--nodes begins a cluster, and --join becomes a member of another: give one of them", code=ExitCode.WRONG_USAGE)
     check_companions(options)
     if options.nodes > 1:
-        # Loads the broker before anything is checked: every node starts with it loaded.
+        # This imports the broker before the checks, so that every forked node starts with it loaded.
         from odradek.cli.node.up_cluster import run_cluster
 
         return run_cluster(options, file, assignments)
@@ -105,7 +104,7 @@ def run(options: argparse.Namespace) -> int:
 
 
 def _say_ready(logins: SecurityFolder | None, member: Settings | None, notice: str | None, report: ReadyReport) -> None:
-    """`member` has the settings of a node among others."""
+    """`member` has the node's settings if it has joined a cluster."""
     print_ready(report)
     if logins is not None:
         print_line(how_clients_connect(logins, report.client_addresses[0]))
@@ -123,10 +122,10 @@ def _warn(notice: str | None) -> None:
 
 
 def node_count(text: str) -> int:
-    """The number in an argument of `--nodes`, for argparse.
+    """Parse the argument of `--nodes`, for argparse.
 
     Raises:
-        argparse.ArgumentTypeError: it is no number of nodes.
+        argparse.ArgumentTypeError: it is not a valid number of nodes.
     """
     if not text.isascii() or not text.isdecimal() or not 1 <= int(text) <= NODES_MAX:
         raise argparse.ArgumentTypeError(f"{text!r} is not a number of nodes from 1 to {NODES_MAX}")

@@ -1,6 +1,6 @@
-"""`odradek up --nodes N`: a cluster on this machine, with one folder, one line that says where it serves, and one Ctrl-C.
+"""`odradek up --nodes N`: runs a local cluster from one data folder.
 
-Everything that could be in the way is looked at before anything is written: the settings, whose data the folder has, and the ports.
+The settings, the folder's existing data and the ports are all checked before anything is written.
 """
 
 from __future__ import annotations
@@ -35,15 +35,15 @@ from odradek.config.settings import Settings
 
 log = logging.getLogger("odradek.cli")
 
-# Beside the directory of a single node, so that one can have both.
+# The default folder differs from a single node's, so that a user can have both.
 FOLDER_SUFFIX = "-cluster"
 
 
 def run_cluster(options: argparse.Namespace, file: PropertiesFile, assignments: Mapping[str, str]) -> int:
-    """Run `options.nodes` nodes until a signal stops them; returns the exit code.
+    """Run `options.nodes` nodes until a signal stops them. Returns the exit code.
 
     Raises:
-        CommandFailed: something is in the way; nothing was changed.
+        CommandFailed: a check failed, and nothing was changed.
     """
     folder = _folder(options.data)
     given = {**file.properties, **assignments}
@@ -105,7 +105,7 @@ def _refuse_ports_in_use(settings_by_node: Mapping[int, Settings]) -> None:
 
 
 def _metrics_of(first: MetricsAddress | None, node_id: int) -> MetricsAddress | None:
-    """Ports in a row, like those for clients."""
+    """The metrics ports are consecutive, like the client ports."""
     return first if first is None or first.port == 0 else replace(first, port=first.port + node_id - 1)
 
 
@@ -115,7 +115,7 @@ def _format(folder: Path, settings_by_node: Mapping[int, Settings], only: Collec
 
 
 def _prepare(options: argparse.Namespace, folder: Path, settings_by_node: Mapping[int, Settings], node_id: int) -> None:
-    """A directory can be lost while the cluster runs, too."""
+    """Runs before every start of a node, because its directory can also be lost while the cluster runs."""
     _format(folder, settings_by_node, (node_id,))
     start_logging(options)
     name_node_in_log(node_id, LogFormat(options.log_format))

@@ -1,7 +1,7 @@
-"""`odradek up --registry --connect`: a schema registry and a worker of Connect beside the nodes, all with one Ctrl-C.
+"""`odradek up --registry --connect`: runs a schema registry and a Connect worker alongside the nodes.
 
-Each is a process of its own, so that comparing schemas and moving data take no time from producers and consumers. They begin once the nodes
-serve, and are stopped before they are. Where the nodes want a login, they have that of a node, and get it through their standard input.
+Each runs in a separate process, so that it does not delay producers and consumers. They start once the nodes are ready and stop before the
+nodes do. If the nodes require authentication, the servers receive a node's credentials through standard input.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ PROGRAM: Final = "odradek.cli.node.companion_process"
 REGISTRY: Final = "registry"
 CONNECT: Final = "connect"
 SERVER_BY_KIND: Final = {REGISTRY: "registry", CONNECT: "worker of Connect"}
-# What a stop waits for responses that are under way, and for tasks.
+# How long a shutdown waits for in-flight requests and tasks.
 STOP_S: Final = 5.0
 
 
@@ -58,18 +58,18 @@ class ServerBeside:
         self._process: subprocess.Popen[bytes] | None = None
 
     def start(self, bootstrap: str, line: tuple[str, str] = ("", "")) -> None:
-        """Begin it. Once it serves it prints `line`, with its own address between the two parts."""
+        """Spawn the server. When it is ready, it prints `line` with its address between the two parts."""
         self._bootstrap = bootstrap
-        # In a group of its own, a Ctrl-C of the terminal does not reach it: it is stopped in good order.
+        # A separate process group keeps Ctrl-C from reaching the server, so that the supervisor can stop it gracefully.
         command = own_program(PROGRAM, self.kind, *line, "-b", bootstrap, *self._words)
         self._process = subprocess.Popen(command, stdin=subprocess.PIPE, process_group=0)
         assert self._process.stdin is not None
-        with suppress(BrokenPipeError):  # it has ended already, which `look_after` finds out
+        with suppress(BrokenPipeError):  # it has already exited, which `look_after` detects
             self._process.stdin.write(self._login)
             self._process.stdin.flush()
 
     def look_after(self) -> bool:
-        """Start it again if it was killed; False if it has ended by itself, which it has given a reason for."""
+        """Restart the server if it was killed. Returns False if it exited, in which case it has printed the reason."""
         if self._process is None or (code := self._process.poll()) is None:
             return True
         self._process = None
@@ -84,7 +84,7 @@ class ServerBeside:
             self._process.terminate()
 
     def stop(self) -> None:
-        """Wait for it, or kill it."""
+        """Wait for the server to exit, and kill it after `STOP_S`."""
         if self._process is None:
             return
         try:
@@ -97,13 +97,13 @@ class ServerBeside:
 
 @final
 class Companions:
-    """All servers beside the nodes (`cluster_run.Companion`)."""
+    """All servers that run alongside the nodes (`cluster_run.Companion`)."""
 
     def __init__(self, servers: Sequence[ServerBeside]) -> None:
         self._servers = servers
 
     def start(self, bootstrap: str, line: tuple[str, str]) -> None:
-        """The registry says where the nodes serve, with its own address in that line; a worker has a line of its own."""
+        """Start the servers. The registry prints the nodes' ready line with its address added, and a Connect worker prints a separate line."""
         if all(one.kind != REGISTRY for one in self._servers):
             print_line("".join(line))
         for one in self._servers:
@@ -162,7 +162,7 @@ def _listening(kind: str, host: str, users: Path | None, logins: SecurityFolder 
 
 
 def bootstrap_of(settings: Settings, client_addresses: Sequence[str]) -> str:
-    """Where companions reach a node that serves at these addresses."""
+    """The bootstrap servers through which companions reach a node with these client addresses."""
     if not own_client_settings(settings):
         return ",".join(client_addresses)
     listeners = zip(broker_listeners(settings), client_addresses, strict=True)
@@ -172,9 +172,9 @@ def bootstrap_of(settings: Settings, client_addresses: Sequence[str]) -> str:
 def run_with_companions(
     options: argparse.Namespace, settings: Settings, metrics: MetricsAddress | None, logins: SecurityFolder | None, *, grows_quorum: bool
 ) -> int:
-    """Run one node and its companions until a signal stops all; returns the exit code.
+    """Run one node and its companions until a signal stops them. Returns the exit code.
 
-    `logins` are those of `--secure`; `grows_quorum` is for a node among others.
+    `logins` is the folder of `--secure`. `grows_quorum` is set for a node that has joined a cluster.
     """
     node_id = settings[NODE_ID]
     companions = companions_of(options, settings, logins)

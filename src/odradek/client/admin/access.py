@@ -1,4 +1,4 @@
-"""Who may do what: access control lists, passwords, delegation tokens and quotas, as parts of an administrator."""
+"""The admin client's operations on ACLs, SCRAM credentials, delegation tokens and quotas."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ EVERYTHING: Final = AclFilter()
 
 @final
 class Acls:
-    """`admin.acls`: what principals may and may not do."""
+    """`admin.acls`: access control lists (ACLs)."""
 
     __slots__ = ("_questions",)
 
@@ -36,7 +36,7 @@ class Acls:
         self._questions = questions
 
     async def create(self, acls: Collection[Acl]) -> None:
-        """Write entries down; those that are there already stay. Raises the first refusal.
+        """Create ACLs. Existing ones are kept. Raises the first error.
 
         >>> from odradek.security.acl import AclOperation, ResourceKind
         >>> await admin.acls.create([Acl(resource=ResourceKind.TOPIC, name="orders", principal="User:alice", operation=AclOperation.READ)])
@@ -44,14 +44,14 @@ class Acls:
         (await self._questions.each(CreateAcls(), acls)).all()
 
     async def list(self, matching: AclFilter = EVERYTHING) -> Sequence[Acl]:
-        """The entries that a filter lets pass.
+        """The ACLs that match a filter.
 
         >>> entries = await admin.acls.list(AclFilter(principal="User:alice"))
         """
         return await self._questions.one(DescribeAcls(), matching)
 
     async def delete(self, matching: AclFilter) -> Sequence[Acl]:
-        """Delete the entries that a filter lets pass; which they were.
+        """Delete the ACLs that match a filter, and return them.
 
         >>> deleted = await admin.acls.delete(AclFilter(principal="User:alice"))
         """
@@ -60,7 +60,7 @@ class Acls:
 
 @final
 class ScramUsers:
-    """`admin.users`: who can log in with SCRAM."""
+    """`admin.users`: SCRAM credentials."""
 
     __slots__ = ("_questions",)
 
@@ -82,18 +82,18 @@ class ScramUsers:
         mechanism: ScramMechanism | Collection[ScramMechanism] = ScramMechanism.SHA_512,
         iterations: int = ITERATIONS_DEFAULT,
     ) -> None:
-        """Give a user, who need not exist, this password for one mechanism or several. Only salted hashes are sent.
+        """Set a user's password for one or more mechanisms, creating the user if necessary. Only salted hashes are sent.
 
         >>> await admin.users.set_password("alice", "a long secret")
         """
-        # A controller of Apache Kafka takes two mechanisms in one request for the same change twice.
+        # Apache Kafka's controller treats two mechanisms for one user in a request as a duplicate.
         for one in _several(mechanism):
             salt = secrets.token_bytes(SALT_BYTES)
             new = ScramPassword(user=name, mechanism=one, password=password, salt=salt, iterations=iterations)
             await self._questions.one(AlterCredentials([new], ()), name)
 
     async def delete_password(self, name: str, mechanism: ScramMechanism | Collection[ScramMechanism]) -> None:
-        """Take the password for one mechanism away, or for several.
+        """Delete a user's password for one or more mechanisms.
 
         >>> await admin.users.set_password("ben", "a long secret")
         >>> await admin.users.delete_password("ben", ScramMechanism.SHA_512)
@@ -108,7 +108,7 @@ def _several(mechanism: ScramMechanism | Collection[ScramMechanism]) -> Collecti
 
 @final
 class DelegationTokens:
-    """`admin.tokens`: logins for a while, which a user lends to others."""
+    """`admin.tokens`: delegation tokens."""
 
     __slots__ = ("_questions",)
 
@@ -116,21 +116,21 @@ class DelegationTokens:
         self._questions = questions
 
     async def create(self, *, owner: str | None = None, renewers: Sequence[str] = (), lifetime_ms: int = DEFAULT_MS) -> DelegationToken:
-        """A token for whoever asks, or for `owner`.
+        """Create a token for the authenticated user, or for `owner`.
 
         >>> token = await admin.tokens.create(renewers=["User:alice"])
         """
         return await self._questions.one(CreateToken(owner=owner, renewers=renewers, lifetime_ms=lifetime_ms), WHOLE_CLUSTER)
 
     async def list(self, owners: Sequence[str] | None = None) -> Sequence[DelegationToken]:
-        """The tokens of these owners, or all that the asking user may see.
+        """The tokens of these owners, or all that the authenticated user may describe.
 
         >>> tokens = await admin.tokens.list()
         """
         return await self._questions.one(DescribeTokens(owners), WHOLE_CLUSTER)
 
     async def renew(self, hmac: bytes, period_ms: int = DEFAULT_MS) -> int:
-        """Let a token live on; when it expires now, in milliseconds since 1970.
+        """Renew a token. Returns its new expiry time in milliseconds since the epoch.
 
         >>> token = await admin.tokens.create()
         >>> expires_ms = await admin.tokens.renew(token.hmac)
@@ -138,7 +138,7 @@ class DelegationTokens:
         return await self._questions.one(MoveExpiry(period_ms, is_renewal=True), hmac)
 
     async def expire(self, hmac: bytes, period_ms: int = DEFAULT_MS) -> int:
-        """Have a token expire after a while, or at once; when it does.
+        """Expire a token after `period_ms`, or immediately if that is negative. Returns the expiry time.
 
         >>> token = await admin.tokens.create()
         >>> expired_ms = await admin.tokens.expire(token.hmac, -1)
@@ -148,7 +148,7 @@ class DelegationTokens:
 
 @final
 class ClientQuotas:
-    """`admin.quotas`: how much users, clients and addresses may use. `entity(user="alice")` says for whom."""
+    """`admin.quotas`: quotas for users, client ids and IP addresses. `entity(user="alice")` builds a quota entity."""
 
     __slots__ = ("_questions",)
 
@@ -156,7 +156,7 @@ class ClientQuotas:
         self._questions = questions
 
     async def list(self, of: QuotaEntity = (), *, is_strict: bool = False) -> Mapping[QuotaEntity, Quotas]:
-        """The quotas of whoever has all these parts, and with `is_strict` no others; all without arguments.
+        """The quotas of the entities that have all components of `of`, and with `is_strict` no others. By default, all quotas.
 
         >>> quotas = await admin.quotas.list()
         """
@@ -165,7 +165,7 @@ class ClientQuotas:
     async def alter(
         self, changes: Mapping[QuotaEntity, Mapping[str, float | None]], *, is_dry_run: bool = False
     ) -> Outcomes[QuotaEntity, None]:
-        """Set quotas such as `producer_byte_rate`; None takes one away.
+        """Set quotas such as `producer_byte_rate`. None removes a quota.
 
         >>> from odradek.client.admin.core.quota_calls import entity
         >>> outcomes = await admin.quotas.alter({entity(user="alice"): {"producer_byte_rate": 1_048_576}})

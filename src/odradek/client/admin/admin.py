@@ -1,11 +1,11 @@
-"""Looks after any Kafka cluster: topics, groups, settings, access, brokers.
+"""Administers any Kafka cluster: topics, groups, settings, access control and brokers.
 
     async with Admin("127.0.0.1:9092") as admin:
         await admin.create_topics({"orders": NewTopic(partition_count=6)})
         for group in await admin.list_groups():
             print(group.group_id, group.state)
 
-What the block gets is an `AdminClient`. Settings have Kafka's names, as those of producers and consumers.
+The context manager returns an `AdminClient`. Settings use Kafka's names, as they do for producers and consumers.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ class Admin:
         token: TokenSource | None = None,
         rng: random.Random | None = None,
     ) -> None:
-        """Raises SettingError for a setting that is unknown or whose value is not allowed, Misuse for those that contradict each other."""
+        """Raises SettingError for an unknown or invalid setting, and Misuse for conflicting settings."""
         given = dict(settings or {}) | ({BOOTSTRAP_SERVERS.name: bootstrap} if bootstrap is not None else {})
         self._settings = load_client_settings(ADMIN_SETTINGS, given)
         self._pool = NodePool(
