@@ -103,7 +103,7 @@ class Companions:
         self._servers = servers
 
     def start(self, bootstrap: str, line: tuple[str, str]) -> None:
-        """Start the servers. The registry prints the nodes' ready line with its address added, and a Connect worker prints a separate line."""
+        """Start the servers. The registry adds its address to the nodes' ready line, and a Connect worker prints its own."""
         if all(one.kind != REGISTRY for one in self._servers):
             print_line("".join(line))
         for one in self._servers:

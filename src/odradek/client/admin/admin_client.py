@@ -1,9 +1,9 @@
-"""The client of an operator: what there is to know of a cluster, its topics, groups and transactions, and what changes them.
+"""The admin client, which describes and changes a cluster, its topics, groups and transactions.
 
-Every operation has the client's whole time (`timeout_s`), counted from its own beginning. Where many things are asked about at once, each
-has its outcome in `Outcomes`; where an operation makes sense only as a whole, the first refusal is raised.
+Each operation has its own timeout of `timeout_s`. An operation on many keys returns the result of each in `Outcomes`. One that is useful
+only as a whole raises the first error.
 
-Operations stand in modules by their noun: `cluster`, `topics`, `offsets`, `groups`, `replicas`, `transactions`.
+The operations are defined in `cluster`, `topics`, `offsets`, `groups`, `replicas` and `transactions`.
 """
 
 from __future__ import annotations
@@ -40,21 +40,21 @@ def wall_clock_ms() -> int:
 async def connected(
     bootstrap: Sequence[Address], identity: ClientIdentity, *, timeout_s: float, connector: Connector = connect_plaintext
 ) -> AsyncIterator[AdminClient]:
-    """A client of the cluster that one of the addresses belongs to; its connections end with the block."""
+    """An admin client for the cluster at `bootstrap`. Its connections are closed at the end of the block."""
     async with NodePool(bootstrap, identity, connector=connector) as pool:
         yield AdminClient(Requester(pool), timeout_s)
 
 
 @final
 class AdminClient(GroupOperations, ClusterOperations, ReplicaOperations, TransactionOperations):
-    """Every method raises ClientError: NoBrokerReached if the cluster was never reached, DeadlinePassed if the time was not enough."""
+    """Every method raises ClientError, for example if no broker is available or the operation times out."""
 
     def __init__(self, requester: Requester, timeout_s: float, now_ms: Callable[[], int] = wall_clock_ms) -> None:
         super().__init__(requester, timeout_s, now_ms)
 
     @property
     def requester(self) -> Requester:
-        """What carries requests out, for a reader of the same cluster (`odradek.client.consumer.partition_reader`).
+        """The request sender, which a `PartitionReader` for the same cluster can share.
 
         >>> from odradek.client.consumer.partition_reader import PartitionReader
         >>> await PartitionReader(admin.requester, timeout_s=30).ends([TopicPartition("orders", 0)])
@@ -71,18 +71,18 @@ class AdminClient(GroupOperations, ClusterOperations, ReplicaOperations, Transac
         """
         return self._requester.pool.broker(node_id)
 
-    # Parts that most programs do not need are loaded by their first use, here and below: nobody waits for them before a command speaks.
+    # Rarely used parts are imported on first use, to keep the start of commands fast.
 
     @cached_property
     def acls(self) -> Acls:
-        """Who may do what."""
+        """Access control lists (ACLs)."""
         from odradek.client.admin.access import Acls
 
         return Acls(self._questions)
 
     @cached_property
     def users(self) -> ScramUsers:
-        """Passwords for SCRAM."""
+        """SCRAM credentials."""
         from odradek.client.admin.access import ScramUsers
 
         return ScramUsers(self._questions)
@@ -96,7 +96,7 @@ class AdminClient(GroupOperations, ClusterOperations, ReplicaOperations, Transac
 
     @cached_property
     def quotas(self) -> ClientQuotas:
-        """What clients may use."""
+        """Client quotas."""
         from odradek.client.admin.access import ClientQuotas
 
         return ClientQuotas(self._questions)
@@ -110,28 +110,28 @@ class AdminClient(GroupOperations, ClusterOperations, ReplicaOperations, Transac
 
     @cached_property
     def features(self) -> ClusterFeatures:
-        """What all nodes have agreed on."""
+        """Cluster-wide feature levels."""
         from odradek.client.admin.resources import ClusterFeatures
 
         return ClusterFeatures(self._questions)
 
     @cached_property
     def log_directories(self) -> LogDirectories:
-        """Where brokers keep their partitions."""
+        """The brokers' log directories."""
         from odradek.client.admin.resources import LogDirectories
 
         return LogDirectories(self._questions)
 
     @cached_property
     def share_groups(self) -> ShareGroups:
-        """Groups that share records (KIP-932)."""
+        """Share groups (KIP-932)."""
         from odradek.client.admin.other_groups import ShareGroups
 
         return ShareGroups(self._questions)
 
     @cached_property
     def streams_groups(self) -> StreamsGroups:
-        """Groups of Kafka Streams (KIP-1071)."""
+        """Kafka Streams groups (KIP-1071)."""
         from odradek.client.admin.other_groups import StreamsGroups
 
         return StreamsGroups(self._questions)

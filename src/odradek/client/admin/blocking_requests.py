@@ -1,10 +1,10 @@
-"""Asks a cluster without an event loop: one broker after the other, over plain sockets.
+"""Sends admin requests over blocking sockets, to one broker at a time, without an event loop.
 
-Loading asyncio takes longer than most responses, so that a command that only looks tries this first. It knows no TLS, no login and no
-retries: whatever is not the prompt response that one gets nearly always ends it with `NotAnswered`, and `Questions` asks again, with
-all that a `Requester` can do. So only what changes nothing may be asked here.
+Importing asyncio takes longer than most responses, so read-only commands try this first. It supports neither TLS, SASL nor retries.
+Anything but a prompt, ordinary response raises `NotAnswered`, and the caller repeats the requests through `Questions`. Only read-only
+requests may therefore be sent here.
 
-The methods are coroutines because those of `Questions` are; they never wait for a loop, and `finished` runs them.
+The methods are coroutines to match those of `Questions`. They never suspend, and `finished` runs them.
 """
 
 from __future__ import annotations
@@ -30,24 +30,24 @@ from odradek.protocol.messages.metadata import MetadataRequest, MetadataRequestT
 
 Result = TypeVar("Result")
 
-# What takes longer is better asked by somebody who can ask another broker meanwhile.
+# A slower request is left to the asyncio client, which can try another broker meanwhile.
 CONNECT_S_MAX: Final = 0.5
 RESPONSE_S_MAX: Final = 2.0
-# More brokers are better asked at the same time.
+# Requests to more brokers are faster when they are sent concurrently.
 BROKERS_MAX: Final = 5
 RESPONSE_BYTES_MAX: Final = 16 << 20
 _SIZE_BYTES: Final = 4
 
 
 class NotAnswered(Exception):
-    """There was no plain and prompt answer. Why is not said: whoever asks again finds out."""
+    """There was no prompt, ordinary response. The exception has no reason, because the retry reports it."""
 
 
 def finished(work: Coroutine[object, object, Result]) -> Result:
-    """The result of a coroutine that waits for nothing.
+    """Run a coroutine that never suspends, and return its result.
 
     Raises:
-        NotAnswered: it wants to wait.
+        NotAnswered: the coroutine tried to suspend.
     """
     try:
         work.send(None)
@@ -55,7 +55,7 @@ def finished(work: Coroutine[object, object, Result]) -> Result:
         result: Result = done.value
         return result
     except RuntimeError as error:
-        # asyncio says that no event loop runs.
+        # asyncio raises this when no event loop is running.
         raise NotAnswered from error
     work.close()
     raise NotAnswered
@@ -63,7 +63,7 @@ def finished(work: Coroutine[object, object, Result]) -> Result:
 
 @final
 class DirectQuestions:
-    """`with DirectQuestions(...) as questions`; every method raises NotAnswered, and what `Questions` raises where a key is refused."""
+    """A context manager. Every method can raise NotAnswered, and raises the same errors as `Questions` for a rejected key."""
 
     def __init__(self, bootstrap: Sequence[Address], client_id: str) -> None:
         self._bootstrap = bootstrap
@@ -118,7 +118,7 @@ class DirectQuestions:
         return progress.outcomes
 
     async def one(self, call: Call[K, V], key: K) -> V:
-        """The value of one key; raises what it was refused for."""
+        """The result for one key. Raises the key's error."""
         return (await self.each(call, [key])).single()
 
     def _ask(self, address: Address, ask: Ask[K]) -> Message:
@@ -136,7 +136,7 @@ class DirectQuestions:
 
 @final
 class _BrokerSocket:
-    """One connection, on which one request is under way at a time."""
+    """A connection with at most one request in flight."""
 
     def __init__(self, address: Address, client_id: str) -> None:
         self._socket = socket.create_connection((_resolvable(address.host), address.port), timeout=CONNECT_S_MAX)
@@ -150,7 +150,7 @@ class _BrokerSocket:
         self._socket.close()
 
     def negotiate(self) -> None:
-        """Learn what the broker speaks. One that is too old for this question is not asked again here (KIP-511)."""
+        """Fetch the broker's API versions. There is no fallback for a broker that is too old for this request (KIP-511)."""
         request = ApiVersionsRequest(client_software_name="odradek", client_software_version=VERSION)
         response = self._exchange(request, ApiVersionsResponse, ApiVersionsRequest.VERSION_MAX)
         assert isinstance(response, ApiVersionsResponse)
@@ -173,14 +173,14 @@ class _BrokerSocket:
         self._socket.sendall(out)
         size = int.from_bytes(self._received(_SIZE_BYTES), "big")
         if size > RESPONSE_BYTES_MAX:
-            # So it is also where the other side speaks TLS.
+            # This also happens when the listener uses TLS.
             raise NotAnswered
         frame = self._received(size)
         received_id, position = decode_response_header(frame, 0, apis.response_header_version(request.API_KEY, version))
         if received_id != correlation_id:
             raise NotAnswered
         if response_type is ApiVersionsResponse and frame[position : position + 2] != b"\0\0":
-            # An error may be written in another version.
+            # An error response can be encoded in another version.
             raise NotAnswered
         response, _ = response_type.decode(frame, position, version)
         return response
@@ -196,5 +196,5 @@ class _BrokerSocket:
 
 
 def _resolvable(host: str) -> str:
-    """For text Python loads the tables of international names, for bytes it does not; the types of `socket` know of text alone."""
+    """Pass the host as bytes, because Python imports the IDNA tables for a str. The `socket` type stubs accept only str."""
     return cast("str", host.encode()) if host.isascii() else host

@@ -1,4 +1,4 @@
-"""The cluster itself: its brokers, and the quorum of its controllers."""
+"""Admin operations on the brokers and the KRaft quorum."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from odradek.client.connection.core.keyed_call import Outcomes
 
 
 class ClusterOperations(Operations):
-    """What an `AdminClient` does with a whole cluster."""
+    """The cluster operations of `AdminClient`."""
 
     async def describe_cluster(self) -> ClusterListing:
         """The brokers, fenced ones too.
@@ -25,7 +25,7 @@ class ClusterOperations(Operations):
         return await self._questions.one(DescribeCluster(), WHOLE_CLUSTER)
 
     async def describe_quorum(self) -> QuorumDescription:
-        """The quorum of the controllers. Raises UnsupportedByBroker where there is none (before Kafka 3.3).
+        """Describe the KRaft quorum. Raises UnsupportedByBroker if there is none (before Kafka 3.3).
 
         >>> (await admin.describe_quorum()).leader_id
         1
@@ -33,7 +33,7 @@ class ClusterOperations(Operations):
         return await self._questions.one(DescribeQuorum(), WHOLE_CLUSTER)
 
     async def add_voter(self, node_id: int, voter: NewVoter) -> None:
-        """Have a controller vote that follows the quorum; done when it does.
+        """Promote an observer to a voter, and wait until the change is committed.
 
         >>> node = (await admin.describe_quorum()).observers[4]
         >>> await admin.add_voter(4, NewVoter(node.directory_id, "CONTROLLER", Address("10.0.0.4", 9093)))
@@ -41,7 +41,7 @@ class ClusterOperations(Operations):
         await self._questions.one(AddVoter(voter), node_id)
 
     async def remove_voter(self, node_id: int, directory_id: Uuid) -> None:
-        """Take the vote of a controller away.
+        """Remove a voter from the quorum.
 
         >>> node = (await admin.describe_quorum()).voters[4]
         >>> await admin.remove_voter(4, node.directory_id)
@@ -49,7 +49,7 @@ class ClusterOperations(Operations):
         await self._questions.one(RemoveVoter(directory_id), node_id)
 
     async def alter_broker_settings(self, broker_ids: Collection[int], changes: Mapping[str, object]) -> Outcomes[int, None]:
-        """Set these settings for each of the brokers, which have to be up; None takes the broker's own value away.
+        """Change dynamic settings of running brokers. None removes a broker's own value.
 
         >>> (await admin.alter_broker_settings([1], {"log.cleaner.threads": "2"})).all()
         {1: None}
@@ -57,7 +57,7 @@ class ClusterOperations(Operations):
         return await self._questions.each(AlterBrokerSettings(changes), broker_ids)
 
     async def unregister_broker(self, broker_id: int) -> None:
-        """Have the cluster forget a broker. One that runs registers again.
+        """Unregister a broker. A running broker registers again.
 
         >>> await admin.unregister_broker(7)
         """

@@ -1,6 +1,6 @@
-"""What most commands ask of a cluster: who is there, which topics, which settings.
+"""The read-only operations that most commands need: brokers, topics, settings and groups.
 
-`AdminClient` can do this and everything else. Loading that takes longer than a response, and whoever only looks does not wait for it.
+`AdminClient` has these too, but importing it takes longer than a response.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 
 class Describing(Protocol):
-    """Whoever can say which brokers and topics there are."""
+    """A client that can describe brokers and topics."""
 
     async def describe_cluster(self) -> ClusterListing: ...
 
@@ -31,7 +31,7 @@ class Describing(Protocol):
 
 
 async def listed_groups(questions: Asking, states: Sequence[str], types: Sequence[str]) -> list[GroupListing]:
-    """All groups of the cluster, sorted by id; only those in `states` and of `types`, where some are given."""
+    """All groups, sorted by id, optionally filtered by `states` and `types`."""
     from odradek.client.admin.core.group_listing import ListGroups
 
     brokers = (await questions.cluster([])).brokers
@@ -68,19 +68,19 @@ class ClusterView:
         return await self._questions.one(DescribeCluster(), WHOLE_CLUSTER)
 
     async def describe_quorum(self) -> QuorumDescription:
-        """The quorum of the controllers. Raises UnsupportedByBroker where there is none (before Kafka 3.3)."""
+        """Describe the KRaft quorum. Raises UnsupportedByBroker if there is none (before Kafka 3.3)."""
         from odradek.client.admin.core.cluster_calls import WHOLE_CLUSTER, DescribeQuorum
 
         return await self._questions.one(DescribeQuorum(), WHOLE_CLUSTER)
 
     async def describe_settings(self, resources: Collection[Resource]) -> Outcomes[Resource, Mapping[str, SettingValue]]:
-        """What holds for each resource, as `AdminClient.settings.describe`."""
+        """The effective settings of each resource, as `AdminClient.settings.describe` returns them."""
         from odradek.client.admin.core.config_calls import DescribeSettings
 
         return await self._questions.each(DescribeSettings(None), resources)
 
     async def topic_settings(self, topics: Collection[str]) -> Outcomes[str, dict[str, TopicSetting]]:
-        """The settings that hold for topics."""
+        """The effective settings of topics."""
         from odradek.client.admin.core.topic_calls import DescribeTopicSettings
 
         return await self._questions.each(DescribeTopicSettings(None), topics)
@@ -98,5 +98,5 @@ class ClusterView:
         return await group_lags(self._questions, groups)
 
     async def list_groups(self, *, states: Sequence[str] = (), types: Sequence[str] = ()) -> list[GroupListing]:
-        """All groups of the cluster, sorted by id; only those in `states` and of `types`, where some are given."""
+        """All groups, sorted by id, optionally filtered by `states` and `types`."""
         return await listed_groups(self._questions, states, types)

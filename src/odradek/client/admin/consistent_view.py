@@ -1,7 +1,7 @@
-"""Brokers and partitions from responses that agree.
+"""Fetches broker and partition descriptions that are consistent with each other.
 
-Every broker answers from the metadata that it has applied, and two requests may reach two brokers. While a broker dies or comes back, one
-of them may still take it for gone when the other says that it serves; a conclusion from both would be about a cluster that never was.
+Each broker responds from the metadata that it has applied, and two requests can reach different brokers. While a broker fails or returns,
+one response can show it as fenced and the other as live. Combining them would describe a state that never existed.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from odradek.client.connection.core.cluster import Cluster
 if TYPE_CHECKING:
     from odradek.client.admin.cluster_view import Describing
 
-# Metadata is everywhere within moments. What still disagrees then is so: a broker that serves without one of its disks.
+# Metadata propagates quickly. A lasting mismatch is real: a live broker has a failed disk.
 ATTEMPTS_MAX: Final = 5
 PAUSE_S: Final = 0.1
 
@@ -25,7 +25,7 @@ async def agreeing_view(admin: Describing, topics: Iterable[str] | None) -> tupl
     names = None if topics is None else list(topics)
     for attempt in range(ATTEMPTS_MAX):
         if attempt:
-            # Hardly anybody waits, and loading it takes longer than the responses.
+            # A retry is rare, and importing asyncio takes longer than the responses.
             from asyncio import sleep
 
             await sleep(PAUSE_S)
@@ -36,7 +36,7 @@ async def agreeing_view(admin: Describing, topics: Iterable[str] | None) -> tupl
 
 
 def agree(listing: ClusterListing, cluster: Cluster) -> bool:
-    """Whether no broker is gone for one and serves for the other."""
+    """Whether both responses agree on which brokers are live."""
     serving = {broker_id for broker_id, broker in listing.brokers.items() if not broker.is_fenced}
     fenced = listing.brokers.keys() - serving
     partitions = [partition for topic in cluster.topics.values() for partition in topic.partitions.values()]

@@ -1,4 +1,4 @@
-"""How far groups are behind the ends of their partitions, by whoever carries the questions out."""
+"""Fetches the lag of consumer groups, with either the asyncio or the blocking client."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Consumer groups: their members, their offsets, and how far behind they are."""
+"""Admin operations on consumer groups: members, offsets and lag."""
 
 from __future__ import annotations
 
@@ -24,10 +24,10 @@ from odradek.client.errors import Refused
 
 
 class GroupOperations(OffsetOperations):
-    """What an `AdminClient` does with consumer groups."""
+    """The consumer group operations of `AdminClient`."""
 
     async def list_groups(self, *, states: Sequence[str] = (), types: Sequence[str] = ()) -> list[GroupListing]:
-        """All groups of the cluster, sorted by id; only those in `states` and of `types`, where some are given.
+        """All groups, sorted by id, optionally filtered by `states` and `types`.
 
         >>> groups = await admin.list_groups(states=["Empty"])
         >>> "reports" in [group.group_id for group in groups]
@@ -36,7 +36,7 @@ class GroupOperations(OffsetOperations):
         return await listed_groups(Questions(self._requester, self._timeout_s, self._deadline()), states, types)
 
     async def describe_groups(self, group_ids: Collection[str]) -> Outcomes[str, GroupDescription]:
-        """Consumer groups of either protocol. Refused: GROUP_ID_NOT_FOUND, or a group of another kind.
+        """Describe consumer groups of either protocol. A missing group (GROUP_ID_NOT_FOUND) or one of another type has an error.
 
         >>> (await admin.describe_groups(["reports"])).all()["reports"].state
         'Empty'
@@ -89,7 +89,7 @@ class GroupOperations(OffsetOperations):
     async def remove_members(
         self, group_id: str, members: Sequence[MemberDescription], *, reason: str = "removed by an administrator"
     ) -> Mapping[str, Refused | None]:
-        """Have members of a classic group leave it; the error of each, by its instance id or else its member id.
+        """Remove members from a classic group. Returns each member's error, by instance id or else by member id.
 
         >>> group = (await admin.describe_groups(["reports"])).all()["reports"]
         >>> await admin.remove_members("reports", group.members)

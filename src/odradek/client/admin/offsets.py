@@ -1,4 +1,4 @@
-"""Where partitions begin and end, which offset a time means, and what lies between."""
+"""Admin operations on partition offsets: end offsets, timestamp lookups, reset plans and record deletion."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 class OffsetOperations(TopicOperations):
-    """What an `AdminClient` does with offsets."""
+    """The offset operations of `AdminClient`."""
 
     async def log_end_offsets(self, partitions: Collection[TopicPartition]) -> dict[TopicPartition, int]:
         """The log end offset of each partition, without partitions that do not exist or have no leader.
@@ -85,7 +85,7 @@ class OffsetOperations(TopicOperations):
         return counted
 
     async def delete_records(self, offsets: Mapping[TopicPartition, int]) -> Outcomes[TopicPartition, int]:
-        """Delete everything below these offsets, -1 for all that is committed; where each partition begins now.
+        """Delete the records below these offsets, where -1 is the high watermark. Returns the new log start offsets.
 
         >>> (await admin.delete_records({TopicPartition("parcels", 0): -1})).all()
         {TopicPartition(topic='parcels', partition=0): 0}

@@ -1,4 +1,4 @@
-"""What the parts of an `AdminClient` have in common: whom they ask, and how long they wait."""
+"""The base class of the parts of `AdminClient`, with their request sender and timeout."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from odradek.client.connection.requester import Deadline, Requester
 
 
 class Operations:
-    """Every operation has the whole time, counted from its own beginning."""
+    """Each operation has its own timeout of `timeout_s`."""
 
     def __init__(self, requester: Requester, timeout_s: float, now_ms: Callable[[], int]) -> None:
         self._requester = requester

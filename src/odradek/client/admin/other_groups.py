@@ -1,4 +1,4 @@
-"""Groups that are not of consumers: share groups, and those of Kafka Streams, as parts of an administrator."""
+"""Admin operations on share groups and Kafka Streams groups."""
 
 from __future__ import annotations
 
@@ -30,28 +30,28 @@ class ShareGroups:
         self._questions = questions
 
     async def describe(self, group_ids: Collection[str]) -> Outcomes[str, ShareGroupDescription]:
-        """Members, and what they share.
+        """Describe the groups' members and assignments.
 
         >>> groups = (await admin.share_groups.describe(["workers"])).all()
         """
         return await self._questions.each(DescribeShareGroups(), group_ids)
 
     async def starts(self, group_ids: Collection[str]) -> Outcomes[str, Mapping[TopicPartition, ShareStart]]:
-        """Where groups begin in each partition.
+        """The groups' start offsets in each partition.
 
         >>> starts = (await admin.share_groups.starts(["workers"])).all()["workers"]
         """
         return await self._questions.each(FetchShareStarts(), group_ids)
 
     async def set_starts(self, group_id: str, offsets: Mapping[TopicPartition, int]) -> Mapping[TopicPartition, Refused | None]:
-        """Set where an empty group begins; the error of each partition, or None.
+        """Set the start offsets of an empty group. Returns each partition's error, or None.
 
         >>> errors = await admin.share_groups.set_starts("workers", {TopicPartition("orders", 0): 2})
         """
         return await self._questions.one(AlterShareStarts(offsets), group_id)
 
     async def forget_topics(self, group_id: str, topics: Collection[str]) -> Mapping[str, Refused | None]:
-        """Have an empty group forget topics; the error of each, or None.
+        """Delete an empty group's offsets for these topics. Returns each topic's error, or None.
 
         >>> errors = await admin.share_groups.forget_topics("workers", ["orders"])
         """
@@ -68,7 +68,7 @@ class StreamsGroups:
         self._questions = questions
 
     async def describe(self, group_ids: Collection[str]) -> Outcomes[str, StreamsGroupDescription]:
-        """The topology, and who runs which of its tasks.
+        """Describe the groups' topologies and task assignments.
 
         >>> groups = (await admin.streams_groups.describe(["totals"])).all()
         """

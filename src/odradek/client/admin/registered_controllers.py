@@ -1,4 +1,4 @@
-"""Where the controllers of a cluster listen: only controllers say it, at their own listeners (KIP-919)."""
+"""Lists the controllers' addresses, which are available only from a controller listener (KIP-919)."""
 
 from __future__ import annotations
 

@@ -24,17 +24,17 @@ from odradek.client.errors import ClientError, Refused
 if TYPE_CHECKING:
     from odradek.client.admin.admin_client import AdminClient
 
-# Small partitions have moved in moments, large ones need no haste.
+# Polling starts fast for small partitions and backs off for large ones.
 PAUSE_S_MIN: Final = 0.1
 PAUSE_S_MAX: Final = 1.0
-# A broker that hangs must not hold up the figures of the others.
+# A hung broker must not delay the progress report.
 SIZES_TIMEOUT_S: Final = 2.0
 # Long enough for a broker to restart.
 STALL_MS_MAX: Final = 60_000
 
 
 async def replica_sizes(admin: AdminClient, replicas: Collection[Replica]) -> dict[Replica, int]:
-    """How many bytes there are of each replica; those of brokers that do not respond are left out."""
+    """The size of each replica in bytes. Replicas on brokers that do not respond are omitted."""
     by_broker: dict[int, list[TopicPartition]] = {}
     for replica in replicas:
         by_broker.setdefault(replica.broker_id, []).append(replica.partition)
@@ -102,7 +102,7 @@ async def move_replicas(
         )
         on_progress(under_way.progress(copied, int((time.monotonic() - began_s) * 1_000)))
         if under_way.is_over:
-            # The controller would do it by itself, within minutes.
+            # The controller's automatic leader rebalance would take minutes.
             await admin.elect_preferred_leaders([move.partition for move in moves if move.partition not in under_way.refused])
             return under_way.refused
         await asyncio.sleep(pause_s)

@@ -1,4 +1,4 @@
-"""Asks the brokers of a cluster what `core.missing_replicas` needs to know: who is gone since when, and how long each log is."""
+"""Collects the evidence for `core.missing_replicas`: which brokers are down and since when, and where each log ends."""
 
 from __future__ import annotations
 
@@ -18,16 +18,16 @@ from odradek.client.errors import ClientError, Refused, UnsupportedByBroker
 if TYPE_CHECKING:
     from odradek.client.admin.admin_client import AdminClient
 
-# A broker that hangs must not keep the reasons of all others from the operator.
+# A hung broker must not delay the report about the others.
 BROKER_TIMEOUT_S: Final = 2.0
 
 
 async def missing_replicas(
     admin: AdminClient, listing: ClusterListing, partitions: Mapping[TopicPartition, PartitionDescription]
 ) -> list[MissingReplica]:
-    """Every replica of `partitions` that is not in sync, with the reason. However many there are, each broker is asked a few times only.
+    """Every out-of-sync replica of `partitions`, with the cause. Each broker gets a few requests, however many replicas there are.
 
-    The brokers and the partitions are of one `agreeing_view`.
+    `listing` and `partitions` must come from the same `agreeing_view`.
     """
     if not partitions:
         return []
@@ -72,7 +72,7 @@ async def _reassignments(admin: AdminClient) -> Mapping[TopicPartition, Reassign
 
 
 def _last_heard_ms(listing: ClusterListing, quorum: QuorumDescription | None) -> dict[int, int]:
-    """When the controllers last heard of each broker that is gone, by the clock of their leader."""
+    """The last metadata fetch of each broker that is down, by the quorum leader's clock."""
     if quorum is None:
         return {}
     up = {broker_id for broker_id, broker in listing.brokers.items() if not broker.is_fenced}
@@ -103,7 +103,7 @@ async def _logs(admin: AdminClient, partitions: Mapping[TopicPartition, Partitio
             ends = await admin.replica_ends(replicas, timeout_s=BROKER_TIMEOUT_S)
             sizes = await admin.replica_sizes(broker_id, [replica.partition for replica in replicas], timeout_s=BROKER_TIMEOUT_S)
         except ClientError:
-            # That it says nothing is what there is to know of it.
+            # The broker is reported as not responding.
             continue
         logs |= {replica: _Log(end, sizes.get(replica.partition)) for replica, end in ends.done.items()}
         for replica, error in ends.refused.items():
@@ -117,7 +117,7 @@ async def _ends_when_left(
     last_heard_ms: Mapping[int, int],
     logs: Mapping[Replica, _Log],
 ) -> dict[Replica, int]:
-    """The log end offset that each leader had when a broker was last heard of."""
+    """Each leader's log end offset at the last contact of a broker that is down."""
     found: dict[Replica, int] = {}
     for broker_id, moment_ms in last_heard_ms.items():
         lacking = [partition for partition, one in partitions.items() if one.leader_id != NO_LEADER and broker_id in one.out_of_sync_ids]
@@ -138,7 +138,7 @@ async def _ends_when_left(
 async def _first_lacking_ms(
     admin: AdminClient, partitions: Mapping[TopicPartition, PartitionDescription], logs: Mapping[Replica, _Log]
 ) -> dict[Replica, int]:
-    """The time of the first record that a replica lacks whose broker serves."""
+    """The timestamp of the first missing record of each lagging replica on a live broker."""
     offsets_by_broker: dict[int, dict[TopicPartition, int]] = {}
     for replica, log in logs.items():
         leader = logs.get(Replica(replica.partition, partitions[replica.partition].leader_id))

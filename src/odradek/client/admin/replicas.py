@@ -1,4 +1,4 @@
-"""Which brokers keep partitions and which lead them, and what each has."""
+"""Admin operations on replicas: reassignments, leader elections, end offsets and sizes."""
 
 from __future__ import annotations
 
@@ -22,10 +22,10 @@ from odradek.client.connection.requester import Deadline
 
 
 class ReplicaOperations(Operations):
-    """What an `AdminClient` does with replicas."""
+    """The replica operations of `AdminClient`."""
 
     async def reassign_replicas(self, replica_ids: Mapping[TopicPartition, Sequence[int] | None]) -> Outcomes[TopicPartition, None]:
-        """Have partitions kept by other brokers; the copying goes on when this returns. None cancels what is under way.
+        """Start reassignments. The copy continues after this returns. None cancels an ongoing reassignment.
 
         >>> (await admin.reassign_replicas({TopicPartition("orders", 0): [1]})).all()
         {TopicPartition(topic='orders', partition=0): None}
@@ -33,7 +33,7 @@ class ReplicaOperations(Operations):
         return await self._questions.each(ReassignReplicas(replica_ids), replica_ids)
 
     async def reassignments(self) -> dict[TopicPartition, Reassignment]:
-        """The partitions that are on their way to other brokers. Raises UnsupportedByBroker before Kafka 2.4.
+        """The ongoing reassignments. Raises UnsupportedByBroker before Kafka 2.4.
 
         >>> await admin.reassignments()
         {}
@@ -41,14 +41,14 @@ class ReplicaOperations(Operations):
         return await self._questions.one(ListReassignments(), WHOLE_CLUSTER)
 
     async def elect_preferred_leaders(self, partitions: Collection[TopicPartition]) -> None:
-        """Have the first replica of each partition lead it, where it can.
+        """Elect the first replica of each partition as its leader, where possible.
 
         >>> await admin.elect_preferred_leaders([TopicPartition("orders", 0)])
         """
         await self._questions.each(ElectPreferredLeaders(), partitions)
 
     async def elect_leaders(self, partitions: Collection[TopicPartition], *, is_unclean: bool = False) -> Outcomes[TopicPartition, None]:
-        """As `elect_preferred_leaders`, with what came of each partition; unclean where no replica in sync is left.
+        """Run preferred elections, or with `is_unclean` unclean ones, and return each partition's result.
 
         >>> outcomes = await admin.elect_leaders([TopicPartition("orders", 0)])
         """
@@ -64,7 +64,7 @@ class ReplicaOperations(Operations):
         return await self._requester.ask(ListReplicaEnds(), replicas, Deadline.after(timeout_s))
 
     async def replica_sizes(self, broker_id: int, partitions: Collection[TopicPartition], *, timeout_s: float) -> dict[TopicPartition, int]:
-        """How many bytes a broker keeps of each partition.
+        """The size in bytes of each partition on a broker.
 
         >>> sizes = await admin.replica_sizes(1, [TopicPartition("orders", 0)], timeout_s=10)
         """

@@ -1,4 +1,4 @@
-"""Asks the cluster, with the whole time of a client for each operation, or for several that belong together."""
+"""Sends admin requests through asyncio, with a timeout for each operation or a deadline that several share."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from odradek.client.connection.requester import Deadline, Requester
 
 @final
 class Questions:
-    """What the parts of an administrator have in common."""
+    """The request sender that the parts of `AdminClient` share."""
 
     __slots__ = ("_requester", "_shared_deadline", "_timeout_s")
 
@@ -34,7 +34,7 @@ class Questions:
         return await self._requester.ask(call, keys, self._deadline())
 
     async def one(self, call: Call[K, V], key: K) -> V:
-        """The value of one key; raises what it was refused for."""
+        """The result for one key. Raises the key's error."""
         return (await self.each(call, [key])).single()
 
     def _deadline(self) -> Deadline:

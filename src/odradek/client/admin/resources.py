@@ -1,4 +1,4 @@
-"""What a cluster is set to: settings of any resource, features and log directories, as parts of an administrator."""
+"""Admin operations on settings, feature levels and log directories."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ class ClusterSettings:
         self._questions = questions
 
     async def list(self, *kinds: ResourceType) -> Sequence[Resource]:
-        """The resources of these kinds that have settings of their own.
+        """List the configured resources of these types.
 
         >>> resources = await admin.settings.list(ResourceType.TOPIC)
         """
@@ -34,7 +34,7 @@ class ClusterSettings:
     async def describe(
         self, resources: Collection[Resource], names: Sequence[str] | None = None
     ) -> Outcomes[Resource, Mapping[str, SettingValue]]:
-        """What holds for each resource.
+        """The effective settings of each resource.
 
         >>> orders = Resource(ResourceType.TOPIC, "orders")
         >>> (await admin.settings.describe([orders], ["cleanup.policy"])).all()[orders]["cleanup.policy"].value
@@ -43,7 +43,7 @@ class ClusterSettings:
         return await self._questions.each(DescribeSettings(names), resources)
 
     async def alter(self, changes: Mapping[Resource, Mapping[str, object]], *, is_dry_run: bool = False) -> Outcomes[Resource, None]:
-        """Change settings; None takes a resource's own value away, and what is not named stays.
+        """Change settings incrementally. None removes a resource's own value.
 
         >>> outcomes = await admin.settings.alter({Resource(ResourceType.GROUP, "reports"): {"consumer.session.timeout.ms": "50000"}})
         >>> outcomes.refused
@@ -54,7 +54,7 @@ class ClusterSettings:
 
 @final
 class ClusterFeatures:
-    """`admin.features`: what all nodes have agreed on, such as `metadata.version`."""
+    """`admin.features`: cluster-wide feature levels, such as `metadata.version`."""
 
     __slots__ = ("_questions",)
 
@@ -62,7 +62,7 @@ class ClusterFeatures:
         self._questions = questions
 
     async def describe(self) -> Features:
-        """Every feature, with the level that holds and those that are possible.
+        """Every feature, with its finalized level and supported range.
 
         >>> features = await admin.features.describe()
         """
@@ -71,7 +71,7 @@ class ClusterFeatures:
     async def update(
         self, levels: Mapping[str, int], *, change: LevelChange = LevelChange.UPGRADE, is_dry_run: bool = False
     ) -> Outcomes[str, None]:
-        """Move features to these levels, all of them or none; level 0 turns one off.
+        """Change feature levels atomically. Level 0 disables a feature.
 
         >>> (await admin.features.update({"transaction.version": 2}, is_dry_run=True)).refused
         {}
@@ -81,7 +81,7 @@ class ClusterFeatures:
 
 @final
 class LogDirectories:
-    """`admin.log_directories`: where brokers keep their partitions."""
+    """`admin.log_directories`: the brokers' log directories."""
 
     __slots__ = ("_questions",)
 
@@ -96,7 +96,7 @@ class LogDirectories:
         return await self._questions.each(DescribeLogDirectories(with_replicas=with_replicas), broker_ids)
 
     async def move(self, directories: Mapping[Replica, str]) -> Outcomes[Replica, None]:
-        """Have replicas kept in other directories of their brokers.
+        """Move replicas to other log directories of their brokers.
 
         >>> from odradek.base.identifiers import TopicPartition
         >>> replica = Replica(TopicPartition("orders", 0), broker_id=1)

@@ -22,7 +22,7 @@ from odradek.client.connection.core.keyed_call import Outcomes
 
 
 class TopicOperations(Operations):
-    """What an `AdminClient` does with topics."""
+    """The topic operations of `AdminClient`."""
 
     async def describe_topics(self, topics: Iterable[str] | None) -> Cluster:
         """The topics with these names, or all topics. One that cannot be described has an error code.
@@ -34,7 +34,7 @@ class TopicOperations(Operations):
         return await described_topics(Questions(self._requester, self._timeout_s, self._deadline()), topics)
 
     async def create_topics(self, topics: Mapping[str, NewTopic], *, is_dry_run: bool = False) -> Outcomes[str, CreatedTopic]:
-        """Create topics, or only find out whether they could be.
+        """Create topics. With `is_dry_run`, only validate the request.
 
         >>> created = await admin.create_topics({"invoices": NewTopic(partition_count=6, settings={"retention.ms": "86400000"})})
         >>> created.all()["invoices"].partition_count
@@ -52,7 +52,7 @@ class TopicOperations(Operations):
         return await self._questions.each(DeleteTopics(), topics)
 
     async def add_partitions(self, count_by_topic: Mapping[str, int], *, is_dry_run: bool = False) -> Outcomes[str, None]:
-        """Give topics so many partitions in all; there is no way back.
+        """Increase the total partition count of topics. This cannot be undone.
 
         >>> (await admin.add_partitions({"parcels": 3}, is_dry_run=True)).all()
         {'parcels': None}
@@ -60,7 +60,7 @@ class TopicOperations(Operations):
         return await self._questions.each(AddPartitions(count_by_topic, is_dry_run=is_dry_run), count_by_topic)
 
     async def topic_settings(self, topics: Collection[str], names: Sequence[str] | None = None) -> Outcomes[str, dict[str, TopicSetting]]:
-        """The settings that hold for topics: all, or those with these names.
+        """The effective settings of topics: all of them, or those in `names`.
 
         >>> (await admin.topic_settings(["orders"], ["retention.ms"])).all()["orders"]["retention.ms"].value
         '604800000'
@@ -70,7 +70,7 @@ class TopicOperations(Operations):
     async def alter_topic_settings(
         self, topics: Collection[str], changes: Mapping[str, object], *, is_dry_run: bool = False
     ) -> Outcomes[str, None]:
-        """Set these settings for topics; None goes back to the cluster's value.
+        """Change settings of topics. None restores the cluster default.
 
         >>> (await admin.alter_topic_settings(["parcels"], {"retention.ms": "86400000"})).all()
         {'parcels': None}
@@ -78,7 +78,7 @@ class TopicOperations(Operations):
         return await self._questions.each(AlterTopicSettings(dict.fromkeys(topics, changes), is_dry_run=is_dry_run), topics)
 
     async def alter_settings_by_topic(self, changes_by_topic: Mapping[str, Mapping[str, object]]) -> Outcomes[str, None]:
-        """The same with changes of its own for each topic.
+        """Like `alter_topic_settings`, with separate changes for each topic.
 
         >>> (await admin.alter_settings_by_topic({"parcels": {"retention.ms": None}})).all()
         {'parcels': None}

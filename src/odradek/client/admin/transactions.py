@@ -1,4 +1,4 @@
-"""Transactions: who has which open, and those that nobody will end."""
+"""Admin operations on transactions: list, describe and abort them, and fence producers."""
 
 from __future__ import annotations
 
@@ -26,13 +26,13 @@ from odradek.client.admin.operations import Operations
 from odradek.client.connection.core.keyed_call import Outcomes
 from odradek.client.errors import Refused, UnknownBroker
 
-# The transaction timeout that Kafka's client asks for where it only wants to fence (its `request.timeout.ms`).
+# The transaction timeout that Kafka's admin client sends when it fences a producer (its `request.timeout.ms`).
 FENCING_TRANSACTION_TIMEOUT_MS: Final = 30_000
 EVERY_TRANSACTION: Final = TransactionFilter()
 
 
 class TransactionOperations(Operations):
-    """What an `AdminClient` does with transactions."""
+    """The transaction operations of `AdminClient`."""
 
     async def list_transactions(self, wanted: TransactionFilter = EVERY_TRANSACTION) -> list[TransactionListing]:
         """The transactional ids of the cluster that pass the filter, sorted.
@@ -69,7 +69,7 @@ class TransactionOperations(Operations):
         ]
 
     async def describe_transactions(self, transactional_ids: Collection[str]) -> Outcomes[str, TransactionDescription]:
-        """The state of transactional ids. Refused: TRANSACTIONAL_ID_NOT_FOUND.
+        """Describe transactional ids. An unknown id has the error TRANSACTIONAL_ID_NOT_FOUND.
 
         >>> found = (await admin.describe_transactions(["till"])).all()["till"]
         >>> found.transactional_id
@@ -80,7 +80,7 @@ class TransactionOperations(Operations):
     async def describe_producers(
         self, partitions: Collection[TopicPartition], *, broker_id: int | None = None
     ) -> Outcomes[TopicPartition, tuple[ProducerDescription, ...]]:
-        """The producers that have written to partitions, as known to their leaders or to one broker. Raises UnknownBroker if it is none.
+        """Describe the partitions' producers, as known to their leaders or to one broker. Raises UnknownBroker for an unknown id.
 
         >>> producers = (await admin.describe_producers([TopicPartition("orders", 0)])).all()
         """
@@ -113,7 +113,7 @@ class TransactionOperations(Operations):
         return hanging(candidates, id_by_producer_id, described.done)
 
     async def abort_transaction(self, partition: TopicPartition, *, producer_id: int, producer_epoch: int, coordinator_epoch: int) -> None:
-        """Have the leader of a partition write the abort marker of a transaction that hangs there.
+        """Abort a hanging transaction by writing an abort marker to the partition.
 
         >>> await admin.abort_transaction(TopicPartition("returns", 0), producer_id=7, producer_epoch=0, coordinator_epoch=0)
         """

@@ -19,7 +19,7 @@ from odradek.security.acl import Acl, AclFilter, AclOperation, PatternType, Perm
 
 @final
 class CreateAcls:
-    """Writes entries down; one that is there already is no error."""
+    """Creates ACLs. An existing ACL is not an error."""
 
     def __init__(self) -> None:
         self.lookup: ControllerLookup[Acl] = ControllerLookup()
@@ -34,7 +34,7 @@ class CreateAcls:
     def read(self, node_id: int, ask: Ask[Acl], response: Message) -> ApiResult[Acl, None]:
         assert isinstance(response, CreateAclsResponse)
         api_result: ApiResult[Acl, None] = ApiResult()
-        # The response has no names: its results stand in the order of the entries.
+        # The results have no names and are in the order of the request.
         for acl, result in zip(ask.keys, response.results, strict=True):
             api_result.add_outcome(acl, result.error_code, result.error_message, AT_CONTROLLER)
         return api_result
@@ -42,7 +42,7 @@ class CreateAcls:
 
 @final
 class DescribeAcls:
-    """The entries that a filter lets pass; the filter is the key."""
+    """Lists the ACLs that match a filter, which is the key."""
 
     def __init__(self) -> None:
         self.lookup: ControllerLookup[AclFilter] = ControllerLookup()
@@ -77,7 +77,7 @@ class DescribeAcls:
 
 @final
 class DeleteAcls:
-    """Deletes the entries that filters let pass, and says which they were; one that could not be deleted refuses its filter."""
+    """Deletes and returns the ACLs that match each filter. If one cannot be deleted, its filter fails."""
 
     def __init__(self) -> None:
         self.lookup: ControllerLookup[AclFilter] = ControllerLookup()
@@ -105,7 +105,7 @@ class DeleteAcls:
 
 
 class _Entry(Protocol):
-    """What an entry looks like in both responses."""
+    """The ACL fields that both responses share."""
 
     principal: str
     host: str

@@ -1,4 +1,4 @@
-"""Requests that change what the cluster knows of a broker: its settings while it runs, and that it exists (`Admin.unregisterBroker`)."""
+"""Requests that change a broker's dynamic settings or unregister it (`Admin.unregisterBroker`)."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from odradek.protocol.messages.unregister_broker import UnregisterBrokerRequest,
 
 @final
 class AlterBrokerSettings:
-    """Changes settings of brokers. Each takes only its own, so that every one is asked."""
+    """Changes broker settings. A broker accepts only its own, so each gets a separate request."""
 
     def __init__(self, changes: Mapping[str, object]) -> None:
         self.lookup = each_broker()
@@ -42,7 +42,7 @@ class AlterBrokerSettings:
 
 @final
 class UnregisterBroker:
-    """Has the cluster forget a broker; the key is its id."""
+    """Unregisters a broker. The key is its id."""
 
     def __init__(self) -> None:
         self.lookup: ControllerLookup[int] = ControllerLookup()

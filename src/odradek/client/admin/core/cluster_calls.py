@@ -1,7 +1,6 @@
-"""Requests about the cluster as a whole: its brokers, and the quorum that keeps its metadata (`Admin.describeCluster`,
-`Admin.describeMetadataQuorum`).
+"""Requests that describe the brokers and the KRaft quorum (`Admin.describeCluster`, `Admin.describeMetadataQuorum`).
 
-Any broker knows; the one that Metadata names as the controller is asked, because in a cluster of before KRaft only that one decides.
+Any broker can respond. They are sent to the controller that Metadata names, because only it is authoritative in a ZooKeeper cluster.
 """
 
 from __future__ import annotations
@@ -36,7 +35,7 @@ AT_CONTROLLER: Final = RetryRule(elsewhere=frozenset({ErrorCode.NOT_CONTROLLER})
 @final
 @dataclass(frozen=True, slots=True)
 class BrokerListing:
-    """A broker; a fenced one is registered, but the controller does not hear of it and nobody is sent there."""
+    """A registered broker. A fenced one sends no heartbeats to the controller and is not advertised to clients."""
 
     node_id: int
     address: Address
@@ -47,7 +46,7 @@ class BrokerListing:
 @final
 @dataclass(frozen=True, slots=True)
 class ClusterListing:
-    """The brokers by id. Brokers of before Kafka 4.0 do not say which others are fenced, and leave them out."""
+    """The brokers by id. Before Kafka 4.0, fenced brokers are omitted."""
 
     cluster_id: str
     brokers: Mapping[int, BrokerListing]
@@ -55,7 +54,7 @@ class ClusterListing:
 
 @final
 class DescribeCluster:
-    """The brokers of the cluster. Releases of before 2.8 say it with Metadata."""
+    """Lists the brokers. Before Kafka 2.8 this falls back to Metadata."""
 
     def __init__(self) -> None:
         self.lookup: ControllerLookup[str] = ControllerLookup()
@@ -90,7 +89,7 @@ class DescribeCluster:
 @final
 @dataclass(frozen=True, slots=True)
 class QuorumReplica:
-    """A replica of the metadata log, as its leader sees it; the times are the leader's, and None where it does not say."""
+    """A replica of the metadata log as the leader sees it. Times use the leader's clock, and are None if it does not report them."""
 
     node_id: int
     directory_id: Uuid
@@ -102,9 +101,9 @@ class QuorumReplica:
 @final
 @dataclass(frozen=True, slots=True)
 class QuorumDescription:
-    """The quorum of the controllers. Observers are the brokers that do not vote; those silent for minutes are forgotten.
+    """The KRaft quorum. Observers are nodes without a vote; the leader drops those that have not fetched for minutes.
 
-    `endpoints` are where voters listen, as far as the leader says it.
+    `endpoints` has the voters' addresses, if the leader reports them.
     """
 
     leader_id: int
@@ -113,29 +112,29 @@ class QuorumDescription:
     voters: Mapping[int, QuorumReplica]
     observers: Mapping[int, QuorumReplica]
     endpoints: Mapping[int, Address]
-    # The name of the listener at which voters reach each other; None where the leader does not say it.
+    # The name of the listener between the voters, or None if the leader does not report it.
     listener_name: str | None = None
 
     def replica(self, node_id: int) -> QuorumReplica | None:
         return self.voters.get(node_id) or self.observers.get(node_id)
 
     def silent_ms(self, node_id: int) -> int | None:
-        """For how long the leader has not heard of a node; None where it does not say."""
+        """The time since a node last fetched from the leader, or None if it is unknown."""
         replica, leader = self.replica(node_id), self.voters.get(self.leader_id)
         if replica is None or leader is None or replica.last_fetch_ms is None or leader.last_fetch_ms is None:
             return None
-        # The leader's own time is the moment of the response.
+        # The leader reports the time of the response as its own fetch time.
         return max(leader.last_fetch_ms - replica.last_fetch_ms, 0)
 
     def lag(self, node_id: int) -> int | None:
-        """How many records of the metadata a node lacks, as far as the leader knows."""
+        """The number of metadata records by which a node lags behind the leader."""
         replica, leader = self.replica(node_id), self.voters.get(self.leader_id)
         return None if replica is None or leader is None else max(leader.log_end_offset - replica.log_end_offset, 0)
 
 
 @final
 class DescribeQuorum:
-    """The quorum of the metadata log, which came with Kafka 3.3."""
+    """Describes the KRaft quorum (Kafka 3.3 and later)."""
 
     def __init__(self) -> None:
         self.lookup: ControllerLookup[str] = ControllerLookup()
@@ -171,7 +170,7 @@ class DescribeQuorum:
         return api_result
 
 
-# While an election is going on, nobody can say.
+# No node can respond during an election.
 _QUORUM_RULE: Final = RetryRule(
     again=frozenset({ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.LEADER_NOT_AVAILABLE}), elsewhere=frozenset({ErrorCode.NOT_CONTROLLER})
 )

@@ -29,7 +29,7 @@ _ITS_OWN: Final = frozenset({ResourceType.BROKER, ResourceType.BROKER_LOGGER})
 
 
 class Resource(NamedTuple):
-    """What has settings. The name of a broker is its id; the empty name is the default of all brokers."""
+    """A configurable resource. A broker's name is its id, and the empty name is the cluster-wide default."""
 
     kind: ResourceType
     name: str
@@ -38,7 +38,7 @@ class Resource(NamedTuple):
 @final
 @dataclass(frozen=True, slots=True)
 class SettingValue:
-    """The value that holds, and where it was set. A sensitive one is never told: its value is None."""
+    """The effective value and its source. The value of a sensitive setting is None."""
 
     value: str | None
     source: ConfigSource
@@ -48,7 +48,7 @@ class SettingValue:
 
 @final
 class _ResourceLookup:
-    """Brokers are asked about themselves, any other resource is for the controller."""
+    """Routes a broker's resources to that broker, and all others to the controller."""
 
     def __init__(self) -> None:
         self._others: ControllerLookup[Resource] = ControllerLookup()
@@ -66,7 +66,7 @@ class _ResourceLookup:
 
 @final
 class DescribeSettings:
-    """The settings that hold for resources."""
+    """Describes the effective settings of resources."""
 
     def __init__(self, names: Sequence[str] | None) -> None:
         self.lookup = _ResourceLookup()
@@ -94,7 +94,7 @@ class DescribeSettings:
 
 @final
 class AlterSettings:
-    """Changes settings of resources; None takes a resource's own value away. What is not named stays."""
+    """Changes settings incrementally. None removes a resource's own value."""
 
     def __init__(self, changes: Mapping[Resource, Mapping[str, object]], *, is_dry_run: bool) -> None:
         self.lookup = _ResourceLookup()
@@ -118,7 +118,7 @@ class AlterSettings:
 
 @final
 class ListResources:
-    """The resources of these kinds that have settings of their own (KIP-1142). Releases before 4.1 know client metrics alone."""
+    """Lists the configured resources of these types (KIP-1142). Before Kafka 4.1, only client metrics can be listed."""
 
     def __init__(self, kinds: Collection[ResourceType]) -> None:
         self.lookup: ControllerLookup[str] = ControllerLookup()

@@ -1,6 +1,6 @@
-"""Requests about the passwords of SCRAM (`Admin.describeUserScramCredentials`, `alterUserScramCredentials`; KIP-554).
+"""Requests for SCRAM credentials (`Admin.describeUserScramCredentials`, `alterUserScramCredentials`; KIP-554).
 
-A password never leaves the client: what is sent is the salted hash that RFC 5802 has brokers keep.
+A password never leaves the client. Only the salted hash of RFC 5802 is sent.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ ITERATIONS_DEFAULT: Final = 4096
 
 
 class ScramMechanism(IntEnum):
-    """Under the numbers of both requests."""
+    """The values are the mechanism ids in both requests."""
 
     SHA_256 = 1
     SHA_512 = 2
@@ -42,7 +42,7 @@ class ScramMechanism(IntEnum):
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ScramPassword:
-    """A password that a user shall have for a mechanism. Its salt is random, and of at least 16 bytes."""
+    """A user's new password for a mechanism. The salt must be random and at least 16 bytes long."""
 
     user: str
     mechanism: ScramMechanism
@@ -63,7 +63,7 @@ Credentials = Mapping[ScramMechanism, int]
 
 @final
 class DescribeCredentials:
-    """Who has passwords for which mechanisms; the key is the user, or `WHOLE_CLUSTER` for all of them."""
+    """Lists the mechanisms for which users have passwords. The key is `WHOLE_CLUSTER`."""
 
     def __init__(self, users: Collection[str] | None) -> None:
         self.lookup: ControllerLookup[str] = ControllerLookup()

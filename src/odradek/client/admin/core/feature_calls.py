@@ -1,4 +1,4 @@
-"""Requests about the features that a cluster has agreed on (`Admin.describeFeatures`, `updateFeatures`; KIP-584)."""
+"""Requests for the cluster's feature levels (`Admin.describeFeatures`, `updateFeatures`; KIP-584)."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from odradek.protocol.messages.update_features import FeatureUpdateKey, UpdateFe
 @final
 @dataclass(frozen=True, slots=True)
 class FeatureDescription:
-    """The level that holds in the cluster, 0 for a feature that is off; and the levels that the asked broker can work with."""
+    """The finalized level, which is 0 for a disabled feature, and the range that the responding broker supports."""
 
     level: int
     supported_min: int
@@ -32,14 +32,14 @@ class FeatureDescription:
 @final
 @dataclass(frozen=True, slots=True)
 class Features:
-    """All features by name, and the epoch at which they held; None where the broker does not know it."""
+    """All features by name, and the epoch of the finalized levels, which is None if the broker does not know it."""
 
     by_name: Mapping[str, FeatureDescription]
     epoch: int | None
 
 
 class LevelChange(IntEnum):
-    """What may become of a level; an unsafe downgrade may lose metadata."""
+    """The upgrade type. An unsafe downgrade may lose metadata."""
 
     UPGRADE = 1
     SAFE_DOWNGRADE = 2
@@ -48,7 +48,7 @@ class LevelChange(IntEnum):
 
 @final
 class DescribeFeatures:
-    """What the controller's broker says of features."""
+    """Reads the features from an ApiVersions response."""
 
     def __init__(self) -> None:
         self.lookup: ControllerLookup[str] = ControllerLookup()
@@ -75,7 +75,7 @@ class DescribeFeatures:
 
 @final
 class UpdateFeatures:
-    """Moves features to other levels, all of them or none; the key is the feature. Level 0 turns one off."""
+    """Changes feature levels atomically. The key is the feature, and level 0 disables it."""
 
     def __init__(self, levels: Mapping[str, int], change: LevelChange, *, is_dry_run: bool) -> None:
         self.lookup: ControllerLookup[str] = ControllerLookup()

@@ -69,7 +69,7 @@ class DescribeGroups:
         api_result: ApiResult[str, GroupDescription] = ApiResult()
         for group in response.groups:
             if group.error_code in (ErrorCode.GROUP_ID_NOT_FOUND, ErrorCode.UNSUPPORTED_VERSION):
-                # This message says why there is no such group, which the next response may not.
+                # This message explains why the group was not found, which the next response may not do.
                 self._not_found_message_of_classic[group.group_id] = group.error_message
                 api_result.is_next_at_once = True
             elif group.error_code != ErrorCode.NONE:
@@ -143,14 +143,14 @@ class DescribeSessionTimeouts:
 
 @final
 class RemoveMembers:
-    """Has members of a classic group leave it: static ones by their instance ids, or all; the key is the group (KIP-345).
+    """Removes members from a classic group (KIP-345). The key is the group.
 
-    The value has the error of each, by its instance id, or by its member id where it is no static one.
+    The value has each member's error, by instance id for a static member and by member id otherwise.
     """
 
     def __init__(self, members: Sequence[MemberDescription], reason: str) -> None:
         self.lookup = CoordinatorLookup(CoordinatorKind.GROUP)
-        # A static member is meant by its instance id, whichever member has it now.
+        # A static member is identified by its instance id, whatever its current member id is.
         self._members = [MemberIdentity("" if one.instance_id else one.member_id, one.instance_id, reason) for one in members]
 
     def asks(self, keys: Collection[str]) -> Iterator[Ask[str]]:

@@ -1,7 +1,7 @@
-"""A consumer group as a value, whichever protocol it uses, and how it is read from a coordinator's response.
+"""Describes a consumer group of either protocol, and parses that from a coordinator's response.
 
-Members of a classic group carry what they are subscribed and assigned to as bytes of the consumers' embedded protocol
-(`ConsumerProtocol.java`), which a coordinator hands on as they are.
+The subscriptions and assignments of classic members are bytes of the embedded consumer protocol (`ConsumerProtocol.java`), which the
+coordinator passes through unchanged.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _VERSION_PREFIX_BYTES: Final = 2
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MemberDescription:
-    """One member. Epoch and target are None in a classic group, which has neither; `is_classic` is None where the broker does not say."""
+    """A group member. Epoch and target are None in a classic group. `is_classic` is None if the broker does not report it."""
 
     member_id: str
     instance_id: str | None
@@ -126,17 +126,17 @@ def classic_group(node_id: int, group: describe_groups.DescribedGroup) -> GroupD
 
 
 def assigned_partitions(data: bytes) -> tuple[TopicPartition, ...]:
-    """What a classic member's assignment says, in any version of the embedded protocol; empty where it is no assignment."""
+    """Decode a classic member's assignment in any version of the embedded protocol. Empty if the bytes are not an assignment."""
     try:
         assignment, _ = ConsumerProtocolAssignment.decode(data, _VERSION_PREFIX_BYTES, _embedded_version(data))
     except ProtocolViolation:
-        # A client with a protocol of its own: its bytes are not for others to read.
+        # The client uses a custom protocol.
         return ()
     return tuple(sorted(TopicPartition(topic.topic, index) for topic in assignment.assigned_partitions for index in topic.partitions))
 
 
 def subscribed_topics(data: bytes) -> tuple[str, ...]:
-    """What a classic member is subscribed to; empty where its metadata is missing or is no subscription."""
+    """The topics that a classic member subscribes to. Empty if its metadata is missing or is not a subscription."""
     try:
         subscription, _ = ConsumerProtocolSubscription.decode(data, _VERSION_PREFIX_BYTES, _embedded_version(data))
     except ProtocolViolation:
@@ -145,7 +145,7 @@ def subscribed_topics(data: bytes) -> tuple[str, ...]:
 
 
 def _embedded_version(data: bytes) -> int:
-    """The version in front; one that is newer than ours can be read as ours, because versions only add fields at the end."""
+    """The version prefix. A newer version can be read as ours, because versions only append fields."""
     if len(data) < _VERSION_PREFIX_BYTES:
         raise ProtocolViolation("there is no version in front")
     version = int.from_bytes(data[:_VERSION_PREFIX_BYTES], "big", signed=True)

@@ -1,8 +1,7 @@
-"""How far a group is behind, partition by partition (`ConsumerGroupCommand.collectGroupsOffsets`).
+"""Computes a group's lag for each partition (`ConsumerGroupCommand.collectGroupsOffsets`).
 
-Lag is the log end offset, which to a consumer is the high watermark, less the committed offset. Records of open transactions count, and
-so do markers: it is a distance in offsets. It is unknown where nothing is committed, or the end is not known, because the topic is gone
-or has no leader.
+Lag is the log end offset, which for a consumer is the high watermark, minus the committed offset. It is a distance in offsets, so records
+of open transactions and markers count. It is unknown if no offset is committed, or if the topic was deleted or has no leader.
 """
 
 from __future__ import annotations
@@ -35,7 +34,7 @@ class PartitionLag:
 
 
 def partitions_of(group: GroupDescription | None, committed: Iterable[TopicPartition]) -> set[TopicPartition]:
-    """Every partition that a member has, or that something is committed for."""
+    """Every partition that is assigned to a member or has a committed offset."""
     assigned = {partition for member in group.members for partition in member.assignment} if group is not None else set()
     return assigned | set(committed)
 

@@ -1,4 +1,4 @@
-"""Which groups there are, by the brokers that coordinate them. Stands alone, because those who only list groups load no more."""
+"""Lists the groups of each coordinator. This is a separate module so that listing groups imports little."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ LISTING_RULE: Final = RetryRule(again=frozenset({ErrorCode.COORDINATOR_LOAD_IN_P
 @final
 @dataclass(frozen=True, slots=True)
 class GroupListing:
-    """A group as its coordinator lists it. `type` is empty where the broker is too old to say; such a one has classic groups only."""
+    """A group as its coordinator lists it. `type` is empty for an old broker, which has only classic groups."""
 
     group_id: str
     type: str
@@ -54,7 +54,7 @@ class ListGroups:
         assert isinstance(response, ListGroupsResponse)
         api_result: ApiResult[int, list[GroupListing]] = ApiResult()
         if response.error_code != ErrorCode.NONE:
-            # A broker that is no coordinator yet will be one: it is asked, not another.
+            # Retry on the same broker, whose coordinator is still starting.
             api_result.add_error(node_id, response.error_code, None, LISTING_RULE)
             return api_result
         api_result.done[node_id] = [

@@ -1,7 +1,7 @@
-"""Open transactions that no coordinator will ever end (KIP-664, `TransactionsCommand.FindHangingTransactionsCommand`).
+"""Finds open transactions that no coordinator will complete (KIP-664, `TransactionsCommand.FindHangingTransactionsCommand`).
 
-A partition holds a transaction open until a marker comes. It hangs if it is older than any transaction may get and no coordinator knows it:
-no transactional id has its producer id, or the one that has does not name the partition among those that wait for the end.
+A transaction stays open in a partition until its marker is written. It is hanging if it is older than the maximum transaction timeout and
+either no transactional id has its producer id, or that id's transaction does not include the partition.
 """
 
 from __future__ import annotations

@@ -27,7 +27,7 @@ _NEVER_AGAIN: Final = RetryRule()
 @final
 @dataclass(frozen=True, slots=True)
 class ReplicaFiles:
-    """A replica's files in one directory. `is_moving_here`: they are a copy that will take the place of those in another directory."""
+    """A replica's files in one directory. `is_moving_here` marks a future replica, which will replace the one in another directory."""
 
     size: int
     offset_lag: int
@@ -37,7 +37,7 @@ class ReplicaFiles:
 @final
 @dataclass(frozen=True, slots=True)
 class LogDirectory:
-    """One directory; `error` where it cannot be used. Releases before 3.3 do not say how large its disk is."""
+    """A log directory. `error` is set if it is offline. Kafka reports the disk's size from 3.3 on."""
 
     replicas: Mapping[TopicPartition, ReplicaFiles]
     total_bytes: int | None
@@ -83,9 +83,9 @@ class DescribeLogDirectories:
 
 @final
 class MoveReplicas:
-    """Has replicas kept in other directories of their brokers. Copying goes on after the response.
+    """Moves replicas to other log directories of their brokers. The copy continues after the response.
 
-    A replica that its broker does not have yet is refused with REPLICA_NOT_AVAILABLE, and will begin in that directory all the same.
+    A replica that the broker does not have yet fails with REPLICA_NOT_AVAILABLE, but will still be created in that directory.
     """
 
     def __init__(self, directories: Mapping[Replica, str]) -> None:

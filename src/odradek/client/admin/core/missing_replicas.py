@@ -1,7 +1,7 @@
-"""Why a replica is not in sync, since when, how far it is behind, and what would bring it back: concluded from what brokers say.
+"""Infers why a replica is out of sync, since when, how far it lags, and what would return it to the ISR.
 
-Kafka keeps no history of the in-sync set that a client could ask for. A broker that is gone has left when the controllers last heard of it;
-one that serves is behind by what the end of its log lacks.
+Kafka offers clients no history of the ISR. A broker that is down is assumed to have left at its last contact with the controllers. For a
+live broker, the lag is the difference between the log end offsets.
 """
 
 from __future__ import annotations
@@ -43,18 +43,18 @@ WAITS_FOR: Final[Mapping[Cause, str]] = {
 @final
 @dataclass(frozen=True, slots=True)
 class ReplicaEvidence:
-    """What is known of one replica; None where nobody said it.
+    """What is known about one replica. Unknown values are None.
 
-    `since_ms` is when its broker was last heard of, or where it serves, the time of the first record that the replica lacks.
+    `since_ms` is its broker's last contact with the controllers or, for a live broker, the timestamp of the first missing record.
     """
 
     broker: BrokerListing | None
     is_new: bool = False
     since_ms: int | None = None
-    # Where its broker does not respond, this is what the leader had when the broker was last heard of.
+    # If the broker is down, this is the leader's log end offset at the broker's last contact.
     log_end_offset: int | None = None
     is_responding: bool = True
-    # Its broker says itself that it cannot read the log.
+    # The broker reports that it cannot read the log.
     is_unreadable: bool = False
     size_bytes: int | None = None
 
@@ -62,7 +62,7 @@ class ReplicaEvidence:
 @final
 @dataclass(frozen=True, slots=True)
 class MissingReplica:
-    """A replica that is not in sync, and why. `address` is None where the cluster has forgotten the broker."""
+    """An out-of-sync replica and the cause. `address` is None if the broker is not registered."""
 
     partition: TopicPartition
     replica_id: int

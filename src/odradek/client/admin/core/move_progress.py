@@ -1,4 +1,4 @@
-"""How far the moves of replicas have come, and which are over: figures and decisions, without a connection."""
+"""Tracks the progress and completion of reassignments, without I/O."""
 
 from __future__ import annotations
 
@@ -13,18 +13,18 @@ from odradek.client.admin.core.replica_calls import Reassignment, Replica
 from odradek.client.connection.core.cluster import NO_LEADER, Cluster
 from odradek.client.errors import ClientError
 
-# More would only compete for the same disks, and an interruption would leave more for later to finish.
+# More concurrent moves would only compete for the same disks, and more would keep running after an interruption.
 AT_ONCE_MAX: Final = 50
-# A broker may show the replicas of before for a moment after a move has begun. What it shows for longer is so.
+# A broker can briefly report the old replicas after a move has started. After this many polls they count as final.
 LOOKS_UNTIL_TAKEN_BACK: Final = 10
-# Sooner than this a rate is chance.
+# A rate that is measured over a shorter time is unreliable.
 RATE_KNOWN_AFTER_MS: Final = 1_000
 
 
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MoveProgress:
-    """A moment of the moves. `bytes_before` were copied when somebody began to look, as after an interruption."""
+    """A snapshot of the progress. `bytes_before` had already been copied at the first poll, for example before an interruption."""
 
     partitions_done: int
     partitions_total: int
@@ -35,21 +35,21 @@ class MoveProgress:
 
     @property
     def bytes_per_s(self) -> int:
-        """The rate since somebody looks, 0 while it is not known."""
+        """The copy rate since the first poll, or 0 while it is unknown."""
         if self.elapsed_ms < RATE_KNOWN_AFTER_MS:
             return 0
         return max(self.bytes_done - self.bytes_before, 0) * 1_000 // self.elapsed_ms
 
     @property
     def left_ms(self) -> int | None:
-        """How long the copying will still take at that rate; None while nobody can know."""
+        """The estimated remaining time, or None while the rate is unknown."""
         rate = self.bytes_per_s
         return max(self.bytes_total - self.bytes_done, 0) * 1_000 // rate if rate else None
 
 
 @final
 class MovesUnderWay:
-    """The state of each of `moves`: it waits, it is under way, or it is over. `size_by_partition` is what has to be copied of each."""
+    """Tracks whether each move is waiting, running or finished. `size_by_partition` has the bytes to copy for each new replica."""
 
     def __init__(self, moves: Iterable[Move], size_by_partition: Mapping[TopicPartition, int]) -> None:
         self.moving: dict[TopicPartition, Move] = {}
@@ -68,19 +68,19 @@ class MovesUnderWay:
         return not self._waiting and not self.moving
 
     def begin(self) -> dict[TopicPartition, Move]:
-        """The moves that are to be asked for now."""
+        """The moves to submit now."""
         begun = {move.partition: move for move in (self._waiting.popleft() for _ in range(min(len(self._waiting), self._room())))}
         self.moving |= begun
         return begun
 
     def refuse(self, refused: Mapping[TopicPartition, ClientError]) -> None:
-        """These were not taken."""
+        """Record these moves as failed."""
         for partition, error in refused.items():
             self._end(partition)
             self.refused[partition] = error
 
     def take_view(self, cluster: Cluster, reassigned: Collection[TopicPartition]) -> None:
-        """Find out which moves are over. `reassigned` are the partitions that are on their way."""
+        """Detect the moves that have finished. `reassigned` has the partitions with an ongoing reassignment."""
         for partition, move in list(self.moving.items()):
             found = cluster.partition(partition)
             if partition in reassigned:
@@ -102,7 +102,7 @@ class MovesUnderWay:
         return {one: ClientError(reasons[one]) for one, since_ms in self._stalled_since_ms.items() if elapsed_ms - since_ms >= limit_ms}
 
     def progress(self, copied: Mapping[Replica, int], elapsed_ms: int) -> MoveProgress:
-        """`copied` is what the new replicas have by now."""
+        """`copied` has the current sizes of the new replicas."""
         bytes_done = self._bytes_over + sum(
             min(copied.get(Replica(partition, broker_id), 0), self._sizes.get(partition, 0))
             for partition, move in self.moving.items()

@@ -50,7 +50,7 @@ from odradek.protocol.messages.offset_fetch import (
 )
 
 UNKNOWN_OFFSET: Final = -1
-# How long a leader may look for an offset in remote storage (KIP-1075); as long as a client waits for a response.
+# How long a leader may search remote storage for an offset (KIP-1075). It equals the client's request timeout.
 LOOKING_MS_MAX: Final = 30_000
 
 _RETRIABLE: Final = frozenset(code for code, entry in ERROR_TABLE.items() if entry.retriable)
@@ -139,7 +139,7 @@ class FetchOffsets:
         error_code: int,
         topics: Sequence[OffsetFetchResponseTopics] | Sequence[OffsetFetchResponseTopic],
     ) -> None:
-        # Brokers say of each partition alone that a transaction has not decided yet.
+        # Brokers report a pending transactional offset for each partition, not for the group.
         if any(found.error_code == ErrorCode.UNSTABLE_OFFSET_COMMIT for topic in topics for found in topic.partitions):
             error_code = ErrorCode.UNSTABLE_OFFSET_COMMIT
         if error_code != ErrorCode.NONE:
@@ -159,7 +159,7 @@ class FetchOffsets:
 
 @final
 class CommitOffsets:
-    """Sets the committed offsets of a group: as one of its members, or without one if it has none."""
+    """Commits a group's offsets, either as a member or for a group without members."""
 
     def __init__(
         self,
@@ -214,7 +214,7 @@ class CommitOffsets:
             for partition in topic.partitions:
                 code = partition.error_code
                 if code != ErrorCode.NONE and self._rule.of(code) is not RetryDecision.REFUSED:
-                    # The coordinator could not decide anything; what it says of one partition holds for all.
+                    # A retriable coordinator error on one partition applies to all.
                     api_result.add_error(group_id, code, None, self._rule)
                     return api_result
                 error = None if code == ErrorCode.NONE else Refused(code)
@@ -227,7 +227,7 @@ class CommitOffsets:
 
 @final
 class DeleteOffsets:
-    """Offsets that a group shall forget."""
+    """Deletes committed offsets of a group."""
 
     def __init__(self, partitions: Collection[TopicPartition]) -> None:
         self.lookup = CoordinatorLookup(CoordinatorKind.GROUP)
@@ -260,10 +260,10 @@ class DeleteOffsets:
 
 @final
 class ListOffsets:
-    """An offset of each partition: its first, its next (the high watermark), or the first of a record of this time or later.
+    """Lists each partition's log start offset, high watermark, or first offset at or after a timestamp.
 
-    -1 where no record is as late as that. What is not committed by its transaction counts, except with an `isolation_level` of 1
-    (READ_COMMITTED): then the last stable offset is the next one.
+    The result is -1 if no record is that recent. With an `isolation_level` of 1 (READ_COMMITTED), the last stable offset replaces the high
+    watermark.
     """
 
     def __init__(self, timestamp_ms: int, *, isolation_level: int = 0) -> None:

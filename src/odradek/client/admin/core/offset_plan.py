@@ -1,7 +1,6 @@
-"""To which offsets a group is set back or forward (`OffsetsUtils.java`, as `kafka-consumer-groups --reset-offsets` uses it).
+"""Plans an offset reset (`OffsetsUtils.java`, as used by `kafka-consumer-groups --reset-offsets`).
 
-What was asked for in numbers is kept within what a partition has: an offset behind its end becomes its end, one before its beginning its
-beginning. A moment later than every record means the end.
+A requested offset is clamped to the partition's start and end offsets. A timestamp after the last record means the end offset.
 """
 
 from __future__ import annotations
@@ -18,19 +17,19 @@ from odradek.client.errors import ClientError
 @final
 @dataclass(frozen=True, slots=True)
 class ToEarliest:
-    """To the first record there is."""
+    """Reset to the log start offset."""
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class ToLatest:
-    """To the end: only what comes from now on is read."""
+    """Reset to the end offset, so that only new records are read."""
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class ToCurrent:
-    """To what is committed already; to the end where nothing is."""
+    """Keep the committed offset, or reset to the end offset if there is none."""
 
 
 @final
@@ -44,7 +43,7 @@ class ToOffset:
 @final
 @dataclass(frozen=True, slots=True)
 class ShiftBy:
-    """So many records on from what is committed; negative is back."""
+    """Shift the committed offset by `count`, which can be negative."""
 
     count: int
 
@@ -60,7 +59,7 @@ class ToTimestamp:
 @final
 @dataclass(frozen=True, slots=True)
 class ToGiven:
-    """An offset for each partition, as a file says."""
+    """Reset each partition to a given offset, for example from a file."""
 
     offsets: Mapping[TopicPartition, int]
 
@@ -71,7 +70,7 @@ ResetTarget = ToEarliest | ToLatest | ToCurrent | ToOffset | ShiftBy | ToTimesta
 @final
 @dataclass(frozen=True, slots=True)
 class PartitionEnds:
-    """What a partition has: records from `earliest` on, up to before `latest`. `at_time` is -1 where no record is late enough."""
+    """A partition's offsets, from `earliest` up to but excluding `latest`. `at_time` is -1 if no record is recent enough."""
 
     earliest: int
     latest: int
@@ -81,7 +80,7 @@ class PartitionEnds:
 @final
 @dataclass(slots=True)
 class OffsetPlan:
-    """The new offsets, and what became of them otherwise than asked for, in sentences."""
+    """The new offsets, with a warning for each that differs from the request."""
 
     offsets: dict[TopicPartition, int] = field(default_factory=dict)
     warnings: list[str] = field(default_factory=list)
@@ -98,10 +97,10 @@ def plan_offsets(
     committed: Mapping[TopicPartition, int],
     ends: Mapping[TopicPartition, PartitionEnds],
 ) -> OffsetPlan:
-    """The plan for these partitions, whose ends are all known.
+    """Plan the reset of these partitions. `ends` must contain all of them.
 
     Raises:
-        NothingToShift: nothing is committed for a partition that shall be shifted.
+        NothingToShift: a partition that is to be shifted has no committed offset.
     """
     plan = OffsetPlan()
     for partition in sorted(partitions):

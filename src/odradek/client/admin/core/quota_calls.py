@@ -24,7 +24,7 @@ USER: Final = "user"
 CLIENT_ID: Final = "client-id"
 IP: Final = "ip"
 
-# Whom a quota is for, as (type, name) in order of the type; the name None is the default of its type.
+# A quota entity as (type, name) pairs, sorted by type. The name None is the default of its type.
 QuotaEntity = tuple[tuple[str, str | None], ...]
 Quotas = Mapping[str, float]
 
@@ -41,7 +41,7 @@ class _Match(IntEnum):
 
 @final
 class DescribeQuotas:
-    """The quotas of whoever has all parts of an entity, and with `is_strict` no others; the entity is the key."""
+    """Lists the quotas of the entities that have all components of the key, and with `is_strict` no others."""
 
     def __init__(self, *, is_strict: bool) -> None:
         self.lookup: ControllerLookup[QuotaEntity] = ControllerLookup()
@@ -68,7 +68,7 @@ class DescribeQuotas:
 
 @final
 class AlterQuotas:
-    """Sets quotas; None takes one away."""
+    """Sets quotas. None removes one."""
 
     def __init__(self, changes: Mapping[QuotaEntity, Mapping[str, float | None]], *, is_dry_run: bool) -> None:
         self.lookup: ControllerLookup[QuotaEntity] = ControllerLookup()

@@ -1,4 +1,4 @@
-"""Batches of partitions at their leaders: read as they lie in the log, and deleted from its beginning (`Admin.deleteRecords`)."""
+"""Requests to partition leaders that read raw batches or delete a prefix of the log (`Admin.deleteRecords`)."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from odradek.protocol.messages.delete_records import (
 )
 from odradek.protocol.messages.fetch import FetchPartition, FetchRequest, FetchResponse, FetchTopic
 
-# What one response may hold; a larger batch comes all the same.
+# The size limit of a response. A larger first batch is still returned.
 RESPONSE_BYTES_MAX: Final = 8 << 20
 # How long a leader may wait until its followers have deleted them too.
 DELETE_TIMEOUT_MS: Final = 30_000
@@ -29,7 +29,7 @@ DELETE_TIMEOUT_MS: Final = 30_000
 
 @final
 class DeleteRecords:
-    """Deletes everything below an offset of each partition, -1 for all that is committed; the value is where the partition begins now."""
+    """Deletes the records below an offset of each partition, where -1 is the high watermark. The value is the new log start offset."""
 
     def __init__(self, offsets: Mapping[TopicPartition, int]) -> None:
         self.lookup = LeaderLookup()

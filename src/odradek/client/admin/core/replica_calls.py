@@ -1,5 +1,5 @@
-"""Requests about the replicas of partitions: how far each one has come, how much it holds, and on which brokers they shall be
-(`Admin.describeLogDirs`, `Admin.alterPartitionReassignments`).
+"""Requests for the end offsets, sizes, reassignments and leaders of replicas (`Admin.describeLogDirs`,
+`Admin.alterPartitionReassignments`).
 """
 
 from __future__ import annotations
@@ -84,7 +84,7 @@ class ReadTimestamps:
 
     def asks(self, keys: Collection[TopicPartition]) -> Iterator[Ask[TopicPartition]]:
         for partition in keys:
-            # So that only one batch comes, however many there are.
+            # A limit of one byte returns only the first batch.
             asked = FetchPartition(partition=partition.partition, fetch_offset=self._offsets[partition], partition_max_bytes=1)
             request = FetchRequest(max_bytes=1, topics=[FetchTopic(topic=partition.topic, partitions=[asked])])
             yield Ask(request, FetchResponse, [partition], version_max=FETCH_TOPIC_TOPIC_UNTIL)
@@ -105,7 +105,7 @@ class ReadTimestamps:
 
 @final
 class DescribeReplicaSizes:
-    """The size in bytes of these partitions on each broker; those that a broker does not have are left out."""
+    """The size in bytes of these partitions on each broker. Partitions that a broker does not have are omitted."""
 
     def __init__(self, partitions: Collection[TopicPartition]) -> None:
         self.lookup = each_broker()
@@ -129,7 +129,7 @@ class DescribeReplicaSizes:
             for directory in response.results
             for topic in directory.topics
             for found in topic.partitions
-            # The copy that will take the place of a replica in another directory is not the replica yet.
+            # A future replica in another directory does not count yet.
             if not found.is_future_key
         }
         return api_result
@@ -137,9 +137,9 @@ class DescribeReplicaSizes:
 
 @final
 class ReassignReplicas:
-    """Has partitions kept by other brokers (KIP-455); the first is the preferred leader. Copying goes on after the response.
+    """Reassigns partitions (KIP-455). The first replica is the preferred leader. The copy continues after the response.
 
-    None leaves a partition that has not arrived yet where it was.
+    None cancels a partition's ongoing reassignment.
     """
 
     def __init__(self, replica_ids: Mapping[TopicPartition, Sequence[int] | None]) -> None:
@@ -178,7 +178,7 @@ class ReassignReplicas:
 
 @final
 class ElectPreferredLeaders:
-    """Has the first replica of each partition lead it (`Admin.electLeaders`); one that leads already, or cannot now, is left as it is."""
+    """Runs preferred leader elections (`Admin.electLeaders`) and ignores their results."""
 
     def __init__(self) -> None:
         self.lookup: ControllerLookup[TopicPartition] = ControllerLookup()
@@ -195,9 +195,9 @@ class ElectPreferredLeaders:
 
 @final
 class ElectLeaders:
-    """Has each partition elect a leader, and says what came of it; ELECTION_NOT_NEEDED where the right one leads already.
+    """Runs leader elections and returns each result, which is ELECTION_NOT_NEEDED if the right replica already leads.
 
-    An unclean election takes any replica that is up, where none is in sync, and records may be lost.
+    If no replica is in sync, an unclean election picks any live replica, and records may be lost.
     """
 
     def __init__(self, *, is_unclean: bool) -> None:
@@ -241,7 +241,7 @@ class Reassignment:
 
 @final
 class ListReassignments:
-    """The reassignments that are going on in the cluster."""
+    """Lists the ongoing reassignments."""
 
     def __init__(self) -> None:
         self.lookup: ControllerLookup[str] = ControllerLookup()

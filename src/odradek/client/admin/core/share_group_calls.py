@@ -1,4 +1,4 @@
-"""Requests about share groups: describe them, and read, set and delete the offsets from which they share a partition (KIP-932)."""
+"""Requests that describe share groups, and read, set and delete their start offsets (KIP-932)."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ class ShareGroupDescription:
 @final
 @dataclass(frozen=True, slots=True)
 class ShareStart:
-    """Everything below the offset is done with. `lag` is None where the coordinator does not say it."""
+    """The start offset, below which all records are complete. `lag` is None if the coordinator does not report it."""
 
     offset: int
     lag: int | None
@@ -119,7 +119,7 @@ class DescribeShareGroups:
 
 @final
 class FetchShareStarts:
-    """Where share groups begin in each partition that they have begun with."""
+    """Fetches the start offsets of share groups in their initialized partitions."""
 
     def __init__(self) -> None:
         self.lookup = CoordinatorLookup(CoordinatorKind.GROUP)
@@ -147,7 +147,7 @@ class FetchShareStarts:
 
 @final
 class AlterShareStarts:
-    """Sets where one share group, which must be empty, begins; the key is the group, the value has the error of each partition."""
+    """Sets the start offsets of an empty share group. The key is the group, and the value has each partition's error."""
 
     def __init__(self, offsets: Mapping[TopicPartition, int]) -> None:
         self.lookup = CoordinatorLookup(CoordinatorKind.GROUP)
@@ -182,7 +182,7 @@ class AlterShareStarts:
 
 @final
 class DeleteShareStarts:
-    """Has a share group, which must be empty, forget these topics; the value has the error of each."""
+    """Deletes an empty share group's offsets for these topics. The value has each topic's error."""
 
     def __init__(self, topics: Collection[str]) -> None:
         self.lookup = CoordinatorLookup(CoordinatorKind.GROUP)

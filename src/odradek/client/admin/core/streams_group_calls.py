@@ -1,4 +1,4 @@
-"""Describing groups of Kafka Streams: who runs which tasks of which subtopology (KIP-1071)."""
+"""Describes Kafka Streams groups: their subtopologies, members and task assignments (KIP-1071)."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ class Task(NamedTuple):
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StreamsTasks:
-    """What a member runs, keeps a copy for, and is catching up with."""
+    """A member's active, standby and warm-up tasks."""
 
     active: tuple[Task, ...]
     standby: tuple[Task, ...]
@@ -63,7 +63,7 @@ class Subtopology:
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StreamsGroupDescription:
-    """One group; it has no subtopologies before its first member has said them."""
+    """A streams group. It has no subtopologies until its first member has sent the topology."""
 
     group_id: str
     state: str

@@ -1,4 +1,4 @@
-"""How much of a partition compaction would take away: records that a later one of their key has replaced."""
+"""Counts the records that compaction would remove from a partition, because a later record has the same key."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from odradek.records.header import CONTROL_FLAG
 from odradek.storage.cleaner.latest_offsets import LatestOffsets, slots_for
 from odradek.storage.cleaner.record_walk import RecordWalk
 
-# The memory for the keys of one partition: some twenty million. Those that come later count as if they came once.
+# Enough memory for about twenty million keys of one partition. Further keys count as unique.
 KEYS_BYTES_MAX: Final = 512 << 20
 LOAD_FACTOR: Final = 0.9
 SLOTS_PER_STEP: Final = 1 << 20

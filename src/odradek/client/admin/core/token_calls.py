@@ -1,4 +1,4 @@
-"""Requests about delegation tokens (`Admin.createDelegationToken` and its like; KIP-48, KIP-373)."""
+"""Requests for delegation tokens (`Admin.createDelegationToken` and related methods; KIP-48, KIP-373)."""
 
 from __future__ import annotations
 
@@ -24,14 +24,14 @@ from odradek.protocol.messages.describe_delegation_token import (
 from odradek.protocol.messages.expire_delegation_token import ExpireDelegationTokenRequest, ExpireDelegationTokenResponse
 from odradek.protocol.messages.renew_delegation_token import RenewDelegationTokenRequest, RenewDelegationTokenResponse
 
-# Leaves a time to the broker's own setting; for the expiry of a token it means now.
+# Selects the broker's default. When a token is expired, it means immediately.
 DEFAULT_MS: Final = -1
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class DelegationToken:
-    """Whoever has the id and the hmac can log in as its owner with SCRAM: the id is the user, the hmac in base64 the password."""
+    """A token authenticates as its owner through SCRAM, with the id as the user name and the base64 HMAC as the password."""
 
     token_id: str
     hmac: bytes = field(repr=False)
@@ -50,7 +50,7 @@ def _parts(principal: str) -> tuple[str, str]:
 
 @final
 class CreateToken:
-    """A token for an owner, by default whoever asks; principals are written `User:alice`, or `alice`."""
+    """Creates a token, by default for the authenticated user. Principals are written `User:alice` or `alice`."""
 
     def __init__(self, *, owner: str | None, renewers: Sequence[str], lifetime_ms: int) -> None:
         self.lookup: ControllerLookup[str] = ControllerLookup()
@@ -66,7 +66,7 @@ class CreateToken:
             renewers=[CreatableRenewers(*_parts(one)) for one in self._renewers],
             max_lifetime_ms=self._lifetime_ms,
         )
-        # Before version 3 nobody can ask for another.
+        # Creating a token for another owner requires version 3.
         yield Ask(request, CreateDelegationTokenResponse, list(keys), version_min=0 if self._owner is None else 3)
 
     def read(self, node_id: int, ask: Ask[str], response: Message) -> ApiResult[str, DelegationToken]:
@@ -93,7 +93,7 @@ class CreateToken:
 
 @final
 class MoveExpiry:
-    """Renews a token, or has it expire; the value is when it does, in milliseconds since 1970. The key is its hmac."""
+    """Renews or expires a token. The key is its HMAC, and the value is the expiry time in milliseconds since the epoch."""
 
     def __init__(self, period_ms: int, *, is_renewal: bool) -> None:
         self.lookup: ControllerLookup[bytes] = ControllerLookup()
@@ -121,7 +121,7 @@ class MoveExpiry:
 
 @final
 class DescribeTokens:
-    """The tokens of these owners, or all that the asking user may see."""
+    """Lists the tokens of these owners, or all that the authenticated user may describe."""
 
     def __init__(self, owners: Sequence[str] | None) -> None:
         self.lookup: ControllerLookup[str] = ControllerLookup()

@@ -1,6 +1,6 @@
-"""Requests that create, change and delete topics, and ask for their settings (`KafkaAdminClient.createTopics` and its like).
+"""Requests that create, change and delete topics, and describe their settings (`KafkaAdminClient.createTopics` and related methods).
 
-All of them are for the controller. What it refuses is refused for good: a request that it did not take in time may have been carried out.
+They are all sent to the controller. Its errors are not retried, because a request that timed out may have been applied.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ from odradek.protocol.messages.incremental_alter_configs import (
     IncrementalAlterConfigsResponse,
 )
 
-# Leaves a number to the cluster's own default, from Kafka 2.4 on.
+# Selects the cluster's default, from Kafka 2.4 on.
 DEFAULT: Final = -1
 _DEFAULTS_SINCE: Final = 4
 # How long the controller may take; a client waits as long for a response.
@@ -52,7 +52,7 @@ CHANGE_TIMEOUT_MS: Final = 30_000
 @final
 @dataclass(frozen=True, slots=True)
 class NewTopic:
-    """What a topic shall be like; `DEFAULT` leaves a number to the cluster. `assignments` are the brokers of each partition."""
+    """A topic to create. `DEFAULT` selects the cluster's default. `assignments` has the replicas of each partition."""
 
     partition_count: int = DEFAULT
     replication_factor: int = DEFAULT
@@ -63,7 +63,7 @@ class NewTopic:
 @final
 @dataclass(frozen=True, slots=True)
 class CreatedTopic:
-    """What a topic has become; None where the broker is too old to say."""
+    """The created topic. The values are None if the broker is too old to report them."""
 
     partition_count: int | None
     replication_factor: int | None
@@ -71,7 +71,7 @@ class CreatedTopic:
 
 @final
 class CreateTopics:
-    """Creates topics, or with `is_dry_run` only says whether they could be created."""
+    """Creates topics. With `is_dry_run` it only validates the request."""
 
     def __init__(self, topics: Mapping[str, NewTopic], *, is_dry_run: bool) -> None:
         self.lookup: ControllerLookup[str] = ControllerLookup()
@@ -140,7 +140,7 @@ class DeleteTopics:
 
 @final
 class AddPartitions:
-    """Gives topics so many partitions in all, more than they have; `assignments` are the brokers of each new one."""
+    """Increases the total partition count of topics. `assignments` has the replicas of each new partition."""
 
     def __init__(
         self, count_by_topic: Mapping[str, int], *, is_dry_run: bool, assignments: Mapping[str, Sequence[Sequence[int]]] | None = None
@@ -169,7 +169,7 @@ class AddPartitions:
 
 @final
 class AlterTopicSettings:
-    """Changes settings of topics (KIP-339); None takes a topic's own value away, so that the cluster's holds again."""
+    """Changes topic settings (KIP-339). None removes a topic's override, so that the cluster default applies."""
 
     def __init__(self, changes_by_topic: Mapping[str, Mapping[str, object]], *, is_dry_run: bool = False) -> None:
         self.lookup: ControllerLookup[str] = ControllerLookup()
@@ -191,7 +191,7 @@ class AlterTopicSettings:
 
 
 def altered(changes: Mapping[str, object]) -> list[AlterableConfig]:
-    """Changes of settings as a request has them; None takes the resource's own value away."""
+    """Convert changes to their request form. None removes the resource's own value."""
     return [
         AlterableConfig(name, AlterOperation.DELETE, None)
         if value is None
@@ -203,7 +203,7 @@ def altered(changes: Mapping[str, object]) -> list[AlterableConfig]:
 @final
 @dataclass(frozen=True, slots=True)
 class TopicSetting:
-    """The value that holds for a topic; `is_own` where it is set for the topic itself, `is_default` where it is set nowhere."""
+    """A topic's effective value. `is_own` marks a topic override, and `is_default` a value that is not set anywhere."""
 
     value: str | None
     is_own: bool

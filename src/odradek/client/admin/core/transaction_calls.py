@@ -111,7 +111,7 @@ OPEN_STATES: Final = frozenset({"Ongoing", "PrepareCommit", "PrepareAbort", "Pre
 
 @final
 class UnknownStates(ClientError):
-    """The coordinator does not know states of the filter."""
+    """The coordinator does not recognize some states in the filter."""
 
     def __init__(self, states: Sequence[str]) -> None:
         super().__init__(f"there is no state {', '.join(states)} of a transaction")
@@ -119,10 +119,10 @@ class UnknownStates(ClientError):
 
 @final
 class ListTransactions:
-    """The transactional ids that each broker coordinates.
+    """Lists the transactional ids that each broker coordinates.
 
-    `unfiltered` are the brokers that are too old to look at durations (before Kafka 3.8) or at names (before 4.1): what they have listed is
-    still to be sifted.
+    `unfiltered` has the brokers that are too old to filter by duration (before Kafka 3.8) or by pattern (before 4.1). The caller must
+    filter their results.
     """
 
     def __init__(self, wanted: TransactionFilter) -> None:
@@ -164,10 +164,10 @@ class ListTransactions:
 
 
 def named_as_wanted(listed: Iterable[TransactionListing], pattern: str | None) -> list[TransactionListing]:
-    """Those whose id matches `pattern` as a whole, or all where it is None.
+    """The listings whose whole id matches `pattern`, or all if it is None.
 
     Raises:
-        Refused: INVALID_REGULAR_EXPRESSION, as a coordinator would have said.
+        Refused: INVALID_REGULAR_EXPRESSION, as a coordinator would return.
     """
     if not pattern:
         return list(listed)
@@ -254,7 +254,7 @@ class DescribeProducers:
 
 @final
 class AbortTransaction:
-    """The end of a transaction that its coordinator has forgotten: an abort marker, written by the partition's leader."""
+    """Aborts a hanging transaction by sending an abort marker to the partition's leader."""
 
     def __init__(self, *, producer_id: int, producer_epoch: int, coordinator_epoch: int) -> None:
         self.lookup = LeaderLookup()
@@ -307,7 +307,7 @@ class FenceProducer:
     """Fences the producer of a transactional id, which aborts its open transaction (`Admin.fenceProducers`, KIP-588, KIP-939)."""
 
     def __init__(self, timeout_ms: int) -> None:
-        """`timeout_ms` becomes the transaction timeout of the id; a coordinator refuses what exceeds its `transaction.max.timeout.ms`."""
+        """`timeout_ms` becomes the id's transaction timeout. The coordinator rejects a value above `transaction.max.timeout.ms`."""
         self.lookup = CoordinatorLookup(CoordinatorKind.TRANSACTION)
         self._timeout_ms = timeout_ms
 

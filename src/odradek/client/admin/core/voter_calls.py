@@ -1,4 +1,4 @@
-"""Requests that change who votes in the quorum (KIP-853): one voter at a time, which the leader sees to."""
+"""Requests that add and remove voters (KIP-853). The leader allows one change at a time."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ ADD_TIMEOUT_MS: Final = 25_000
 @final
 @dataclass(frozen=True, slots=True)
 class NewVoter:
-    """A controller that shall vote: the directory of its metadata log, and where the others reach it."""
+    """A controller to add as a voter: its metadata directory id and its endpoint."""
 
     directory_id: Uuid
     listener_name: str
@@ -31,7 +31,7 @@ class NewVoter:
 
 @final
 class AddVoter:
-    """Has a controller vote that follows the quorum as an observer; the key is its node id."""
+    """Promotes an observer to a voter. The key is its node id."""
 
     def __init__(self, voter: NewVoter) -> None:
         self.lookup: ControllerLookup[int] = ControllerLookup()
@@ -55,7 +55,7 @@ class AddVoter:
 
 @final
 class RemoveVoter:
-    """Takes the vote of a controller away; the key is its node id."""
+    """Removes a voter. The key is its node id."""
 
     def __init__(self, directory_id: Uuid) -> None:
         self.lookup: ControllerLookup[int] = ControllerLookup()
