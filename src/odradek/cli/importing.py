@@ -1,4 +1,4 @@
-"""How commands import what they are made of."""
+"""Speeds up the import of a command's modules."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ from contextlib import contextmanager
 
 @contextmanager
 def without_collector(*, is_for_good: bool) -> Iterator[None]:
-    """While a command is imported, the garbage collector finds nothing, and takes a sixth of the time for that.
+    """Disable the garbage collector during imports, where it frees nothing and takes a sixth of the time.
 
-    With `is_for_good` it never looks at anything that was made until then: the process has nothing else to do.
+    With `is_for_good`, all existing objects are then frozen, so that they are never scanned. Use it if the process runs only this command.
     """
     was_enabled = gc.isenabled()
     gc.disable()

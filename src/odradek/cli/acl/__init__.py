@@ -1,4 +1,4 @@
-"""`odradek acl`: say who may do what, and why."""
+"""`odradek acl`: lists, creates, deletes and tests ACLs."""
 
 from typing import Final
 

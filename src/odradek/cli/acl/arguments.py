@@ -1,6 +1,6 @@
-"""What the commands of `odradek acl` have in common: who (`--user alice`), what (`--read orders`), from where; and what they show.
+"""Arguments and output shared by the `odradek acl` commands: the principal (`--user alice`), operation (`--read orders`) and host.
 
-A resource is a topic, unless a word before a colon says otherwise: `group:readers`, `cluster:`. A `*` at its end stands for anything.
+A resource is a topic unless it has a type prefix, such as `group:readers` or `cluster:`. A trailing `*` makes it a prefixed pattern.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ _T = TypeVar("_T")
 @final
 @dataclass(frozen=True, slots=True)
 class Resources:
-    """The resources that entries name."""
+    """The resource pattern of an ACL."""
 
     kind: ResourceKind
     name: str
@@ -47,7 +47,7 @@ Action = tuple[AclOperation, Resources]
 
 
 def add_who_arguments(parser: argparse.ArgumentParser, *, is_required: bool) -> None:
-    """Who, and from which address."""
+    """Add the principal and host options."""
     names = parser.add_mutually_exclusive_group(required=is_required)
     names.add_argument("--user", dest="principal", type=_user, metavar="NAME", help="whom it is about; '*' is everybody")
     names.add_argument("--principal", type=_principal, metavar="TYPE:NAME", help="the same for other types than User")
@@ -55,7 +55,7 @@ def add_who_arguments(parser: argparse.ArgumentParser, *, is_required: bool) -> 
 
 
 def add_action_arguments(parser: argparse.ArgumentParser) -> None:
-    """An option for each operation, which can be repeated."""
+    """Add one repeatable option per ACL operation."""
     what, more = RESOURCE_HELP.split("; ")
     operations = parser.add_argument_group("operations", f"on {what};\n{more}")
     for one in AclOperation:
@@ -65,7 +65,7 @@ def add_action_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def resources(text: str) -> Resources:
-    """The type of such an argument, for argparse."""
+    """An argparse type for a resource pattern."""
     word, colon, name = text.partition(":")
     if not colon:
         word, name = "topic", text
@@ -79,7 +79,7 @@ def resources(text: str) -> Resources:
     if not name:
         raise argparse.ArgumentTypeError(f"{text!r} names no {word}")
     if kind is ResourceKind.USER and name != WILDCARD and ":" not in name:
-        # These resources are principals.
+        # The name of a USER resource is a principal.
         name = f"User:{name}"
     if name != WILDCARD and name.endswith(WILDCARD):
         return Resources(kind, name[:-1], PatternType.PREFIXED)
@@ -112,7 +112,7 @@ def _host(text: str) -> str:
 
 
 async def of_authorizer(answer: Awaitable[_T]) -> _T:
-    """The answer; raises CommandFailed where the cluster has nobody to give one."""
+    """Await an ACL request. Raises CommandFailed if the cluster has no authorizer."""
     try:
         return await answer
     except Refused as error:
@@ -125,7 +125,7 @@ async def of_authorizer(answer: Awaitable[_T]) -> _T:
 
 
 def entry_row(entry: Acl) -> dict[str, object]:
-    """An entry for programs."""
+    """Return an ACL as a JSON row."""
     return {
         "principal": entry.principal,
         "host": entry.host,
@@ -138,7 +138,7 @@ def entry_row(entry: Acl) -> dict[str, object]:
 
 
 def entries_report(output: str, entries: Sequence[Acl], *, result: str | None = None, none: str) -> Report:
-    """Sentences for people, in the order of users; `result` says what has become of the entries."""
+    """Report ACLs sorted by principal, as sentences or JSON. `result` labels what happened to them, such as "added"."""
     ordered = sorted(entries, key=lambda one: (one.principal, one.resource, one.name, one.pattern, one.permission, one.operation, one.host))
     if output != TABLE:
         return Report(json_lines([entry_row(one) | ({} if result is None else {"result": result}) for one in ordered]))

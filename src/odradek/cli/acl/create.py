@@ -1,4 +1,4 @@
-"""`odradek acl create`: lets somebody do something, or forbids it (`kafka-acls --add`)."""
+"""`odradek acl create`: adds allow or deny ACLs (`kafka-acls --add`)."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def run(options: argparse.Namespace) -> int:
 
     async def effect(admin: AdminClient) -> Report:
         if options.dry_run:
-            # Also says whether the cluster has an authorizer.
+            # This request also fails if the cluster has no authorizer.
             present = set(await of_authorizer(admin.acls.list()))
             return entries_report(options.output, [one for one in entries if one not in present], result="would add", none="all are there")
         if not is_wanted(options, "\n".join([*map(sentence, entries), "Add this?"])):
@@ -37,10 +37,10 @@ def run(options: argparse.Namespace) -> int:
 
 
 def entries_of(options: argparse.Namespace) -> list[Acl]:
-    """What the options say.
+    """Build the ACLs that the options specify.
 
     Raises:
-        CommandFailed: nothing, or what nobody can do.
+        CommandFailed: no operation is given, or an operation does not apply to its resource type.
     """
     if not options.actions:
         raise CommandFailed("may do what? give --read TOPIC, --write TOPIC or others", code=ExitCode.WRONG_USAGE)

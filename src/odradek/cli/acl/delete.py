@@ -1,4 +1,4 @@
-"""`odradek acl delete`: takes back what `create` with the same options has added, or all that is said of a user or a resource."""
+"""`odradek acl delete`: deletes the ACLs that `create` adds with the same options, or all ACLs of a user or resource."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def run(options: argparse.Namespace) -> int:
             return entries_report(options.output, list(found), result="would delete", none="no entry matches")
         if not is_wanted(options, "\n".join([*map(sentence, found), "Delete this?"])):
             return not_wanted()
-        # Entries that have come since then were in no question.
+        # Delete by exact match, because the user did not confirm ACLs that were added after the listing.
         deleted = [one for entry in found for one in await of_authorizer(admin.acls.delete(_exactly(entry)))]
         return entries_report(options.output, deleted, result="deleted", none="no entry matches")
 

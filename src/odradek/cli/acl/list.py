@@ -1,4 +1,4 @@
-"""`odradek acl list`: who may do what, in plain sentences (`kafka-acls --list`)."""
+"""`odradek acl list`: lists ACLs as plain sentences (`kafka-acls --list`)."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(options: argparse.Namespace) -> int:
     matching = AclFilter(principal=options.principal, host=options.host)
     if options.resource is not None:
-        # One resource is concerned by entries that name it otherwise, too.
+        # Wildcard and prefixed ACLs also apply to a literal resource.
         is_one = options.resource.pattern is PatternType.LITERAL
         matching = AclFilter(
             resource=options.resource.kind,

@@ -1,4 +1,4 @@
-"""`odradek acl test`: whether somebody may do something, yes or no, and by which entry. Exits with 1 where one answer is no."""
+"""`odradek acl test`: checks whether a principal is authorized and shows the deciding ACL. Exits with 1 if any operation is denied."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def run(options: argparse.Namespace) -> int:
         for operation, named in options.actions:
             concerning = AclFilter(resource=named.kind, name=named.name, pattern=PatternType.MATCH)
             authorizer = Authorizer(await of_authorizer(admin.acls.list(concerning)))
-            # Without an address it is one that no entry names.
+            # Without `--host`, only ACLs for the wildcard host match.
             verdict = authorizer.verdict(options.principal, options.host or WILDCARD, operation, named.kind, named.name)
             is_unsure |= not verdict.is_allowed
             lines.append(f"{'yes' if verdict.is_allowed else 'no'}: {_why(verdict, options.principal, operation, named.kind, named.name)}")

@@ -1,4 +1,4 @@
-"""`odradek bench`: measure how fast a cluster is, as Kafka's perf tools do."""
+"""`odradek bench`: measures a cluster's throughput and latency, like Kafka's perf tools."""
 
 from typing import Final
 

@@ -1,4 +1,4 @@
-"""The options that the verbs of `odradek bench` share."""
+"""Options shared by the `odradek bench` commands."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ CODECS: Final = ("none", "gzip", "snappy", "lz4", "zstd")
 
 
 def add_bench_arguments(parser: argparse.ArgumentParser, *, count_default: int | None, counted: str) -> None:
-    """The topic, how many records, and the cluster."""
+    """Add the topic, record count and cluster options."""
     parser.add_argument("topic", metavar="TOPIC")
     parser.add_argument("-n", "--count", type=count, default=count_default, metavar="N", help=counted)
     parser.add_argument("--set", action="append", default=[], metavar="NAME=VALUE", help="a setting of Kafka's clients; can be repeated")
@@ -24,7 +24,7 @@ def add_bench_arguments(parser: argparse.ArgumentParser, *, count_default: int |
 
 
 def add_writing_arguments(parser: argparse.ArgumentParser, *, size_default: int) -> None:
-    """What is written, and how."""
+    """Add the producer options."""
     parser.add_argument("--size", type=count, default=size_default, metavar="N", help=f"bytes of a record; default: {size_default}")
     parser.add_argument("--rate", type=count, metavar="N", help="at most so many records a second; default: no limit")
     parser.add_argument("--acks", choices=("all", "1", "0"), default="all", help="who has to hold a record before it counts; default: all")
@@ -32,7 +32,7 @@ def add_writing_arguments(parser: argparse.ArgumentParser, *, size_default: int)
 
 
 def add_clients_argument(parser: argparse.ArgumentParser) -> None:
-    """Python uses one core a process."""
+    """Add `--clients`. Each client is a process, because a Python process uses one core."""
     parser.add_argument("--clients", type=_clients, default=1, metavar="N", help="share the work among so many processes; default: 1")
 
 
@@ -46,8 +46,8 @@ def _clients(text: str) -> int:
 
 
 def client_settings(options: argparse.Namespace, table: Collection[str]) -> dict[str, str]:
-    """Those of the cluster, and then what was asked for."""
+    """Return the context's client settings, overridden by the command-line options."""
     written = {"acks": options.acks, "compression.type": options.compression} if hasattr(options, "acks") else {}
-    # Who is not waited for cannot tell what was written twice.
+    # Idempotence requires acks=all.
     written |= {"enable.idempotence": "false"} if written and options.acks != "all" else {}
     return {**settings_for(table, options), **written, **parse_assignments(options.set, option="--set")}

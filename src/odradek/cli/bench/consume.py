@@ -1,4 +1,4 @@
-"""`odradek bench consume`: how fast the records of a topic are read, from its beginning (`kafka-consumer-perf-test`)."""
+"""`odradek bench consume`: measures consumer throughput from the start of a topic (`kafka-consumer-perf-test`)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Times of many records, in little room: counted in steps of less than one percent, with the exact mean and maximum."""
+"""A compact latency histogram with buckets narrower than one percent, plus the exact mean and maximum."""
 
 from __future__ import annotations
 
@@ -6,14 +6,14 @@ from collections import Counter
 from collections.abc import Iterable, Mapping
 from typing import Final, Self, final
 
-# This many leading binary digits of the microseconds are kept.
+# Significant bits kept of each latency in microseconds.
 _DIGITS: Final = 8
 PERCENTILES: Final = {"p50_ms": 0.5, "p95_ms": 0.95, "p99_ms": 0.99, "p99_9_ms": 0.999}
 
 
 @final
 class Latencies:
-    """Adds up what several clients have measured, too."""
+    """A latency histogram that can be merged across clients."""
 
     def __init__(self) -> None:
         self._counts: Counter[int] = Counter()
@@ -28,7 +28,7 @@ class Latencies:
         self._max_us = max(self._max_us, microseconds)
 
     def summary(self) -> dict[str, float]:
-        """Mean, percentiles and maximum in milliseconds; nothing where nothing was measured."""
+        """Return the mean, percentiles and maximum in milliseconds, or an empty dict if there are no samples."""
         total = self._counts.total()
         if not total:
             return {}
@@ -43,14 +43,14 @@ class Latencies:
                 return min(microseconds, self._max_us)
         return self._max_us
 
-    # Between processes
+    # Transfer between processes
 
     def as_data(self) -> dict[str, object]:
         return {"counts": list(self._counts.items()), "sum_us": self._sum_us, "max_us": self._max_us}
 
     @classmethod
     def merged(cls, parts: Iterable[Mapping[str, object]]) -> Self:
-        """What `as_data` of several has said, as one."""
+        """Merge the `as_data` results of several histograms."""
         whole = cls()
         for part in parts:
             counts, sum_us, max_us = part["counts"], part["sum_us"], part["max_us"]

@@ -1,4 +1,4 @@
-"""`odradek bench latency`: how long a single record takes from a producer to a consumer (`kafka-e2e-latency`)."""
+"""`odradek bench latency`: measures the end-to-end latency of single records (`kafka-e2e-latency`)."""
 
 from __future__ import annotations
 

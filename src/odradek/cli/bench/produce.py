@@ -1,4 +1,4 @@
-"""`odradek bench produce`: how fast records are written, and how long each takes (`kafka-producer-perf-test`)."""
+"""`odradek bench produce`: measures producer throughput and latency (`kafka-producer-perf-test`)."""
 
 from __future__ import annotations
 

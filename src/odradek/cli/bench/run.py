@@ -1,7 +1,7 @@
-"""Runs the clients of `odradek bench`: one in this process, or several in processes of their own that begin together.
+"""Runs the clients of `odradek bench`: one in this process, or several in subprocesses that start together.
 
-A process gets its plan as a line on standard input, so that no password stands in a list of processes; says `ready`, waits for another
-line, and then prints what it has measured, a JSON object a line. Ctrl-C reaches all of them, and each still says what it has done.
+A subprocess reads its plan as one line on stdin, so that no password appears in the process list. It prints `ready`, waits for another
+line, and then prints its measurements as JSON lines. Ctrl-C reaches every subprocess, and each still reports its results.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ _MEGABYTE: Final = 1_000_000
 
 
 def run_bench(options: argparse.Namespace, plan: Plan) -> int:
-    """Measure, and print the summary, also of a run that was interrupted."""
+    """Run the benchmark and print the summary, even if the run was interrupted."""
     measured, is_interrupted = asyncio.run(_run(options, plan))
     row = _summary(plan, measured)
     Report(lines_of(options.output, list(row), [row])).show()
@@ -65,7 +65,7 @@ async def _run(options: argparse.Namespace, plan: Plan) -> tuple[Measured, bool]
 
 
 async def _at_once() -> None:
-    """Nobody else has to be ready."""
+    """Return immediately: a single client has no others to wait for."""
 
 
 def _progress(plan: Plan, measured: Measured) -> str:
@@ -75,7 +75,7 @@ def _progress(plan: Plan, measured: Measured) -> str:
 
 
 def _shared(plan: Plan, clients: int) -> list[Plan]:
-    """The part of each client."""
+    """Split the plan among the clients."""
     return [
         replace(
             plan,
@@ -131,7 +131,7 @@ async def _in_processes(plans: Sequence[Plan], show: Any) -> Measured:
 
 
 def _together(said: Sequence[dict[str, Any]]) -> Measured:
-    """All clients as one: they began together, and the last one ends it."""
+    """Combine the clients' results. They start together, so the slowest client determines the duration."""
     return Measured(
         records=sum(one.get("records", 0) for one in said),
         bytes=sum(one.get("bytes", 0) for one in said),
@@ -140,7 +140,7 @@ def _together(said: Sequence[dict[str, Any]]) -> Measured:
     )
 
 
-# In the process of a client
+# Client subprocess
 
 
 def _say(what: object) -> None:
@@ -150,7 +150,7 @@ def _say(what: object) -> None:
 async def _client(plan: Plan) -> None:
     async def ready() -> None:
         _say("ready")
-        # Nothing else happens here until all are.
+        # Blocking is fine: this process has nothing to do until all clients are ready.
         if not sys.stdin.readline():
             raise CommandFailed("the command that started this client has ended")
 
@@ -171,7 +171,7 @@ async def _client(plan: Plan) -> None:
 
 
 def client_main() -> int:
-    """One client of several, whose plan is the first line of standard input."""
+    """Run one client subprocess. Its plan is the first line of stdin."""
     plan = Plan(**json.loads(sys.stdin.readline()))
     try:
         asyncio.run(_client(plan))

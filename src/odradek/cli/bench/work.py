@@ -1,6 +1,6 @@
-"""What `odradek bench` measures, as one client does it: producing, consuming, and the way of single records from end to end.
+"""The workloads of one `odradek bench` client: produce, consume and end-to-end latency.
 
-Everything that happens once (connecting, finding the topic) is done before `ready` is called, and does not count.
+Setup (connecting, fetching topic metadata) happens before `ready` is called and is not measured.
 """
 
 from __future__ import annotations
@@ -26,10 +26,10 @@ from odradek.client.producer.producer import BufferFull, Producer
 from odradek.config.client.consumer_settings import CONSUMER_SETTINGS
 
 TELL_EVERY_S: Final = 0.25
-# Records between two looks at the clock and at the network.
+# Records sent between yields to the event loop and progress checks.
 STRIDE: Final = 64
 TAKEN_MAX: Final = 10_000
-# Values are cut out of so many random letters, so that a codec finds about as much to do as with Kafka's own tool.
+# Values are slices of this many random letters, so that they compress about as well as those of Kafka's tool.
 LETTERS: Final = 1 << 20
 ROUND_TRIP_S_MAX: Final = 30.0
 
@@ -37,13 +37,13 @@ ROUND_TRIP_S_MAX: Final = 30.0
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Plan:
-    """What one client of several has to do."""
+    """The workload of one client."""
 
     work: str
     bootstrap: str
     topic: str
     settings: dict[str, str] = field(default_factory=dict)
-    # None: all that is there.
+    # None means all records in the topic.
     count: int | None
     size: int = 0
     rate: float | None = None
@@ -54,7 +54,7 @@ class Plan:
 @final
 @dataclass(slots=True)
 class Measured:
-    """What has been done so far."""
+    """The results so far."""
 
     records: int = 0
     bytes: int = 0
@@ -68,12 +68,12 @@ Tell = Callable[[Measured], None]
 
 
 async def measure(plan: Plan, ready: Ready, tell: Tell, stopped: asyncio.Event) -> Measured:
-    """Carry the plan out; `tell` hears of it a few times a second, and `stopped` ends it early."""
+    """Run the plan, passing progress to `tell` a few times per second. Setting `stopped` ends the run early."""
     return await _WORKS[plan.work](plan, ready, tell, stopped)
 
 
 def random_letters(size: int) -> Iterator[bytes]:
-    """So many at a time, for ever."""
+    """Yield an endless series of values of `size` random letters."""
     letters = "".join(random.choices(string.ascii_uppercase, k=LETTERS + size)).encode()
     offset = 0
     while True:
@@ -163,7 +163,7 @@ async def _consume(plan: Plan, ready: Ready, tell: Tell, stopped: asyncio.Event)
 
 
 async def _round_trips(plan: Plan, ready: Ready, tell: Tell, stopped: asyncio.Event) -> Measured:
-    """One record after the other: written, acknowledged, and read by a consumer."""
+    """Produce one record at a time, wait for its acknowledgement, and consume it."""
     measured = Measured()
     values = random_letters(plan.size)
     reading = {name: value for name, value in plan.settings.items() if name in CONSUMER_SETTINGS}

@@ -1,4 +1,4 @@
-"""`odradek certificate`: make certificates, and see when they expire."""
+"""`odradek certificate`: creates TLS certificates and shows when they expire."""
 
 from typing import Final
 

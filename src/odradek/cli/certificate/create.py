@@ -1,7 +1,7 @@
-"""`odradek certificate create`: a certificate for a node or a user, by an authority that is made with the first one.
+"""`odradek certificate create`: issues a node or user certificate, and creates the certificate authority (CA) on first use.
 
-What it prints are settings, for a server.properties or a client.properties; everything else goes to stderr. The authority is in the same
-files as that of `odradek up --secure`, whose folder can be the directory.
+The command prints settings for server.properties or client.properties to stdout, and everything else to stderr. The CA uses the same file
+names as `odradek up --secure`, so `--dir` can point to that command's folder.
 """
 
 from __future__ import annotations
@@ -24,11 +24,11 @@ from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.config.properties import format_properties
 
 DIRECTORY: Final = Path("certificates")
-# What the files of the authority are called.
+# The names of the CA's files.
 _TAKEN_NAMES: Final = ("authority", "certificate")
-# No longer than browsers and others take.
+# The longest validity that browsers and other clients accept.
 VALID_DEFAULT: Final = "398d"
-# A common name has no more characters, and the name is one of files too.
+# A common name has at most 64 characters, and the name must also be a valid file name.
 _NAME: Final = re.compile(r"[\w@][\w.@-]{0,63}")
 _HOST: Final = re.compile(r"(?:\*\.)?[^\s/:*@]+|[0-9a-fA-F:.]+")
 
@@ -100,7 +100,7 @@ def run(options: argparse.Namespace) -> int:
 
 
 def _write(folder: SecurityFolder, contents: Mapping[Path, str | bytes]) -> None:
-    """For this user alone, from the first byte on, and never half of a file: nodes read a renewed certificate while they run."""
+    """Write each file atomically, because running nodes reload renewed certificates. Files with keys are owner-only from creation."""
     folder.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     for path, content in contents.items():
         new = path.with_name(f".{path.name}.new")

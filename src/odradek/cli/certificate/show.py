@@ -1,4 +1,4 @@
-"""`odradek certificate show`: whom the certificates in files are for, who has signed them, and when they expire."""
+"""`odradek certificate show`: prints the subject, issuer and expiry of the certificates in the given files."""
 
 from __future__ import annotations
 

@@ -1,18 +1,18 @@
-"""Has a command that moves megabytes keep the memory that it frees, for the next megabytes."""
+"""Makes glibc reuse freed memory in commands that move many megabytes."""
 
 from __future__ import annotations
 
 from typing import Final
 
-# Just below the largest object that glibc learns from.
+# Just below the maximum of glibc's dynamic mmap threshold.
 USUAL_BYTES: Final = (32 << 20) - (64 << 10)
 
 
 def keep_freed_memory() -> None:
-    """Let large objects be usual.
+    """Raise glibc's mmap threshold by allocating and freeing one large object.
 
-    glibc gives the memory of a large object back to the system, and the next one is made of new pages that are cleared first: a fifth of
-    the time of `odradek consume`. Once one of this size was freed, it takes all smaller ones for usual (mallopt(3), M_MMAP_THRESHOLD).
-    Nobody touches this one, so that it costs two system calls; with other C libraries it changes nothing.
+    glibc returns the memory of a large object to the kernel, so the next one needs freshly zeroed pages. That took a fifth of the run time
+    of `odradek consume`. After an object of this size is freed, glibc serves all smaller ones from the heap (mallopt(3), M_MMAP_THRESHOLD).
+    The object is never touched, so it costs two system calls. Other C libraries are unaffected.
     """
     bytes(USUAL_BYTES)

@@ -1,4 +1,4 @@
-"""`NAME=VALUE`, as options take settings, headers and the like."""
+"""Parses `NAME=VALUE` option values, such as settings and headers."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ from odradek.cli.problems import CommandFailed, ExitCode
 
 
 def parse_assignments(assignments: Iterable[str], *, option: str) -> dict[str, str]:
-    """The settings of `--set name=value` options; the last of two equal names wins.
+    """Parse `--set name=value` options. If a name repeats, the last value wins.
 
     Raises:
-        CommandFailed: one has no `=` or no name.
+        CommandFailed: an assignment has no `=` or no name.
     """
     parsed = {}
     for assignment in assignments:

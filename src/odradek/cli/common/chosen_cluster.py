@@ -1,6 +1,6 @@
-"""Which cluster a command asks, and how it gets in: by `-b`, `--context`, ODRADEK_CONTEXT, the current context, or on this machine.
+"""Selects a command's cluster and credentials from `-b`, `--context`, ODRADEK_CONTEXT or the current context, defaulting to localhost.
 
-An address that is given by `-b` alone gets nothing of the current context: a password is for the cluster that it was saved with.
+An address given with `-b` alone inherits nothing from the current context, so a password is sent only to the cluster it was saved for.
 """
 
 from __future__ import annotations
@@ -19,17 +19,17 @@ if TYPE_CHECKING:
 BOOTSTRAP_DEFAULT: Final = "127.0.0.1:9092"
 BOOTSTRAP_SERVERS: Final = "bootstrap.servers"
 ENVIRONMENT: Final = "ODRADEK_CONTEXT"
-# What to do when nobody responds.
+# The hint for an unreachable cluster.
 NO_BROKER: Final = "is a broker running there? -b names another; `odradek up` starts one"
 
-# What to do about a topic that is not there.
+# The hint for an unknown topic.
 TOPIC_NAMES: Final = "`odradek topic list` has the names"
-# How it ends when somebody is there, and speaks something else.
+# Error suffixes that suggest a listener with a different security protocol.
 _HUNG_UP: Final = ("closed the connection", "reset by peer")
 
 
 def add_bootstrap_arguments(parser: argparse.ArgumentParser) -> None:
-    """The options that `choose_cluster` reads."""
+    """Add the options that `choose_cluster` reads."""
     parser.add_argument(
         "-b", "--bootstrap", "--bootstrap-server", metavar="HOST:PORT,...", help=f"default: the current context, else {BOOTSTRAP_DEFAULT}"
     )
@@ -37,13 +37,13 @@ def add_bootstrap_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def choose_cluster(options: argparse.Namespace, environment: Mapping[str, str] = os.environ) -> None:
-    """Put the address into `options.bootstrap`, and the settings that belong to it into `options.client_settings`.
+    """Set `options.bootstrap` to the cluster's address and `options.client_settings` to its client settings.
 
     Raises:
-        CommandFailed: there is no context of that name, or it has no address.
+        CommandFailed: the context does not exist or has no address.
     """
     options.client_settings = {}
-    # Whether it was named for this command: a file of settings may name another one.
+    # Record whether the command line named the cluster, because a settings file may name a different one.
     options.is_cluster_given = options.bootstrap is not None or options.context is not None
     if options.bootstrap is not None and options.context is None:
         return
@@ -54,7 +54,7 @@ def choose_cluster(options: argparse.Namespace, environment: Mapping[str, str] =
 
 
 def settings_of_context(name: str | None, environment: Mapping[str, str]) -> dict[str, str]:
-    """The settings of the named context, or else of the one that counts; nothing where there is none."""
+    """Return the settings of the named context, or else of the active one. The result is empty if no context is active."""
     from odradek.cli.context.store import contexts_path, read_contexts
 
     named_by = "--context" if name is not None else ENVIRONMENT
@@ -81,7 +81,7 @@ def settings_of_context(name: str | None, environment: Mapping[str, str]) -> dic
 
 
 def missing_context(name: str, known: Collection[str], *, named_by: str | None = None) -> CommandFailed:
-    """There is no context of this name."""
+    """Return the error for an unknown context."""
     there = f"there {'is' if len(known) == 1 else 'are'} {', '.join(known)}" if known else "there is none yet"
     return CommandFailed(
         f"there is no context {name}" + (f", which {named_by} names" if named_by else ""),
@@ -92,21 +92,21 @@ def missing_context(name: str, known: Collection[str], *, named_by: str | None =
 
 
 def connector_of(options: argparse.Namespace) -> Connector:
-    """How connections to the chosen cluster are made.
+    """Return the connector for the selected cluster.
 
     Raises:
-        Misuse: what the context says about TLS or SASL cannot be used.
-        SettingError: a value is not allowed.
+        Misuse: the context's TLS or SASL settings are unusable.
+        SettingError: a value is invalid.
     """
     return connector_with(getattr(options, "client_settings", {}))
 
 
 def connector_with(given: Mapping[str, str]) -> Connector:
-    """How connections are made with these settings of a client, of which many are about other things.
+    """Return the connector for these client settings. Only the security settings are used.
 
     Raises:
-        Misuse: what they say about TLS or SASL cannot be used.
-        SettingError: a value is not allowed.
+        Misuse: the TLS or SASL settings are unusable.
+        SettingError: a value is invalid.
     """
     if not given:
         from odradek.client.connection.connector import connect_plaintext
@@ -121,7 +121,7 @@ def connector_with(given: Mapping[str, str]) -> Connector:
 
 
 def settings_for(table: Collection[str], options: argparse.Namespace) -> dict[str, str]:
-    """Those settings of the chosen cluster that are in a client's table: producers know others than consumers."""
+    """Return the selected cluster's settings that are in `table`. Producers and consumers accept different settings."""
     return _known_to(table, getattr(options, "client_settings", {}))
 
 
@@ -130,7 +130,7 @@ def _known_to(table: Collection[str], given: Mapping[str, str]) -> dict[str, str
 
 
 def failure_of(error: CommandFailed | OdradekError | OSError) -> CommandFailed:
-    """The failure of a command that has ended with `error`: all say in the same words that no broker is there."""
+    """Convert `error` to a CommandFailed, so that all commands report an unreachable cluster in the same words."""
     if isinstance(error, CommandFailed):
         return error
     from odradek.base.error_codes import ErrorCode

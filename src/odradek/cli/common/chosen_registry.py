@@ -1,4 +1,4 @@
-"""Which schema registry a command asks, how it gets in, and its schemas with all that they need, ready to be compared."""
+"""Selects a command's schema registry and credentials, and loads schemas with their references for comparison."""
 
 from __future__ import annotations
 
@@ -31,12 +31,12 @@ def add_registry_arguments(parser: argparse._ActionsContainer, help_text: str = 
 
 @contextmanager
 def chosen_registry(options: argparse.Namespace) -> Iterator[RegistryClient]:
-    """A client of the registry that the options name. It asks nothing by itself.
+    """Yield a client for the registry that the options name. Creating the client sends no request.
 
     Raises:
-        CommandFailed: it cannot be reached, or the options are wrong.
+        CommandFailed: the registry is unreachable, or the options are invalid.
     """
-    # A registry that has just started may have no leader yet, and who has mistyped an address does not want to wait for long.
+    # Retry, because a registry that just started may have no leader yet, but briefly, so that a mistyped address fails fast.
     settings = {"max.retries": "4", "retries.wait.ms": "200"}
     if options.registry_config is not None:
         try:
@@ -57,7 +57,7 @@ def chosen_registry(options: argparse.Namespace) -> Iterator[RegistryClient]:
 
 
 def with_versions(registry: RegistryClient, schema: Schema) -> Schema:
-    """The schema, with the number of the latest version where a reference names none."""
+    """Return the schema with each unversioned reference pinned to the latest version."""
     references = [replace(one, version=_latest(registry, one.subject)) if one.version == LATEST else one for one in schema.references]
     return replace(schema, references=tuple(references))
 
@@ -70,10 +70,10 @@ def _latest(registry: RegistryClient, subject: str) -> int:
 
 
 def parsed(registry: RegistryClient, schema: Schema, name: str, *, is_new: bool = True) -> ParsedSchema:
-    """Understand a schema; the registry is asked only where it refers to others.
+    """Parse a schema. The registry is queried only to resolve references.
 
     Raises:
-        CommandFailed: it is none. `name` says where it came from.
+        CommandFailed: the schema is invalid. `name` identifies its source in the message.
     """
     others = registry.referenced(with_versions(registry, schema))
     try:
@@ -86,7 +86,7 @@ def parsed(registry: RegistryClient, schema: Schema, name: str, *, is_new: bool 
 
 
 def versions_of(registry: RegistryClient, subject: str) -> list[int]:
-    """The versions of a subject that were not deleted, oldest first; none where there is no such subject."""
+    """Return a subject's undeleted versions, oldest first, or an empty list if the subject does not exist."""
     answer = registry.ask("GET", registry_path("subjects", subject, "versions"))
     if isinstance(answer, Refusal):
         if answer.status == NOT_FOUND:
@@ -96,7 +96,7 @@ def versions_of(registry: RegistryClient, subject: str) -> list[int]:
 
 
 def earlier_schemas(registry: RegistryClient, subject: str, policy: str | None = None) -> list[EarlierSchema]:
-    """Every version of a subject, oldest first, as it is compared under the subject's policy."""
+    """Return every version of a subject, oldest first, prepared for comparison under the subject's policy."""
     found = []
     for version in versions_of(registry, subject):
         schema = parsed(registry, registry.version(subject, version).schema, f"version {version} of {subject}", is_new=False)
@@ -105,7 +105,7 @@ def earlier_schemas(registry: RegistryClient, subject: str, policy: str | None =
 
 
 def settings_of_subject(registry: RegistryClient, subject: str) -> tuple[str, str | None]:
-    """The level of compatibility that holds for a subject, and its policy, if it has one."""
+    """Return a subject's effective compatibility level and its compatibility policy, if any."""
     answer = registry.ask("GET", registry_path("config", subject) + "?defaultToGlobal=true")
     if isinstance(answer, Refusal):
         raise CommandFailed(f"the compatibility level of {subject} cannot be read: {answer}")

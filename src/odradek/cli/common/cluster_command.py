@@ -1,6 +1,6 @@
-"""The common part of all commands that talk to a cluster: their options, and the way from a client's error to one of the command line.
+"""Shared code for commands that connect to a cluster: their options, and the conversion of client errors to command errors.
 
-A command that only reads returns a `Report`, which `--watch` shows repeatedly. A command that changes something asks for confirmation on a
+A read-only command returns a `Report`, which `--watch` shows repeatedly. A command that changes something prompts for confirmation on a
 terminal, and needs `--yes` elsewhere.
 """
 
@@ -17,7 +17,7 @@ from odradek.base.errors import Misuse
 from odradek.cli.common.chosen_cluster import add_bootstrap_arguments, connector_of, failure_of
 from odradek.cli.common.durations import duration_ms
 
-# Whoever asks a cluster finds all that it needs for that here.
+# Commands import everything that they need for cluster access from this module.
 from odradek.cli.output.report import OUTPUTS, add_output_argument
 from odradek.cli.output.report import Report as Report
 from odradek.cli.output.report import listing as listing
@@ -33,14 +33,14 @@ if TYPE_CHECKING:
 TIMEOUT_DEFAULT: Final = "30s"
 WATCH_DEFAULT: Final = "2s"
 CLIENT_ID: Final = "odradek-cli"
-# An administrator, or who only looks.
+# An AdminClient or a read-only ClusterView.
 Asked = TypeVar("Asked")
-# Clears a terminal and puts the cursor at its top left.
+# Clears the terminal and moves the cursor to the top left.
 _CLEAR: Final = "\x1b[2J\x1b[H"
 
 
 def add_cluster_arguments(parser: argparse.ArgumentParser, *, outputs: Sequence[str] = OUTPUTS) -> None:
-    """The options of every command that talks to a cluster."""
+    """Add the options of every command that connects to a cluster."""
     add_bootstrap_arguments(parser)
     add_output_argument(parser, outputs)
     parser.add_argument(
@@ -53,7 +53,7 @@ def add_cluster_arguments(parser: argparse.ArgumentParser, *, outputs: Sequence[
 
 
 def add_watch_argument(parser: argparse.ArgumentParser) -> None:
-    """The option of a command that only reads."""
+    """Add `--watch`, for read-only commands."""
     parser.add_argument(
         "--watch",
         nargs="?",
@@ -65,7 +65,7 @@ def add_watch_argument(parser: argparse.ArgumentParser) -> None:
 
 
 def add_change_arguments(parser: argparse.ArgumentParser) -> None:
-    """The options of a command that changes something."""
+    """Add `--dry-run` and `--yes`, for commands that change something."""
     parser.add_argument("--dry-run", action="store_true", help="show what would be done, and change nothing")
     parser.add_argument("--yes", "--execute", action="store_true", help="do not ask for confirmation; needed without a terminal")
 
@@ -76,7 +76,7 @@ def look(options: argparse.Namespace, report: Callable[[AdminClient], Awaitable[
 
 
 def glance(options: argparse.Namespace, report: Callable[[ClusterView], Coroutine[object, object, Report]]) -> int:
-    """The same with a few simple questions, for which no administrator has to be loaded, and nearly always no event loop either."""
+    """Like `look`, for reports that need only simple requests. Avoids importing the admin client and, usually, starting an event loop."""
     if options.watch is None and (shown := _reported_directly(options, report)) is not None:
         return shown.show()
 
@@ -89,7 +89,7 @@ def glance(options: argparse.Namespace, report: Callable[[ClusterView], Coroutin
 
 
 def _reported_directly(options: argparse.Namespace, report: Callable[[ClusterView], Coroutine[object, object, Report]]) -> Report | None:
-    """The report, if a plain connection is allowed and enough for it."""
+    """Build the report over a blocking plaintext connection. Returns None if that is not allowed or not sufficient."""
     from odradek.client.admin.blocking_requests import DirectQuestions, NotAnswered, finished
 
     if getattr(options, "client_settings", {}).get("security.protocol", "PLAINTEXT").upper() != "PLAINTEXT":
@@ -104,7 +104,7 @@ def _reported_directly(options: argparse.Namespace, report: Callable[[ClusterVie
 
 
 async def sleep(seconds: float) -> None:
-    """Wait until the next look. Most commands look once, and need no event loop for it."""
+    """Wait for the next `--watch` refresh. asyncio is imported here because most commands run once and need no event loop."""
     from asyncio import sleep as pause
 
     await pause(seconds)
@@ -123,7 +123,7 @@ def _showing(options: argparse.Namespace, report: Callable[[Asked], Awaitable[Re
             try:
                 shown = await report(admin)
             except (ClientError, CommandFailed) as error:
-                # The cluster may come back, and the user wants to see that.
+                # Keep watching, because the cluster may recover.
                 shown = Report(failures=[error if isinstance(error, CommandFailed) else CommandFailed(str(error))])
 
     return show
@@ -141,7 +141,7 @@ def change(options: argparse.Namespace, effect: Callable[[AdminClient], Awaitabl
 
 
 def perform(options: argparse.Namespace, effect: Callable[[AdminClient], Awaitable[Report]]) -> int:
-    """Do something that needs no confirmation, once."""
+    """Run an action that needs no confirmation."""
 
     async def act(admin: AdminClient) -> int:
         return (await effect(admin)).show()
@@ -150,7 +150,7 @@ def perform(options: argparse.Namespace, effect: Callable[[AdminClient], Awaitab
 
 
 def is_wanted(options: argparse.Namespace, question: str) -> bool:
-    """Whether the user agrees, by `--yes` or now."""
+    """Return whether the user confirms, with `--yes` or at a prompt."""
     if options.yes:
         return True
     print(f"{question} [y/N] ", end="", file=sys.stderr, flush=True)
@@ -160,7 +160,7 @@ def is_wanted(options: argparse.Namespace, question: str) -> bool:
 
 @contextmanager
 def interruptible() -> Iterator[None]:
-    """While the user types: asyncio's own handler of Ctrl-C would take effect only when the loop goes on, which is after the input."""
+    """Let Ctrl-C interrupt a prompt. asyncio's SIGINT handler would take effect only after the blocking read returns."""
     before = signal.signal(signal.SIGINT, signal.default_int_handler)
     try:
         yield
@@ -169,15 +169,15 @@ def interruptible() -> Iterator[None]:
 
 
 def not_wanted() -> Report:
-    """The user did not agree."""
+    """Return the report for a declined confirmation."""
     return Report(failures=[CommandFailed("nothing was changed")])
 
 
 def on_cluster(options: argparse.Namespace, work: Callable[[AdminClient], Awaitable[int]]) -> int:
-    """Do `work` with a client of the cluster that the options name; returns the exit code.
+    """Run `work` with an admin client for the cluster that the options name, and return the exit code.
 
     Raises:
-        CommandFailed: the cluster cannot be reached, or refused, or took too long.
+        CommandFailed: the cluster is unreachable, rejected a request or timed out.
     """
     from odradek.client.admin.admin_client import AdminClient
 
@@ -185,7 +185,7 @@ def on_cluster(options: argparse.Namespace, work: Callable[[AdminClient], Awaita
 
 
 def _addresses(options: argparse.Namespace) -> Sequence[Address]:
-    """Where the cluster is; raises CommandFailed."""
+    """Parse the bootstrap addresses. Raises CommandFailed if they are invalid."""
     try:
         return parse_addresses(options.bootstrap)
     except Misuse as error:
@@ -218,17 +218,17 @@ def _connected(options: argparse.Namespace, work: Callable[[Requester], Awaitabl
 
 
 def failed(what: str, error: ClientError, help_line: str | None = None, *, why: str | None = None) -> CommandFailed:
-    """The failure of one of several things."""
+    """Return the failure of one item in a batch."""
     return CommandFailed(f"{what}: {error}", why=why, help_line=help_line)
 
 
 def broker_name(cluster: ClusterView | AdminClient, node_id: int) -> str:
-    """A broker for people: address and id."""
+    """Return a broker's address and id for display."""
     broker = cluster.broker(node_id)
     return str(broker) if broker is not None else f"broker {node_id}"
 
 
 def broker_data(cluster: ClusterView | AdminClient, node_id: int) -> dict[str, object]:
-    """The coordinator for programs."""
+    """Return the JSON fields that identify a coordinator."""
     broker = cluster.broker(node_id)
     return {"coordinator": None if broker is None else str(broker.address), "coordinator_id": node_id}

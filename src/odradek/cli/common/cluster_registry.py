@@ -1,4 +1,4 @@
-"""The schema registry that belongs to the cluster a command asks: by `--registry`, or by `schema.registry.url` of the context."""
+"""Finds the schema registry of a command's cluster, from `--registry` or the context's `schema.registry.url`."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ if TYPE_CHECKING:
 
 URL: Final = "schema.registry.url"
 PREFIX: Final = "schema.registry."
-# Confluent's clients have these without the prefix too.
+# Confluent's clients also accept these settings without the prefix.
 _OTHERS: Final = ("basic.auth.", "bearer.auth.")
 
 
 def is_of_registry(name: str) -> bool:
-    """Whether a setting of a context is for the client of a registry."""
+    """Return whether a context setting belongs to the registry client."""
     return name.startswith((PREFIX, *_OTHERS))
 
 
@@ -28,14 +28,14 @@ def add_registry_argument(parser: argparse._ActionsContainer, what: str) -> None
 
 
 def registry_client(settings: Mapping[str, str], url: str | None = None) -> RegistryClient:
-    """A client that has asked nothing yet; `url` is for one without an address among its settings.
+    """Create a registry client without sending a request. `url` is the address to use if the settings have none.
 
     Raises:
-        CommandFailed: the settings are wrong.
+        CommandFailed: the settings are invalid.
     """
     from odradek.serde.registry_client import RegistryClient
 
-    # Who has mistyped an address does not want to wait for long.
+    # Retry only briefly, so that a mistyped address fails fast.
     patience = {"max.retries": "2", "retries.wait.ms": "200"}
     own = {
         name.removeprefix(PREFIX) if name.startswith(tuple(PREFIX + one for one in _OTHERS)) else name: one
@@ -50,9 +50,9 @@ def registry_client(settings: Mapping[str, str], url: str | None = None) -> Regi
 
 
 def registry_of(options: argparse.Namespace) -> RegistryClient | None:
-    """The registry that is given, or that of the context; None where there is none.
+    """Return a client for the `--registry` address or the context's registry, or None if neither is set.
 
-    A password is for the address that it was saved with.
+    Saved credentials are used only for the address that they were saved with.
     """
     saved = {name: value for name, value in getattr(options, "client_settings", {}).items() if is_of_registry(name)}
     if options.registry is not None and options.registry != saved.get(URL):

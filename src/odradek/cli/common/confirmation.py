@@ -1,4 +1,4 @@
-"""Asks before something is changed that cannot be taken back."""
+"""Prompts for confirmation before an irreversible change."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from odradek.cli.problems import CommandFailed, ExitCode
 
 
 def confirm(options: argparse.Namespace, question: str) -> None:
-    """Return if the user agrees, by `--yes` or now; raises CommandFailed."""
+    """Raise CommandFailed unless the user confirms, with `--yes` or at a prompt."""
     if not options.yes and not sys.stdin.isatty():
         raise CommandFailed(
             "this cannot be taken back, and there is no terminal for a confirmation",

@@ -1,7 +1,7 @@
-"""Spans of time as one writes them: `500ms`, `30s`, `15m`, `2h`, `7d`, or ISO 8601 (`P1DT2H30M`, as Kafka's tools).
+"""Parses durations: `500ms`, `30s`, `15m`, `2h`, `7d`, or ISO 8601 (`P1DT2H30M`, as in Kafka's tools).
 
-What a number without a unit means is the option's own affair. An option that Kafka's tools have too means by it what they mean; one whose
-wrong reading would do harm asks for the unit.
+Each option chooses the unit of a bare number. An option that Kafka's tools also have uses their unit. An option that would do harm if
+misread requires a unit.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ _ISO: Final = re.compile(r"P(?:(\d+)D)?(?:T(?:(\d+)H)?(?:(\d+)M)?(?:(\d+(?:\.\d+
 
 
 def span_type(*, unit: str | None) -> Callable[[str], int]:
-    """The type of an option that takes a span, for argparse: its milliseconds. A bare number counts `unit`s; with None it is refused."""
+    """Return an argparse type that parses a duration to milliseconds. A bare number is in `unit`, or is rejected if `unit` is None."""
 
     def span_ms(text: str) -> int:
         if plain := _PLAIN.fullmatch(text):
@@ -35,12 +35,12 @@ def span_type(*, unit: str | None) -> Callable[[str], int]:
     return span_ms
 
 
-# How long this program itself waits: a bare number is one of seconds, as for `sleep` and `watch`.
+# For the command's own waits. A bare number means seconds, as for `sleep` and `watch`.
 duration_ms: Final = span_type(unit="s")
 
 
 def timestamp_ms(text: str) -> int:
-    """The milliseconds since 1970 of a date and time in ISO 8601; without a zone it is UTC, as for Kafka's tools."""
+    """Parse an ISO 8601 datetime to epoch milliseconds. Without a zone it is UTC, as in Kafka's tools."""
     try:
         moment = datetime.fromisoformat(text)
     except ValueError:
@@ -49,10 +49,10 @@ def timestamp_ms(text: str) -> int:
 
 
 def iso_text(moment_ms: int) -> str:
-    """A moment in UTC, as programs read it."""
+    """Format a timestamp as ISO 8601 in UTC."""
     return datetime.fromtimestamp(moment_ms / 1_000, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
 
 def local_text(moment_ms: int) -> str:
-    """A moment in local time, for people."""
+    """Format a timestamp in local time for display."""
     return datetime.fromtimestamp(moment_ms / 1_000).isoformat(sep=" ", timespec="seconds")

@@ -1,4 +1,4 @@
-"""What is wrong with a line of a file that somebody has given to a command."""
+"""The error for an invalid line in a command's input file."""
 
 from __future__ import annotations
 
@@ -6,5 +6,5 @@ from odradek.cli.problems import CommandFailed, ExitCode
 
 
 def mistake(name: str, line: int, what: str, help_line: str) -> CommandFailed:
-    """`what` goes on where the line's number ends: `is no JSON`."""
+    """Return a usage error that prefixes `what` with the file name and line number."""
     return CommandFailed(f"{name}, line {line}: {what}", help_line=help_line, code=ExitCode.WRONG_USAGE)

@@ -1,4 +1,4 @@
-"""Options whose value is one or several of some words, separated by commas, whatever their case."""
+"""Options that take a case-insensitive, comma-separated list of fixed choices."""
 
 from __future__ import annotations
 
@@ -9,13 +9,13 @@ from typing import final
 
 @final
 class OneOf:
-    """The type of such an option, for argparse; gives the words as they are spelt in the list of all, and goes with `action="extend"`."""
+    """An argparse type for use with `action="extend"`. It returns each choice in its canonical spelling."""
 
     def __init__(self, words: Iterable[str]) -> None:
         self._word_by_lower = {word.lower(): word for word in words}
 
     def __call__(self, text: str) -> list[str]:
-        """Raises ArgumentTypeError when a word is none of them."""
+        """Raises ArgumentTypeError for an unknown choice."""
         words = [part.strip().lower() for part in text.split(",")]
         unknown = [word for word in words if word not in self._word_by_lower]
         if unknown:

@@ -1,4 +1,4 @@
-"""Partitions on the command line: `orders` for all of a topic, `orders:0,2` for some, as in Kafka's tools; and in its output."""
+"""Parses and formats partitions as Kafka's tools do: `orders` is a whole topic, and `orders:0,2` is two of its partitions."""
 
 from __future__ import annotations
 
@@ -22,14 +22,14 @@ if TYPE_CHECKING:
 @final
 @dataclass(frozen=True, slots=True)
 class PartitionSelection:
-    """Partitions of one topic; all of them where `partitions` is None."""
+    """Partitions of one topic. `partitions` is None for the whole topic."""
 
     topic: str
     partitions: tuple[int, ...] | None
 
 
 def partition_selection(text: str) -> PartitionSelection:
-    """The partitions of `TOPIC` or `TOPIC:0,1`; raises ArgumentTypeError, as argparse expects."""
+    """An argparse type for `TOPIC` or `TOPIC:0,1`."""
     topic, colon, numbers = text.partition(":")
     parts = numbers.split(",") if colon else []
     if not topic or not all(part.isascii() and part.isdigit() for part in parts):
@@ -38,10 +38,10 @@ def partition_selection(text: str) -> PartitionSelection:
 
 
 def selected(selections: Iterable[PartitionSelection], cluster: Cluster) -> list[TopicPartition]:
-    """The selected partitions, each once.
+    """Return the selected partitions without duplicates.
 
     Raises:
-        CommandFailed: a topic that is named as a whole cannot be described.
+        CommandFailed: a topic that is selected as a whole cannot be described.
     """
     found: dict[TopicPartition, None] = {}
     for selection in selections:
@@ -55,10 +55,10 @@ def selected(selections: Iterable[PartitionSelection], cluster: Cluster) -> list
 
 
 def refuse_undescribed(topic: str, error_code: int) -> None:
-    """Refuse a topic that the cluster did not describe.
+    """Check a topic's error code from a metadata response.
 
     Raises:
-        CommandFailed: it does not exist, or cannot be described for another reason.
+        CommandFailed: the topic does not exist or has another error.
     """
     if error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
         raise CommandFailed(
@@ -69,20 +69,20 @@ def refuse_undescribed(topic: str, error_code: int) -> None:
 
 
 async def refuse_missing(admin: AdminClient, partition: TopicPartition, refusal: Refused) -> None:
-    """Find out which one does not exist, where `refusal` is UNKNOWN_TOPIC_OR_PARTITION: the topic or the partition.
+    """If `refusal` is UNKNOWN_TOPIC_OR_PARTITION, find out whether the topic or only the partition is missing.
 
     Raises:
-        CommandFailed: one of them does not exist.
+        CommandFailed: the topic or the partition does not exist.
     """
     if refusal.code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
         refuse_unusable([partition], await admin.describe_topics([partition.topic]))
 
 
 def refuse_unusable(partitions: Iterable[TopicPartition], cluster: Cluster) -> None:
-    """Every partition has to exist and to have a leader.
+    """Check that every partition exists and has a leader.
 
     Raises:
-        CommandFailed: one does not.
+        CommandFailed: a partition is missing or has no leader.
     """
     for topic in sorted({partition.topic for partition in partitions}):
         refuse_undescribed(topic, cluster.topics[topic].error_code if topic in cluster.topics else ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
@@ -95,13 +95,13 @@ def refuse_unusable(partitions: Iterable[TopicPartition], cluster: Cluster) -> N
 
 
 def compact(partitions: Iterable[TopicPartition]) -> str | None:
-    """Partitions for people: `orders:0,2 users:1`; None where there are none."""
+    """Format partitions as `orders:0,2 users:1`, or return None if there are none."""
     topics = groupby(sorted(partitions), key=lambda partition: partition.topic)
     return " ".join(f"{topic}:{','.join(str(one.partition) for one in members)}" for topic, members in topics) or None
 
 
 def as_data(partitions: Iterable[TopicPartition]) -> list[dict[str, object]]:
-    """Partitions for programs."""
+    """Group partitions by topic for JSON output."""
     topics = groupby(sorted(partitions), key=lambda partition: partition.topic)
     return [{"topic": topic, "partitions": [one.partition for one in members]} for topic, members in topics]
 

@@ -1,6 +1,6 @@
-"""Passwords that a command is given: typed twice at a terminal, or from a file or standard input.
+"""Reads a password from a terminal prompt, a file or stdin.
 
-There is no option for the password itself: other users of the machine see the command line, and the shell keeps it.
+No option takes the password itself, because other users can see the command line and the shell saves it in its history.
 """
 
 from __future__ import annotations
@@ -19,22 +19,22 @@ PASSWORD_BYTES_MAX: Final = 4096
 
 
 def add_password_arguments(parser: argparse.ArgumentParser) -> None:
-    """Where the password is; a terminal is asked without any of them."""
+    """Add the password source options. Without them, the command prompts on the terminal."""
     sources = parser.add_mutually_exclusive_group()
     sources.add_argument("--password-file", type=Path, metavar="FILE", help="take the password from a file; a terminal is asked without")
     sources.add_argument("--password-stdin", action="store_true", help="take it from standard input")
 
 
 def has_password_source(options: argparse.Namespace) -> bool:
-    """Whether there is one, or a terminal to ask."""
+    """Return whether a password option is set or a terminal is available."""
     return options.password_file is not None or options.password_stdin or sys.stdin.isatty()
 
 
 def given_password(options: argparse.Namespace, whose: str, *, is_new: bool = True) -> str:
-    """The password; a new one is typed twice.
+    """Read the password. At a prompt, a new password must be typed twice.
 
     Raises:
-        CommandFailed: there is none, or what there is is no single line; the message has nothing of it.
+        CommandFailed: the password is missing or is not a single line. The message never contains it.
     """
     if options.password_file is not None:
         try:

@@ -1,16 +1,16 @@
-"""A steady rate: how many of something are due by now. Who falls behind catches up, though not with more than a second's worth at once."""
+"""Paces work at a steady rate. A caller that falls behind catches up, with a burst of at most one second's worth."""
 
 from __future__ import annotations
 
 from typing import Final, final
 
-# Shorter pauses cost more than they smooth.
+# The minimum pause. Shorter pauses add more overhead than smoothness.
 PAUSE_S: Final = 0.01
 
 
 @final
 class Pace:
-    """`rate` things a second from `began_s` on; as many as can be without a rate."""
+    """Allows `rate` items per second, starting at `began_s`. A rate of None means no limit."""
 
     def __init__(self, rate: float | None, began_s: float) -> None:
         self._rate = rate
@@ -18,15 +18,15 @@ class Pace:
         self._count = 0
 
     def pause_s(self, now_s: float) -> float:
-        """How long to wait before the next one; 0 where it is due."""
+        """Return the seconds to wait before the next item, or 0 if it is due."""
         if self._rate is None:
             return 0.0
         due_s = self._began_s + self._count / self._rate
         if now_s - due_s > 1.0:
-            # The machine slept: what was due meanwhile is not made up for.
+            # Drop the backlog beyond one second, for example after the machine was suspended.
             self._began_s += now_s - due_s - 1.0
         return max(due_s - now_s, PAUSE_S) if due_s > now_s else 0.0
 
     def count(self, number: int = 1) -> None:
-        """So many more are done."""
+        """Record `number` completed items."""
         self._count += number

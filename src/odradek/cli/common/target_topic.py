@@ -1,4 +1,4 @@
-"""The topic that a command is about to write to: whoever has mistyped its name, or has no broker, hears of it first."""
+"""Checks the topic before a command produces to it, so that a mistyped name or an unreachable broker is reported first."""
 
 from __future__ import annotations
 
@@ -13,16 +13,16 @@ from odradek.config.client.producer_settings import MAX_BLOCK_MS
 if TYPE_CHECKING:
     from odradek.client.producer.producer import Producer
 
-# A topic that is not there yet may be made by the first question about it; longer than this it takes no cluster.
+# The first metadata request may auto-create the topic. This is long enough for any cluster to do so.
 TOPIC_WAIT_S: Final = 10.0
 
 
 async def find_topic(producer: Producer, topic: str, settings: Mapping[str, str]) -> int:
-    """How many partitions the topic has. `settings` are those of the producer: they may say how long to wait.
+    """Return the topic's partition count. `max.block.ms` in the producer's `settings` overrides the default wait.
 
     Raises:
-        CommandFailed: there is no such topic, and the cluster makes none.
-        ClientError: no broker is reached, or the cluster refuses the topic.
+        CommandFailed: the topic does not exist, and the cluster does not auto-create it.
+        ClientError: no broker is reachable, or the cluster rejects the topic.
     """
     given_ms = settings.get(MAX_BLOCK_MS.name)
     try:

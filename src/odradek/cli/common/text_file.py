@@ -1,4 +1,4 @@
-"""The text of a file that somebody names on the command line, as people and editors save it."""
+"""Reads a text file named on the command line, accepting the encodings and line endings that editors write."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ from odradek.config.properties_file import decoded_text
 
 
 def read_text(path: Path, bytes_max: int, expected: str) -> str:
-    """In the encoding that its byte-order mark names, else UTF-8, and with one kind of line ends. `expected` is what it should be.
+    """Decode the file by its byte-order mark, or as UTF-8, and normalize line endings. `expected` names the file type in errors.
 
     Raises:
-        CommandFailed: it cannot be read.
+        CommandFailed: the file cannot be read.
     """
     try:
         with path.open("rb") as file:

@@ -1,4 +1,4 @@
-"""`odradek completion`: teach bash, zsh or fish commands, topics and groups."""
+"""`odradek completion`: shell completion of commands, topics and groups for bash, zsh and fish."""
 
 from typing import Final
 

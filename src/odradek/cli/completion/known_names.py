@@ -1,4 +1,4 @@
-"""The names of topics, groups, users and contexts for the completion of a shell. Whoever presses Tab waits: what takes long is left out."""
+"""Looks up topic, group, user and context names for shell completion. The user is waiting, so a slow lookup returns nothing."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ NAMES_MAX: Final = 2_000
 
 
 def known_names(kind: str, bootstrap: str | None, context: str | None) -> Sequence[str]:
-    """The names of this kind (`TOPIC`, `GROUP`, `USER`, `CONTEXT`), sorted; none where the cluster does not say them in time."""
+    """Return the sorted names of a kind (`TOPIC`, `GROUP`, `USER`, `CONTEXT`), or nothing if the lookup fails or times out."""
     try:
         if kind == "CONTEXT":
             return sorted(read_contexts(contexts_path(os.environ)).body_by_name)

@@ -1,6 +1,6 @@
-"""`odradek completion bash|zsh|fish`: prints the script that teaches a shell our commands, options, topics and groups.
+"""`odradek completion bash|zsh|fish`: prints a shell's completion script for commands, options, topics and groups.
 
-The script knows nothing by itself: it hands the line to `odradek completion SHELL -- WORDS` each time, which prints what can stand there.
+The script contains no candidates. On each Tab it passes the line to `odradek completion SHELL -- WORDS`, which prints them.
 """
 
 from __future__ import annotations
@@ -88,7 +88,7 @@ def run(options: argparse.Namespace) -> int:
 
 
 def _words_of_line(line: str) -> list[str]:
-    """The words of a line that somebody is typing, the last of which may be empty or have an open quote."""
+    """Split a partly typed line into words. The last word may be empty or have an unclosed quote."""
     import shlex
 
     for end in ("", "'", '"'):
@@ -102,7 +102,7 @@ def _words_of_line(line: str) -> list[str]:
 
 def _line(shell: str, typed: str, candidate: Candidate) -> str:
     if shell == "bash":
-        # bash replaces only what stands behind the last of these.
+        # bash replaces only the text after the last `=` or `:`.
         kept = max(typed.rfind("="), typed.rfind(":")) + 1
         return candidate.text[kept:]
     if shell == "zsh":

@@ -1,6 +1,6 @@
-"""What can stand at the end of a line that begins with `odradek`: commands, options, values, and names that the cluster knows.
+"""Computes completion candidates for an `odradek` command line: commands, options, values and names from the cluster.
 
-A line that is wrong already, and a cluster that does not respond, have nothing to offer. Nothing is ever said about it.
+An invalid line or an unresponsive cluster yields no candidates and no error message.
 """
 
 from __future__ import annotations
@@ -25,18 +25,18 @@ _FILE_METAVARS: Final = ("FILE", "DIR", "WHERE")
 @final
 @dataclass(frozen=True, slots=True)
 class Candidate:
-    """A word, and what it means."""
+    """A completion and its description."""
 
     text: str
     summary: str = ""
 
 
-# The shell offers files itself.
+# Signals the shell to complete file names.
 FILES: Final[Sequence[Candidate]] = (Candidate("<files>"),)
 
 
 def candidates(words: Sequence[str]) -> Sequence[Candidate]:
-    """What the last of `words` can become; `odradek` itself is not among them."""
+    """Return the completions of the last word. `words` excludes the program name."""
     *before, typed = words or [""]
     entries: Mapping[str, Entry] | None = COMMANDS
     entry: Entry | None = None
@@ -83,7 +83,7 @@ def _of_command(parser: argparse.ArgumentParser, before: Sequence[str], typed: s
 
 
 def _positional(actions: Sequence[argparse.Action], index: int) -> argparse.Action | None:
-    """The argument that the word with this number belongs to."""
+    """Return the positional argument that takes the word at `index`."""
     for action in actions:
         if action.nargs in ("*", "+"):
             return action
@@ -94,7 +94,7 @@ def _positional(actions: Sequence[argparse.Action], index: int) -> argparse.Acti
 
 
 def _options(actions: Iterable[argparse.Action], typed: str, given: Mapping[str, str]) -> Sequence[Candidate]:
-    """The first long name of each option; others once somebody has begun to type them."""
+    """Complete each option's first long name, and fall back to aliases if none matches."""
     open_ones = [
         action
         for action in actions

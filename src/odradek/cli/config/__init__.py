@@ -1,4 +1,4 @@
-"""`odradek config`: show and change settings of topics, brokers and others."""
+"""`odradek config`: shows and changes the configuration of topics, brokers and other resources."""
 
 from typing import Final
 

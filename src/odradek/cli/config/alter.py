@@ -1,4 +1,4 @@
-"""`odradek config alter`: sets settings of resources, or takes them away, so that they inherit again (`kafka-configs --alter`)."""
+"""`odradek config alter`: sets or deletes configuration overrides of resources (`kafka-configs --alter`)."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def run(options: argparse.Namespace) -> int:
         if not options.dry_run and not is_wanted(options, f"Change {', '.join(changes)} of {', '.join(map(text_of, resources))}?"):
             return not_wanted()
         outcomes = await admin.settings.alter(dict.fromkeys(resources, changes), is_dry_run=options.dry_run)
-        # A value may be a secret.
+        # Print only the names, because a value may be a secret.
         names = ", ".join(changes)
         result = "would be changed" if options.dry_run else "changed"
         rows = [{"resource": text_of(one), "settings": names, "result": result} for one in resources if one not in outcomes.refused]

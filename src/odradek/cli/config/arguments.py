@@ -1,4 +1,4 @@
-"""The resources that `odradek config` is about: `topic orders`, `broker 1`, `broker` for all brokers, `group readers`."""
+"""The resource arguments of `odradek config`: `topic orders`, `broker 1`, `group readers`, or `broker` for the cluster default."""
 
 from __future__ import annotations
 
@@ -25,10 +25,10 @@ def add_resource_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def resources_of(options: argparse.Namespace) -> list[Resource]:
-    """The resources that are meant.
+    """Return the resources that the options name.
 
     Raises:
-        CommandFailed: none is named, or a broker by something else than its id.
+        CommandFailed: no resource is named, or a broker id is not a number.
     """
     kind = KINDS[options.kind]
     if not options.names and kind is ResourceType.BROKER:
@@ -42,6 +42,6 @@ def resources_of(options: argparse.Namespace) -> list[Resource]:
 
 
 def text_of(resource: Resource) -> str:
-    """A resource for people."""
+    """Format a resource for display."""
     kind = next(name for name, kind in KINDS.items() if kind is resource.kind)
     return f"{kind} {resource.name}" if resource.name != CLUSTER_DEFAULT else "all brokers"

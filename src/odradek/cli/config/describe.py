@@ -1,4 +1,4 @@
-"""`odradek config describe`: the settings of a resource, and where each value comes from (`kafka-configs --describe`)."""
+"""`odradek config describe`: shows a resource's settings and the source of each value (`kafka-configs --describe`)."""
 
 from __future__ import annotations
 
@@ -54,6 +54,6 @@ def run(options: argparse.Namespace) -> int:
 
 
 def _own_source(resource: Resource) -> ConfigSource:
-    """Where a value comes from that was set for this resource; everything else is inherited."""
+    """Return the config source of this resource's overrides. Values from any other source are inherited."""
     is_default = resource.kind is ResourceType.BROKER and not resource.name
     return ConfigSource.DYNAMIC_DEFAULT_BROKER if is_default else _OWN_SOURCE[resource.kind]

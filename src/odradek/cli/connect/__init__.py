@@ -1,4 +1,4 @@
-"""`odradek connect`: move data between topics and databases, search engines, files."""
+"""`odradek connect`: runs Kafka Connect workers and manages their connectors."""
 
 from typing import Final
 

@@ -1,4 +1,4 @@
-"""Asks a worker of Kafka Connect, ours or another, and turns what it refuses into errors of the command line."""
+"""A REST client for any Kafka Connect worker. It converts error responses to command errors."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def add_connectors_argument(parser: argparse.ArgumentParser) -> None:
 
 @final
 class ConnectClient:
-    """One worker; any of a cluster will do."""
+    """A client for one worker, which can be any worker in the Connect cluster."""
 
     def __init__(self, options: argparse.Namespace) -> None:
         self.url: str = options.url or os.environ.get(ENVIRONMENT) or URL_DEFAULT
@@ -42,10 +42,10 @@ class ConnectClient:
             )
 
     def ask(self, method: str, *path: str, query: str = "", body: object = None) -> Any:
-        """The JSON of the response; None for one without.
+        """Send a request and return the JSON response, or None if the body is empty.
 
         Raises:
-            CommandFailed: the worker cannot be reached, or refuses.
+            CommandFailed: the worker is unreachable or returns an error.
         """
         address = self._address
         headers = {"Accept": "application/json"} | ({} if body is None else {"Content-Type": "application/json"})
@@ -79,7 +79,7 @@ def warning_lines(infos: Any) -> list[str]:
 
 
 def refused(status: int, data: bytes) -> CommandFailed:
-    """What a worker says when it refuses."""
+    """Convert a worker's error response to a CommandFailed."""
     try:
         message = str(json.loads(data)["message"])
     except (ValueError, KeyError, TypeError):

@@ -1,7 +1,7 @@
-"""The configuration of a connector as people save it: JSON of whichever shape, or properties.
+"""Reads a connector configuration from a JSON or properties file.
 
-JSON is a flat map of settings, or what `POST /connectors` takes, with `name` and `config`. A file that names no connector names it itself:
-`orders.json` is the connector `orders`.
+JSON is either a flat map of settings or the body of `POST /connectors`, with `name` and `config`. The connector name defaults to the file's
+stem: `orders.json` defines the connector `orders`.
 """
 
 from __future__ import annotations
@@ -23,14 +23,14 @@ CLASS: Final = "connector.class"
 @final
 @dataclass(frozen=True, slots=True)
 class ConnectorFile:
-    """A connector and its settings."""
+    """A connector's name and configuration."""
 
     name: str
     config: dict[str, str]
 
     @property
     def connector_class(self) -> str:
-        """Raises CommandFailed when nothing says which connector this is for."""
+        """Raises CommandFailed if `connector.class` is not set."""
         found = self.config.get(CLASS, "").strip()
         if not found:
             raise CommandFailed(
@@ -40,7 +40,7 @@ class ConnectorFile:
 
 
 def read_connector_file(path: Path) -> ConnectorFile:
-    """Raises CommandFailed if the file cannot be read, or is no configuration."""
+    """Raises CommandFailed if the file is unreadable or is not a connector configuration."""
     text = read_configuration(path)
     try:
         is_json = path.suffix.lower() == ".json" or text.lstrip().startswith(("{", "["))
@@ -64,7 +64,7 @@ def read_connector_file(path: Path) -> ConnectorFile:
 
 
 def read_configuration(path: Path) -> str:
-    """Raises CommandFailed if it cannot be read."""
+    """Read a configuration file as text. Raises CommandFailed if it is unreadable."""
     return read_text(path, FILE_BYTES_MAX, "configuration")
 
 

@@ -1,4 +1,4 @@
-"""`odradek connect create`: connectors from files, as often as one likes."""
+"""`odradek connect create`: creates or updates connectors from files. The command is idempotent."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`odradek connect delete`: connectors go, and their offsets stay."""
+"""`odradek connect delete`: deletes connectors and keeps their offsets."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`odradek connect describe`: the settings of a connector, ready to be saved and created again."""
+"""`odradek connect describe`: prints a connector's configuration, in a form that can be saved and passed to `create`."""
 
 from __future__ import annotations
 

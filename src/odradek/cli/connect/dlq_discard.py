@@ -1,4 +1,4 @@
-"""`odradek connect dlq discard`: these records are not needed any more. They stay in their topic until that forgets them."""
+"""`odradek connect dlq discard`: marks DLQ records as no longer needed. They stay in the topic until retention deletes them."""
 
 from __future__ import annotations
 

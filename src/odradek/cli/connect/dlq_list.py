@@ -1,4 +1,4 @@
-"""`odradek connect dlq list`: what went wrong, and how often."""
+"""`odradek connect dlq list`: counts a connector's DLQ records by failure reason."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`odradek connect dlq retry`: exactly these records go through the connector again. Exit code 3 where some fail again."""
+"""`odradek connect dlq retry`: sends the selected DLQ records through the connector again. Exits with 3 if some fail again."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def run(options: argparse.Namespace) -> int:
             break
         report.done_count += done["written"]
         report.failures += [CommandFailed(f"record {one} failed again: {reason}") for one, reason in done["failed"].items()]
-        # A slow target takes a part of many letters at a time.
+        # With a slow target, one request retries only some of the records.
         ids = done["untried"]
         if ids:
             print(f"{counted(report.done_count)} written, {len(ids)} to go", file=sys.stderr)

@@ -30,13 +30,13 @@ def add_letter_change_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def waiting_letters(client: ConnectClient, connector: str) -> list[Letter]:
-    """Those that were neither written since nor discarded."""
+    """Return the DLQ records that have been neither retried successfully nor discarded."""
     found: list[Letter] = client.ask("GET", "connectors", connector, LETTERS)
     return found
 
 
 def chosen_letters(options: argparse.Namespace, client: ConnectClient) -> list[Letter]:
-    """Raises CommandFailed when none is chosen, or one that there is not."""
+    """Return the selected DLQ records. Raises CommandFailed if the selection is empty or names an unknown record."""
     if not options.letters and not options.kind and not options.all:
         raise CommandFailed("no records are selected", help_line="specify IDs (0:5), --kind or --all", code=ExitCode.WRONG_USAGE)
     waiting = waiting_letters(client, options.connector)

@@ -1,4 +1,4 @@
-"""`odradek connect dlq show`: the records that could not be moved, each with its reason."""
+"""`odradek connect dlq show`: prints a connector's DLQ records, each with its failure reason."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`odradek connect try`: a dry run of a connector, here and without a worker. Exit code 1 where a record could not be moved."""
+"""`odradek connect try`: dry-runs a connector in this process, without a worker. Exits with 1 if any record fails."""
 
 from __future__ import annotations
 
@@ -78,7 +78,7 @@ def _problem(error: Exception | None, *, is_dropped: bool) -> str | None:
 
 
 def _shown(value: object) -> object:
-    """What JSON can say of a value; bytes that are text as text."""
+    """Convert a value to JSON types. Bytes are decoded as text, with invalid sequences escaped."""
     if isinstance(value, bytes):
         return value.decode(errors="backslashreplace")
     if isinstance(value, dict):

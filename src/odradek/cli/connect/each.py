@@ -1,4 +1,4 @@
-"""What commands share that have each of several connectors do something."""
+"""Applies a command's action to several connectors."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from odradek.cli.problems import CommandFailed
 
 
 def each(options: argparse.Namespace, act: Callable[[ConnectClient, str], str]) -> int:
-    """Do it for all, also behind one that fails; `act` returns the line about it."""
+    """Call `act` for every connector, continuing after failures. `act` returns the line to print."""
     client, report = ConnectClient(options), Report()
     for name in options.connectors:
         try:

@@ -1,4 +1,4 @@
-"""`odradek connect list`: every connector in a line."""
+"""`odradek connect list`: lists connectors and their states."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`odradek connect offsets`: how far a connector has come. With `--reset` it is stopped, begins anew, and goes on if it did before."""
+"""`odradek connect offsets`: shows a connector's offsets. `--reset` stops the connector, deletes the offsets and restores its state."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def _reset(client: ConnectClient, name: str) -> str:
             message = client.ask("DELETE", "connectors", name, "offsets")["message"]
             break
         except CommandFailed:
-            # Its tasks are still leaving the group.
+            # The connector's tasks are still leaving the group.
             if time.monotonic() > end_s:
                 raise
             time.sleep(_PAUSE_S)

@@ -1,4 +1,4 @@
-"""`odradek connect pause`: connectors rest, and keep their place."""
+"""`odradek connect pause`: pauses or stops connectors, keeping their offsets."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`odradek connect restart`: connectors and their tasks begin anew."""
+"""`odradek connect restart`: restarts connectors and their tasks."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`odradek connect resume`: connectors go on."""
+"""`odradek connect resume`: resumes paused or stopped connectors."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""`odradek connect run`: a worker of Kafka Connect, without a JVM, over any Kafka cluster.
+"""`odradek connect run`: runs a Kafka Connect worker, without a JVM, against any Kafka cluster.
 
-Here are the options; `odradek.cli.connect.serving` serves, and is only imported where its libraries are installed.
+This module defines the options. `odradek.cli.connect.serving` runs the worker and is imported only if its libraries are installed.
 """
 
 from __future__ import annotations

@@ -28,22 +28,23 @@ HOST_DEFAULT: Final = "127.0.0.1"
 OFFSETS_FILE: Final = "offset.storage.file.filename"
 OFFSETS_FILE_DEFAULT: Final = "connect.offsets"
 GROUP: Final = "group.id"
-# Records come and go by the thousand. With Python's 700 the collector would look at each of them several times, and find nothing.
+# The GC threshold for generation 0. Records are allocated by the thousand, so Python's default of 700 would scan each several times and
+# free nothing.
 YOUNG_OBJECTS: Final = 20_000
 LISTENERS: Final = "listeners"
 
 
 def run_worker(options: argparse.Namespace, on_serving: Callable[[str], None] | None = None) -> int:
-    """Serve as the options say; returns the exit code. `on_serving` gets the address, instead of a line on stdout.
+    """Run the worker and return the exit code. If `on_serving` is set, it receives the URL and no startup line is printed.
 
     Raises:
         CommandFailed: a file cannot be read.
-        NoBrokerReached: the cluster cannot be reached.
-        StartRefused: the address, a setting or a topic is not as it has to be.
+        NoBrokerReached: the cluster is unreachable.
+        StartRefused: the address, a setting or a topic is invalid.
     """
     connectors = [read_connector_file(path) for path in options.connectors]
     config = _config(options)
-    # Whoever names a group or topics wants to share work; files alone are a worker on its own, as Kafka's connect-standalone.
+    # A `group.id` selects distributed mode. Without it, connector files or an offsets file select standalone mode (connect-standalone).
     is_alone = GROUP not in config and (bool(connectors) or OFFSETS_FILE in config)
     if is_alone:
         config.setdefault(OFFSETS_FILE, OFFSETS_FILE_DEFAULT)
@@ -58,14 +59,14 @@ def run_worker(options: argparse.Namespace, on_serving: Callable[[str], None] | 
     finally:
         gc.enable()
     if any(thread.name.startswith(THREAD_PREFIX) for thread in threading.enumerate()):
-        # A task that hangs was left behind, and Python would wait for what it has begun.
+        # A hung task was abandoned, and a normal exit would wait for its work.
         sys.stdout.flush()
         os._exit(ExitCode.DONE)
     return ExitCode.DONE
 
 
 def _config(options: argparse.Namespace) -> dict[str, str]:
-    """The file, then what the command line says."""
+    """Return the settings of the worker's file, overridden by the command line."""
     config: dict[str, str] = {}
     if options.config is not None:
         try:
@@ -82,14 +83,14 @@ def _config(options: argparse.Namespace) -> dict[str, str]:
 
 
 def _address(options: argparse.Namespace, config: Mapping[str, str]) -> ServerAddress:
-    """By the options, or else where the first of the `listeners` is."""
+    """Return the REST address from the options, or else from the first entry of `listeners`."""
     listener = urlsplit(config.get(LISTENERS, "").split(",")[0].strip())
     host = options.host if options.host is not None else (listener.hostname or "") if listener.scheme else HOST_DEFAULT
     return ServerAddress(host, options.port if options.port is not None else listener.port or PORT_DEFAULT)
 
 
 async def _serve(plan: WorkerPlan, files: list[ConnectorFile], on_serving: Callable[[str], None] | None) -> None:
-    # As in the registry: what a start makes is kept, and need not be looked at.
+    # As in the registry: objects created at startup are long-lived, so the garbage collector need not scan them.
     gc.disable()
     async with serving_worker(plan, Catalog.installed()) as worker:
         gc.freeze()

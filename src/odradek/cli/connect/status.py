@@ -1,4 +1,4 @@
-"""`odradek connect status`: what each task does, where, and why it does not. Exit code 1 where something has failed."""
+"""`odradek connect status`: shows each task's state, worker and failure reason. Exits with 1 if the connector or a task has failed."""
 
 from __future__ import annotations
 

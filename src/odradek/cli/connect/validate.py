@@ -1,4 +1,4 @@
-"""`odradek connect validate`: everything that is wrong with a configuration, at once. Exit code 1 where something is."""
+"""`odradek connect validate`: reports all validation errors of a connector configuration. Exits with 1 if there are any."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`odradek context`: keep several clusters by name, with address and password."""
+"""`odradek context`: saves the addresses and credentials of clusters under names."""
 
 from typing import Final
 

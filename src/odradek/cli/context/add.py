@@ -1,4 +1,4 @@
-"""`odradek context add`: saves how a cluster is reached, under a name."""
+"""`odradek context add`: saves a cluster's connection settings under a name."""
 
 from __future__ import annotations
 
@@ -59,12 +59,12 @@ def _settings(options: argparse.Namespace) -> dict[str, str]:
         settings[SASL_PASSWORD.name] = sys.stdin.readline().rstrip("\r\n")
     elif SASL_USERNAME.name in settings and not {SASL_PASSWORD.name, SASL_JAAS_CONFIG.name} & set(settings) and sys.stdin.isatty():
         settings[SASL_PASSWORD.name] = getpass.getpass(f"Password of {settings[SASL_USERNAME.name]}: ")
-    # The file is read from anywhere.
+    # Make paths absolute, because the context is used from any working directory.
     return {name: str(Path(value).absolute()) if name.endswith(_LOCATION) and value else value for name, value in settings.items()}
 
 
 def _check(settings: dict[str, str]) -> None:
-    """Whatever is wrong is better told now than at the first connection."""
+    """Validate the settings now, so that errors do not wait for the first connection."""
     if not settings.get(BOOTSTRAP_SERVERS):
         raise CommandFailed("a context needs an address", help_line="add -b HOST:PORT", code=ExitCode.WRONG_USAGE)
     try:

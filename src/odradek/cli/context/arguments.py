@@ -1,4 +1,4 @@
-"""What the commands of `odradek context` share: the context that is meant, and settings as they may be seen."""
+"""Helpers shared by the `odradek context` commands: context lookup and redaction of secrets."""
 
 from __future__ import annotations
 
@@ -16,22 +16,22 @@ from odradek.config.setting import Setting
 
 CLIENT_SETTINGS: Final[Mapping[str, Setting[object]]] = {**CONSUMER_SETTINGS, **PRODUCER_SETTINGS}
 HIDDEN: Final = "[hidden]"
-# A name that no table has may be a secret all the same.
+# Matches unknown settings that may hold a secret.
 _SECRET_NAME: Final = re.compile(r"pass|secret|token(?!\.endpoint)|jaas|credential|private|\bkey$", re.IGNORECASE)
 _USER_IN_URL: Final = re.compile(r"(?<=://)[^/@\s]+(?=@)")
 
 
 def saved_contexts() -> tuple[Path, Contexts]:
-    """The file, and what it says."""
+    """Return the path of the contexts file and its contents."""
     path = contexts_path(os.environ)
     return path, read_contexts(path)
 
 
 def found_context(contexts: Contexts, name: str) -> str:
-    """The context of this name as the file spells it.
+    """Return the context's name as the file spells it.
 
     Raises:
-        CommandFailed: there is none.
+        CommandFailed: the context does not exist.
     """
     found = contexts.spelt(name)
     if found is None:
@@ -40,18 +40,18 @@ def found_context(contexts: Contexts, name: str) -> str:
 
 
 def is_secret(name: str) -> bool:
-    """Whether nobody may see the value of a setting."""
+    """Return whether a setting's value must be hidden."""
     setting = CLIENT_SETTINGS.get(name)
     return setting.is_sensitive if setting is not None else _SECRET_NAME.search(name) is not None
 
 
 def shown_settings(settings: Mapping[str, str]) -> dict[str, str]:
-    """Settings without their secrets."""
+    """Return the settings with their secrets redacted."""
     return {name: HIDDEN if is_secret(name) else _USER_IN_URL.sub(HIDDEN, value) for name, value in settings.items()}
 
 
 def permission_notes(path: Path, settings: Iterable[str]) -> list[str]:
-    """What to say when others can read a file with secrets, as after an editor has saved it."""
+    """Return a warning if the file holds secrets and other users can read it, as can happen after an editor saves it."""
     if not any(map(is_secret, settings)) or not path.stat().st_mode & 0o077:
         return []
     return [f"warning: others on this machine can read the passwords in {path}: chmod 600 {path}"]

@@ -1,4 +1,4 @@
-"""`odradek context list`: the saved clusters."""
+"""`odradek context list`: lists the saved contexts."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`odradek context remove`: forgets saved clusters. The clusters themselves notice nothing."""
+"""`odradek context remove`: deletes saved contexts. The clusters are not affected."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`odradek context show`: the settings of a saved cluster, without its passwords."""
+"""`odradek context show`: prints a context's settings with secrets redacted."""
 
 from __future__ import annotations
 

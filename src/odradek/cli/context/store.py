@@ -1,4 +1,4 @@
-"""The file of `odradek context`: clusters by name, each with what a client needs to reach it.
+"""The file of `odradek context`, which stores the client settings of named clusters.
 
     current = production
 
@@ -6,10 +6,9 @@
     bootstrap.servers = kafka-1:9092,kafka-2:9092
     security.protocol = SASL_SSL
 
-Below a name stands what Kafka's tools have in a client.properties, in the same notation. People edit this file: a byte-order mark, UTF-16,
-Windows' line ends, blanks at the end of a line and upper case do no harm, and a change leaves their comments and everything else as it was.
-
-It can hold passwords: it is written for this user alone, and in one step, so that no reader ever finds half of it.
+Each section uses the settings and syntax of Kafka's client.properties. Users edit this file, so the parser accepts a byte-order mark,
+UTF-16, CRLF, trailing whitespace and upper case, and updates preserve comments and all other content. The file can hold passwords, so only
+its owner can read it. It is replaced atomically.
 """
 
 from __future__ import annotations
@@ -41,37 +40,37 @@ _BEGINNING: Final = """\
 @final
 @dataclass(frozen=True, slots=True)
 class Contexts:
-    """What the file says: the lines before the first heading, and those below each heading. Names differ in more than their case."""
+    """The file's contents: the lines before the first section, and the body of each section. Context names are case-insensitive."""
 
     head: str = _BEGINNING
     body_by_name: Mapping[str, str] = field(default_factory=dict)
 
     @property
     def current(self) -> str | None:
-        """The name that counts when none is given, as the file spells it where it has that context."""
+        """The name of the default context, spelled like its section if that exists."""
         named = _parsed(self.head).get(CURRENT, "").strip("\"'")
         return self.spelt(named) or named or None
 
     def spelt(self, name: str) -> str | None:
-        """The context of this name as the file spells it; None where there is none."""
+        """Return the context's name as the file spells it, or None if the context does not exist."""
         return next((one for one in self.body_by_name if one.lower() == name.lower()), None)
 
     def settings(self, name: str) -> dict[str, str]:
-        """The settings of a context of the file."""
+        """Return the settings of an existing context."""
         return {setting.lower(): value for setting, value in _parsed(self.body_by_name[name]).items()}
 
     def with_context(self, name: str, settings: Mapping[str, str]) -> Contexts:
-        """The same with a further context, or with another one in the place of that name."""
+        """Return a copy with the context added or replaced."""
         body = "".join(_line(setting, value) for setting, value in settings.items())
         return replace(self, body_by_name={**self.body_by_name, name: body + "\n"})
 
     def without(self, name: str) -> Contexts:
-        """The same without a context, which is not current any more either."""
+        """Return a copy without the context. If it was current, no context is current afterwards."""
         left = {one: body for one, body in self.body_by_name.items() if one != name}
         return replace(self.with_current(None) if self.current == name else self, body_by_name=left)
 
     def with_current(self, name: str | None) -> Contexts:
-        """The same with another current context, or with none."""
+        """Return a copy with `name` as the current context, or with none."""
         kept = [line for line in self.head.splitlines() if CURRENT not in _parsed(line)]
         while kept and not kept[-1].strip():
             kept.pop()
@@ -79,15 +78,15 @@ class Contexts:
         return replace(self, head="\n".join(lines) + "\n")
 
     def text(self) -> str:
-        """The whole file."""
+        """Return the text of the whole file."""
         return self.head + "".join(f"[{name}]\n{body}" for name, body in self.body_by_name.items())
 
 
 def parse_contexts(text: str) -> Contexts:
-    """What the text of the file says. A name that stands there twice has what both say.
+    """Parse the file's text. Sections with the same name are merged.
 
     Raises:
-        ValueError: a setting cannot be read; the sentence says which.
+        ValueError: a setting cannot be parsed. The message identifies it.
     """
     head: list[str] = []
     lines_by_name: dict[str, list[str]] = {}
@@ -110,23 +109,23 @@ def parse_contexts(text: str) -> Contexts:
 
 
 def _parsed(text: str) -> dict[str, str]:
-    # Nobody sees blanks at the end of a line; whoever means them writes \\u0020, as `_line` does.
+    # Trailing whitespace is invisible, so it is ignored. An intended space is written as \\u0020, as `_line` does.
     return parse_properties("\n".join(line.rstrip() for line in text.split("\n")))
 
 
 def _line(setting: str, value: str) -> str:
     kept = value.removesuffix(" ")
     name, _, written = format_properties({setting: kept}).removesuffix("\n").partition("=")
-    # Java's own files escape these too, which nobody likes to read: `kafka-1\\:9092`.
+    # Java escapes these characters too, but `kafka-1\\:9092` is hard to read.
     written = re.sub(r"\\(.)", lambda escape: escape[1] if escape[1] in ":=#!" else escape[0], written)
     return f"{name} = {written}{'' if kept == value else _BLANK}\n"
 
 
 def contexts_path(environment: Mapping[str, str]) -> Path:
-    """`$XDG_CONFIG_HOME/odradek/contexts.properties`, or the same below `~/.config`.
+    """Return `$XDG_CONFIG_HOME/odradek/contexts.properties`, with `~/.config` as the default base.
 
     Raises:
-        CommandFailed: the user has no home, as a service or in a container.
+        CommandFailed: the user has no home directory, as in some services and containers.
     """
     base = environment.get("XDG_CONFIG_HOME", "")
     # Relative paths are ignored, as the XDG specification demands.
@@ -140,10 +139,10 @@ def contexts_path(environment: Mapping[str, str]) -> Path:
 
 
 def read_contexts(path: Path) -> Contexts:
-    """The contexts of the file; none where there is no file.
+    """Read the contexts. A missing file has no contexts.
 
     Raises:
-        CommandFailed: it cannot be read, or is no such file.
+        CommandFailed: the file cannot be read or parsed.
     """
     try:
         with path.open("rb") as file:
@@ -161,18 +160,18 @@ def read_contexts(path: Path) -> Contexts:
 
 
 def write_contexts(path: Path, contexts: Contexts) -> None:
-    """Replace the file, readable for this user alone.
+    """Replace the file atomically, with owner-only permissions.
 
     Raises:
-        CommandFailed: it cannot be written.
+        CommandFailed: the file cannot be written.
     """
     import tempfile
 
     try:
-        # Some keep their settings elsewhere, and a link here.
+        # The path may be a symlink to a file kept elsewhere.
         target = path.resolve()
         target.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        # A file of mkstemp has the mode 0600 from the beginning.
+        # mkstemp creates the file with mode 0600.
         descriptor, temporary = tempfile.mkstemp(dir=target.parent, prefix=f".{FILE_NAME}.")
         try:
             with os.fdopen(descriptor, "w", encoding="utf-8") as file:
@@ -187,7 +186,7 @@ def write_contexts(path: Path, contexts: Contexts) -> None:
 
 
 def context_name(text: str) -> str:
-    """A name that a context can have, for argparse."""
+    """An argparse type for a context name."""
     if _NAME.fullmatch(text) is None:
         raise argparse.ArgumentTypeError(f"{text!r} is no name: take letters, digits, points and hyphens, with a letter or digit first")
     return text

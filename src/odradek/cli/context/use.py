@@ -1,4 +1,4 @@
-"""`odradek context use`: makes a saved cluster the one that commands ask when they are given no other."""
+"""`odradek context use`: sets the context that commands use by default."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`odradek doctor`: find out why a client cannot work with a cluster."""
+"""`odradek doctor`: diagnoses why a client cannot use a cluster."""
 
 from typing import Final
 

@@ -1,4 +1,4 @@
-"""Why a broker does not let a client in, or a client does not trust a broker, with the settings that say otherwise."""
+"""Diagnoses TLS and SASL failures, and names the settings that fix them."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from odradek.client.connection.connector import Connector, connect_plaintext
 from odradek.client.connection.core.address import Address
 from odradek.protocol.messages.api_versions import ApiVersionsRequest
 
-# What OpenSSL finds wrong with a certificate (X509_V_ERR_...), and what to do about it.
+# Hints for OpenSSL's certificate verification errors (X509_V_ERR_...).
 _UNKNOWN_AUTHORITY: Final = "set ssl.truststore.location to a PEM file with the certificate of the authority that has signed the broker's"
 _EXPIRED: Final = "the broker needs a new one (its ssl.keystore.location); if that is in order, check the clock of this machine"
 _OTHER_HOST: Final = (
@@ -32,7 +32,7 @@ _HELP_BY_VERIFY_CODE: Final[Mapping[int, str]] = {
 @final
 @dataclass(frozen=True, slots=True)
 class ClientLogin:
-    """How a client means to get in."""
+    """A client's security configuration."""
 
     connector: Connector
     protocol: str
@@ -47,9 +47,9 @@ OPEN: Final = ClientLogin(connect_plaintext, "PLAINTEXT")
 
 
 def mismatch(address: Address, spoken: Spoken, login: ClientLogin) -> Finding | None:
-    """What is clear before anybody tries: the client speaks something else than the port."""
+    """Detect, without connecting, that the client's security protocol or SASL mechanism does not match the listener's."""
     if not spoken.apis:
-        # The broker speaks only to clients that have a certificate, or to nobody.
+        # The TLS listener answered no request. It may require a client certificate.
         return (
             None if login.is_tls else Finding(f"{address} speaks TLS", "set security.protocol to SSL, or to SASL_SSL if it has passwords")
         )
@@ -77,14 +77,14 @@ def mismatch(address: Address, spoken: Spoken, login: ClientLogin) -> Finding | 
 
 
 async def login_ailment(address: Address, spoken: Spoken, login: ClientLogin, timeout_s: float) -> Finding | None:
-    """Go in as the client would; None if that works."""
+    """Connect and authenticate as the client would. Returns None on success."""
     if login.protocol == OPEN.protocol:
         return None
     try:
         async with asyncio.timeout(timeout_s):
             reader, writer = await login.connector(address)
         try:
-            # With TLS 1.3 a client learns only now that it should have shown a certificate.
+            # With TLS 1.3, a missing client certificate is reported only after the handshake.
             if await first_response(reader, writer, ApiVersionsRequest(), timeout_s):
                 return None
         finally:

@@ -1,4 +1,4 @@
-"""What is wrong with a cluster that can be reached: brokers, leaders, rights, internal topics, copies and the clock."""
+"""Checks a reachable cluster: brokers, leaders, ACLs, internal topics, replication factors and clock skew."""
 
 from __future__ import annotations
 
@@ -16,10 +16,10 @@ from odradek.client.connection.core.cluster import NO_LEADER
 from odradek.client.errors import ClientError, Refused
 from odradek.config.resource_type import ResourceType
 
-# A clock that is further off makes records appear in the wrong hour, and tokens expire.
+# A larger clock skew gives records misleading timestamps and expires tokens.
 CLOCK_MS_MAX: Final = 5_000
 OFFSETS_TOPIC: Final = "__consumer_offsets"
-# How many copies a topic gets that is made later, and which one that is.
+# Replication factor settings, and the topic that each applies to on creation.
 _FACTORS: Final = {
     "offsets.topic.replication.factor": OFFSETS_TOPIC,
     "transaction.state.log.replication.factor": "__transaction_state",
@@ -28,7 +28,7 @@ _FACTORS: Final = {
 
 
 async def check_cluster(admin: AdminClient, listing: ClusterListing) -> AsyncIterator[Finding]:
-    """Everything that the cluster itself can be asked."""
+    """Run all checks that query the cluster."""
     yield Finding(f"the cluster {listing.cluster_id} has {_brokers(len(listing.brokers))}")
     fenced = [str(node_id) for node_id, broker in listing.brokers.items() if broker.is_fenced]
     if fenced:
@@ -58,13 +58,13 @@ def _brokers(count: int) -> str:
 
 
 async def _check_factors(admin: AdminClient, listing: ClusterListing, topics: Collection[str]) -> AsyncIterator[Finding]:
-    """Topics that cannot be made, because they are to have more copies than there are brokers."""
+    """Report topics that cannot be created because their replication factor exceeds the number of brokers."""
     serving = [node_id for node_id, broker in listing.brokers.items() if not broker.is_fenced]
     asked = Resource(ResourceType.BROKER, str(serving[0]))
     try:
         settings = (await admin.settings.describe([asked], list(_FACTORS))).all()[asked]
     except ClientError:
-        # Not everybody may ask that.
+        # The client may not be authorized to describe broker configs.
         return
     for name, topic in _FACTORS.items():
         found = settings.get(name)
@@ -76,7 +76,7 @@ async def _check_factors(admin: AdminClient, listing: ClusterListing, topics: Co
 
 
 async def _check_group(admin: AdminClient, *, is_anything_seen: bool) -> Finding:
-    """A group that asks for its coordinator has the topic for offsets made, if the cluster can make it."""
+    """Look up a group coordinator, which also creates the offsets topic if the cluster is able to."""
     try:
         (await admin.committed_offsets([CLIENT_ID])).all()
     except Refused as error:

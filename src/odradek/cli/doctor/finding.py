@@ -1,4 +1,4 @@
-"""What `odradek doctor` says of one thing that it has looked at."""
+"""The result of one `odradek doctor` check."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from odradek.base.quick_dataclass import dataclass
 @final
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """Well if there is no `help_line`, else with what to do about it; a hint is for clients that are less patient than ours."""
+    """A check passes if it has no `help_line` or is only a hint. Hints concern clients that are less tolerant than ours."""
 
     what: str
     help_line: str | None = None

@@ -1,4 +1,4 @@
-"""The way from this machine to one port, step by step: is there such a name, does somebody listen, what does he speak, may we in?"""
+"""Checks the path to one port step by step: DNS resolution, TCP connection, protocol and authentication."""
 
 from __future__ import annotations
 
@@ -16,19 +16,19 @@ from odradek.protocol.messages.fetch import FetchRequest
 from odradek.protocol.messages.metadata import MetadataRequest
 from odradek.protocol.messages.produce import ProduceRequest
 
-# Of the addresses that a name stands for.
+# The most IP addresses tried per host name.
 NUMBERS_MAX: Final = 8
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class _Reached:
-    """The numbers of a name up to the one where somebody listens."""
+    """The IP addresses tried for a host. The last one accepted the connection."""
 
     numbers: list[str]
 
     def hint(self, address: Address) -> str | None:
-        """What clients meet that try only the first."""
+        """Return a warning for clients that try only the first address, if that address failed."""
         if len(self.numbers) == 1:
             return None
         first, there = self.numbers[0], self.numbers[-1]
@@ -39,7 +39,7 @@ class _Reached:
 
 
 async def check_port(address: Address, timeout_s: float, login: ClientLogin = OPEN) -> Finding:
-    """Whether a client gets through to a Kafka broker there, as `login` says."""
+    """Check whether a client with these security settings can reach a Kafka broker at `address`."""
     reached = await _reach(address, timeout_s)
     if isinstance(reached, Finding):
         return reached
@@ -58,7 +58,7 @@ async def check_port(address: Address, timeout_s: float, login: ClientLogin = OP
 
 
 async def _reach(address: Address, timeout_s: float) -> _Reached | Finding:
-    """Try every address of the name in its order, as patient clients do."""
+    """Try each resolved IP address in order."""
     try:
         async with asyncio.timeout(timeout_s):
             found = await asyncio.get_running_loop().getaddrinfo(address.host, address.port, type=socket.SOCK_STREAM)
@@ -75,12 +75,12 @@ async def _reach(address: Address, timeout_s: float) -> _Reached | Finding:
         try:
             async with asyncio.timeout(timeout_s):
                 _, writer = await asyncio.open_connection(number, address.port)
-        except OSError as error:  # TimeoutError is one
+        except OSError as error:  # Includes TimeoutError
             errors.append(error)
             continue
         writer.close()
         return _Reached(numbers[:count])
-    # What a name stands for is worth a word, and a number says it itself.
+    # Show the resolved addresses unless the host is already an IP address.
     where = str(address) if numbers == [address.host] else f"{address} ({', '.join(numbers)})"
     return _unreached(where, errors, timeout_s)
 
@@ -94,7 +94,7 @@ def _unreached(where: str, errors: list[OSError], timeout_s: float) -> Finding:
 
 
 def _check_versions(address: Address, spoken: Spoken) -> Finding | None:
-    """Whether there is a common version of what every client needs."""
+    """Check that the broker and the client share a version of Metadata, Produce and Fetch."""
     if not spoken.apis:
         return None
     range_by_key = {api.api_key: api for api in spoken.apis}

@@ -1,6 +1,6 @@
-"""What a port speaks, found out without a password and without trust: Kafka's protocol or another, with TLS or plain, with a login or none.
+"""Detects, without credentials or a truststore, whether a port speaks the Kafka protocol and whether it requires TLS or SASL.
 
-Nothing is sent but questions that every broker answers before it knows who asks.
+The probe sends only requests that are safe to send without authentication.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ _CORRELATION_ID_BYTES: Final = 4
 
 @final
 class Stranger(Enum):
-    """Who is no broker."""
+    """A listener that is not a Kafka broker."""
 
     HTTP = auto()
     SILENT = auto()
@@ -40,32 +40,34 @@ class Stranger(Enum):
 @final
 @dataclass(frozen=True, slots=True)
 class Spoken:
-    """What a broker wants of its clients. Without `apis` it has said nothing but that it speaks TLS."""
+    """What a listener requires of its clients. If `apis` is empty, the probe learned only that it uses TLS."""
 
     is_tls: bool
     apis: Sequence[ApiVersion] = ()
-    # Whether it goes on with somebody who has not logged in.
+    # Whether the listener serves unauthenticated clients.
     is_open: bool = False
     mechanisms: Sequence[str] = ()
     is_certificate_wanted: bool = False
 
     @property
     def protocol(self) -> str:
-        """The `security.protocol` of its clients."""
+        """The `security.protocol` that clients need."""
         return ("SASL_" if self.mechanisms else "") + ("SSL" if self.is_tls else "PLAINTEXT")
 
 
 async def inspect_port(address: Address, timeout_s: float) -> Spoken | Stranger:
-    """Somebody listens there: who?"""
+    """Identify the listener at `address`, trying plaintext first and then TLS."""
     plain = await _inspected(address, None, timeout_s)
     return plain if plain is not Stranger.SILENT else await _inspected(address, _trusting(), timeout_s)
 
 
 async def first_response(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, request: Message, timeout_s: float) -> bytes:
-    """The response without its header, or the beginning of what is none; nothing where the connection ends or nobody speaks.
+    """Send a request and return the response without its header.
+
+    Returns the first four bytes if the reply is not a Kafka frame, and no bytes if the connection closes or times out.
 
     Raises:
-        SSLError: the other side ends the connection by a word of TLS.
+        SSLError: the peer closed the connection with a TLS alert.
     """
     version = max(OLDEST_VERSION, request.VERSION_MIN)
     out = bytearray(4)
@@ -78,7 +80,7 @@ async def first_response(reader: asyncio.StreamReader, writer: asyncio.StreamWri
             await writer.drain()
             head = await reader.readexactly(4)
             size = int.from_bytes(head, "big")
-            # What is no frame is the beginning of something else.
+            # An implausible size means that these bytes belong to another protocol.
             return head if size > _FRAME_BYTES_MAX else (await reader.readexactly(size))[_CORRELATION_ID_BYTES:]
     except ssl.SSLError:
         raise
@@ -87,7 +89,7 @@ async def first_response(reader: asyncio.StreamReader, writer: asyncio.StreamWri
 
 
 def is_certificate_missing(error: ssl.SSLError) -> bool:
-    """Whether a broker wants a certificate of its clients, and says so."""
+    """Return whether a TLS alert indicates that the broker requires a client certificate."""
     return "CERTIFICATE_REQUIRED" in str(error) or "HANDSHAKE_FAILURE" in str(error)
 
 
@@ -111,7 +113,7 @@ async def _inspected(address: Address, context: ssl.SSLContext | None, timeout_s
 
 
 async def _mechanisms(address: Address, context: ssl.SSLContext | None, timeout_s: float) -> Sequence[str]:
-    """The ways to log in: a broker lists them for whoever asks for one that does not exist."""
+    """Return the enabled SASL mechanisms, which a broker lists in its response to an unknown mechanism."""
     try:
         async with _connected(address, context, timeout_s) as (reader, writer):
             response = await first_response(reader, writer, SaslHandshakeRequest(mechanism="?"), timeout_s)
@@ -133,7 +135,7 @@ async def _connected(
 
 
 def _trusting() -> ssl.SSLContext:
-    """Whose certificate it is does not matter here: nothing is told."""
+    """Return a TLS context that skips certificate verification. The probe sends no secrets."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE

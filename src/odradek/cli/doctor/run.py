@@ -1,7 +1,6 @@
-"""`odradek doctor`: why can a client not work with this cluster? It goes the way of a client, and says what it finds.
+"""`odradek doctor`: diagnoses why a client cannot use a cluster, by taking a client's steps and reporting the result of each.
 
-The commonest trouble of all is a broker that advertises an address which leads nowhere from here: the first connection works, and
-nothing else.
+The most common problem is an advertised listener that is unreachable from here: the bootstrap connection works, and all others fail.
 """
 
 from __future__ import annotations
@@ -46,7 +45,7 @@ def run(options: argparse.Namespace) -> int:
 
 
 def _login_of(options: argparse.Namespace) -> ClientLogin:
-    """As the context says it."""
+    """Return the context's security configuration."""
     protocol = options.client_settings.get("security.protocol", OPEN.protocol).upper()
     mechanism = options.client_settings.get("sasl.mechanism", DEFAULT_MECHANISM).upper() if protocol.startswith("SASL") else ""
     return ClientLogin(connector_of(options), protocol, mechanism)
@@ -70,7 +69,7 @@ def _line(finding: Finding) -> str:
 
 
 async def findings(addresses: Sequence[Address], timeout_s: float, login: ClientLogin = OPEN) -> AsyncIterator[Finding]:
-    """Everything that is looked at, in the order of a client's way; it ends where a client would get no further."""
+    """Run the checks in the order of a client's steps, and stop where a client would fail."""
     ports = [await check_port(address, timeout_s, login) for address in addresses]
     for finding in ports:
         yield finding
@@ -80,7 +79,7 @@ async def findings(addresses: Sequence[Address], timeout_s: float, login: Client
     try:
         identity = ClientIdentity(CLIENT_ID, VERSION)
         async with connected(reachable, identity, timeout_s=timeout_s, connector=login.connector) as admin:
-            # Whoever was reached says it; everything else is asked at the addresses that are in doubt.
+            # The bootstrap broker answers this request. All later requests go to the advertised addresses, which are still unchecked.
             brokers = (await admin.requester.cluster([], Deadline.after(timeout_s))).brokers
             is_way_clear = True
             ways = [_check_advertised(broker.address, node_id, reachable, timeout_s, login) for node_id, broker in sorted(brokers.items())]
@@ -95,7 +94,7 @@ async def findings(addresses: Sequence[Address], timeout_s: float, login: Client
 
 
 async def _check_advertised(advertised: Address, node_id: int, asked: Sequence[Address], timeout_s: float, login: ClientLogin) -> Finding:
-    """Clients leave the address that they were given for the one that the broker names."""
+    """Check a broker's advertised address, which clients use after bootstrapping."""
     finding = await check_port(advertised, timeout_s, login)
     if finding.is_well:
         return Finding(f"broker {node_id} advertises {advertised}, which can be reached", finding.help_line, is_hint=True)

@@ -1,4 +1,4 @@
-"""`odradek feature`: show and change what all nodes of a cluster have agreed on."""
+"""`odradek feature`: shows and changes the cluster's finalized feature levels."""
 
 from typing import Final
 

@@ -1,4 +1,4 @@
-"""`odradek feature list`: what all nodes of the cluster have agreed on, and how far it could go (`kafka-features describe`)."""
+"""`odradek feature list`: shows each feature's finalized level and supported range (`kafka-features describe`)."""
 
 from __future__ import annotations
 

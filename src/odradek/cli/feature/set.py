@@ -1,4 +1,4 @@
-"""`odradek feature set`: moves features of the cluster to other levels, all of them or none (`kafka-features upgrade`, `downgrade`)."""
+"""`odradek feature set`: changes feature levels atomically (`kafka-features upgrade`, `downgrade`)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The arguments that name groups, and the descriptions of these groups."""
+"""Arguments that select groups, and helpers that describe the selected groups."""
 
 from __future__ import annotations
 
@@ -15,22 +15,22 @@ if TYPE_CHECKING:
     from odradek.client.admin.admin_client import AdminClient
     from odradek.client.admin.cluster_view import ClusterView
 
-# The most members that an error names.
+# The most members listed in an error message.
 MEMBERS_NAMED_MAX: Final = 5
 
 
 def add_group_arguments(parser: argparse.ArgumentParser) -> None:
-    """Groups by name, or all."""
+    """Add the group name arguments and `--all-groups`."""
     parser.add_argument("groups", metavar="GROUP", nargs="*", help="one or more groups; --group GROUP is the same")
     parser.add_argument("--group", dest="named_groups", action="append", default=[], help=argparse.SUPPRESS)
     parser.add_argument("--all-groups", action="store_true", help="every consumer group")
 
 
 async def named_groups(cluster: ClusterView | AdminClient, options: argparse.Namespace) -> list[str]:
-    """The named groups, each once.
+    """Return the selected groups without duplicates.
 
     Raises:
-        CommandFailed: none is named, or all and some.
+        CommandFailed: the options give neither group names nor `--all-groups`, or both.
     """
     named: list[str] = options.groups + options.named_groups
     if bool(named) == options.all_groups:
@@ -42,7 +42,7 @@ async def named_groups(cluster: ClusterView | AdminClient, options: argparse.Nam
 
 
 async def refused_for_members(admin: AdminClient, what: str, error: Refused, group: GroupDescription) -> CommandFailed:
-    """A group's members are in the way of a change: the failure names them, and says when a dead member is removed."""
+    """Return the failure for a change that needs an empty group. It lists the members and explains when a dead member expires."""
     names = [f"{_name(member)} at {member.host.removeprefix('/')}" for member in group.members[:MEMBERS_NAMED_MAX]]
     further = len(group.members) - len(names)
     lasting = "until its session.timeout.ms is over, 45 s where it has not set it"
@@ -58,13 +58,13 @@ async def refused_for_members(admin: AdminClient, what: str, error: Refused, gro
 
 
 def _name(member: MemberDescription) -> str:
-    """Coordinators put the client's name in front of the ids that they give to members."""
+    """Omit the client id if the member id starts with it, as coordinator-generated ids do."""
     is_named = member.member_id.startswith(member.client_id)
     return member.member_id if is_named else f"{member.client_id} ({member.member_id})"
 
 
 async def described_groups(cluster: ClusterView | AdminClient, options: argparse.Namespace) -> tuple[list[GroupDescription], Report]:
-    """The named groups in their order, and a report with those that cannot be described."""
+    """Return the descriptions of the selected groups in order, and a report of the groups that cannot be described."""
     wanted = await named_groups(cluster, options)
     outcomes = await cluster.describe_groups(wanted)
     report = Report(done_count=len(outcomes.done))

@@ -47,7 +47,7 @@ def run(options: argparse.Namespace) -> int:
             raise failed(f'no offset of group "{options.group}" is deleted', error) from error
         done = [row for row, partition in zip(rows, partitions, strict=True) if errors.get(partition) is None]
         report = Report(lines_of(options.output, columns, done) if done else [], done_count=len(done))
-        # Most errors are those of a whole topic; each is reported once.
+        # Most errors apply to a whole topic, so report each distinct error once.
         refusals = {str(refusal): refusal for refusal in errors.values() if refusal is not None}
         for text, refusal in refusals.items():
             alike = compact(partition for partition, other in errors.items() if str(other) == text)

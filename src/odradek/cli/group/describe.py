@@ -1,6 +1,4 @@
-"""`odradek group describe`: how groups of consumers stand, and how far they are behind in each partition
-(`kafka-consumer-groups --describe`, its state and its offsets in one).
-"""
+"""`odradek group describe`: shows the state of consumer groups and their lag per partition (`kafka-consumer-groups --describe`)."""
 
 from __future__ import annotations
 
@@ -74,7 +72,7 @@ def _as_lines(cluster: ClusterView, group: GroupDescription, rows: Sequence[Part
     lines += flowing_lines((f"{name} {value}" for name, value in facts.items() if value is not None), width=width)
     if not rows:
         return [*lines, "nothing is assigned, and nothing is committed"]
-    # `group members` has the assignments too.
+    # A narrow terminal can drop the member columns, because `group members` also shows the assignments.
     return [*lines, *table_lines(_COLUMNS, [_row(row) for row in rows], dispensable=("member", "host", "client_id"), width=width)]
 
 

@@ -1,4 +1,4 @@
-"""`odradek group list`: every group of the cluster, of any type, with `--lag` also its lag (`kafka-groups --list`)."""
+"""`odradek group list`: lists groups of every type, and their lag with `--lag` (`kafka-groups --list`)."""
 
 from __future__ import annotations
 

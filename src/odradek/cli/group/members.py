@@ -15,7 +15,7 @@ from odradek.client.admin.cluster_view import ClusterView
 from odradek.client.admin.core.group_description import GroupDescription, MemberDescription
 
 _COLUMNS: Final = ("group", "member", "client_id", "host", "partitions", "assignment")
-# Only some groups have these; a table leaves them out where there is none.
+# Only some groups have these columns. A table omits those that are empty in every row.
 _FURTHER_COLUMNS: Final = ("target_assignment", "epoch", "assignment_epoch", "instance", "rack", "protocol", "subscription")
 
 

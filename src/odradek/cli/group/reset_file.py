@@ -1,7 +1,7 @@
-"""The file of a plan of offsets: lines of CSV, `topic,partition,offset` or `group,topic,partition,offset`, as Kafka's tools write and
-read, and as a spreadsheet saves them again: with a byte-order mark, in UTF-16, with semicolons or tabs, headings, blank rows and quotes.
+"""Reads and writes an offset reset plan: CSV lines of `topic,partition,offset` or `group,topic,partition,offset`, as in Kafka's tools.
 
-A plan moves groups, so nothing in it is guessed. What could be read in two ways is refused with its line, its value and what to write.
+The parser also accepts what spreadsheets save: a byte-order mark, UTF-16, semicolons or tabs, a header row, blank rows and quotes. A plan
+moves committed offsets, so the parser never guesses. It rejects ambiguous input with the line, the value and a suggested fix.
 """
 
 from __future__ import annotations
@@ -17,26 +17,26 @@ from odradek.base.byte_order_mark import ENCODING_BY_MARK
 from odradek.base.identifiers import TopicPartition
 from odradek.cli.problems import CommandFailed, ExitCode
 
-# A plan names each partition of a cluster once for each group; what is larger than this is another file.
+# A plan lists each partition at most once per group, so a larger file is not a plan.
 PLAN_BYTES_MAX: Final = 256 << 20
 
 OffsetsByGroup = Mapping[str, Mapping[TopicPartition, int]]
 
 _COLUMNS: Final = ("group", "topic", "partition", "offset")
-# What a table of Kafka's tools or of ours calls the offset to come.
+# The name of the target offset column in Kafka's output and in ours.
 _OTHER_HEADINGS: Final = {"new_offset": "offset"}
-# None of them can be in the name of a topic, so that a file cannot be read with two of them.
+# Topic names cannot contain these characters, so a file parses with at most one of them.
 _DELIMITERS: Final = ",;\t"
 _TOPIC_NAME: Final = re.compile(r"[A-Za-z0-9._-]+")
-# A program that counts in floating-point numbers writes a whole one like this.
+# Programs that use floating-point numbers write whole numbers with a trailing `.0`.
 _WHOLE_NUMBER: Final = re.compile(r"(\d+)(?:\.0)?", re.ASCII)
 
 
 def read_plan(path: Path, groups: Sequence[str]) -> OffsetsByGroup:
-    """The offsets by group; lines that name no group are for the only one there is.
+    """Return the offsets by group. Lines without a group apply to the only selected group.
 
     Raises:
-        CommandFailed: the file cannot be read, or a line is neither form, or it does not name one of several groups.
+        CommandFailed: the file is unreadable, a line is malformed, or a line names no group although several are selected.
     """
     try:
         if path.stat().st_size > PLAN_BYTES_MAX:
@@ -48,7 +48,7 @@ def read_plan(path: Path, groups: Sequence[str]) -> OffsetsByGroup:
         line = error.object.count(b"\n", 0, error.start) + 1
         raise _wrong(path, line, f"is not text in {error.encoding.upper()}", "save the file as CSV UTF-8") from error
     failures: list[CommandFailed] = []
-    # The delimiter that there is most of is the likeliest, and knows best what is wrong.
+    # Try the most frequent delimiter first. It is the likeliest, so its error is the one reported.
     for delimiter in sorted(_DELIMITERS, key=text.count, reverse=True):
         try:
             return _plan(path, _rows(text, delimiter), groups)
@@ -60,8 +60,8 @@ def read_plan(path: Path, groups: Sequence[str]) -> OffsetsByGroup:
 
 
 def plan_line(group: str, partition: TopicPartition, offset: int) -> str:
-    """One line of a plan for several groups, without its end."""
-    # Names of topics have none of the characters that CSV quotes; names of groups may.
+    """Format one line of a multi-group plan, without a line ending."""
+    # Group names may need CSV quoting. Topic names never do.
     name = f'"{group.replace(chr(34), chr(34) * 2)}"' if any(character in group for character in ',"\n\r') else group
     return f"{name},{partition.topic},{partition.partition},{offset}"
 
@@ -74,13 +74,13 @@ def _decoded(data: bytes) -> str:
 
 
 def _rows(text: str, delimiter: str) -> Iterator[tuple[int, list[str]]]:
-    """The rows that are not empty, each with its line number and without empty cells at the end."""
+    """Yield the non-empty rows with their line numbers, dropping trailing empty cells."""
     reader = csv.reader(io.StringIO(text, newline=""), delimiter=delimiter)
     for row in reader:
         cells = [cell.strip() for cell in row]
         while cells and not cells[-1]:
             cells.pop()
-        # `sep=;` in front is Excel's own way of naming the delimiter.
+        # Excel declares the delimiter in a first line such as `sep=;`.
         if cells and not (reader.line_num == 1 and cells[0].startswith("sep=")):
             yield reader.line_num, cells
 
@@ -103,7 +103,7 @@ def _plan(path: Path, rows: Iterator[tuple[int, list[str]]], groups: Sequence[st
 
 
 def _heading_positions(path: Path, line: int, cells: Sequence[str]) -> list[int]:
-    """Where the columns are that make an entry; others, of a table that was saved as a whole, do not matter."""
+    """Return the positions of the plan's columns. Other columns, as in a saved table, are ignored."""
     names = [cell.lower().replace("-", "_").replace(" ", "_") for cell in cells]
     names = [_OTHER_HEADINGS.get(name, name) for name in names]
     if any(names.count(column) != 1 for column in _COLUMNS[1:]) or names.count("group") > 1:
@@ -128,7 +128,7 @@ def _entry(path: Path, line: int, cells: list[str], groups: Sequence[str]) -> tu
 def _number(path: Path, line: int, column: str, text: str) -> int:
     number = _WHOLE_NUMBER.fullmatch(text)
     if number is None:
-        # 1.234 is one thousand and some in half of the world; 1.2E+11 has lost its last digits.
+        # In many locales 1.234 means 1234, and 1.2E+11 has lost its last digits.
         raise _wrong(path, line, f"has the {column} {text!r}", "write it with digits only; in a spreadsheet, format the column as text")
     return int(number[1])
 

@@ -1,7 +1,7 @@
 """`odradek group reset-offsets`: resets the committed offsets of groups without members (`kafka-consumer-groups --reset-offsets`).
 
-The new offsets are shown first and then committed after a confirmation, or with `--yes`, where Kafka's tool needs `--execute`; `--dry-run`
-only shows them. A group with members is refused, because they would commit their own positions over the new ones.
+The command shows the new offsets and commits them after confirmation or with `--yes` (Kafka's `--execute`). `--dry-run` only shows them. A
+group with members is rejected, because the members would overwrite the new offsets with their next commit.
 """
 
 from __future__ import annotations
@@ -90,14 +90,14 @@ def run(options: argparse.Namespace) -> int:
         plans, failures = await _plans(admin, options, group_ids, given)
         if not options.dry_run and plans:
             if not options.yes:
-                # On stderr, like the question: stdout is for what was done.
+                # Print the plan to stderr, like the prompt. stdout is for the result.
                 for line in _lines(TABLE, plans, {}):
                     print(line, file=sys.stderr)
             if not is_wanted(options, "Commit these offsets?"):
                 return not_wanted()
         report = await _carried_out(admin, options, plans)
         if not options.yes and not options.dry_run and options.output == TABLE and terminal_width() is not None and not report.failures:
-            # The plan was shown with the question.
+            # The plan was already shown with the prompt.
             report.lines = ["committed"] if plans else []
         report.failures = failures + report.failures
         return report
@@ -118,7 +118,7 @@ def _to_datetime(text: str) -> ToTimestamp:
 
 
 def _to_moment(moment_ms: int) -> ToTimestamp:
-    # Kafka has no time before 1970: -1 and -2 mean the end and the beginning.
+    # ListOffsets has no times before 1970: -1 and -2 mean latest and earliest.
     return ToTimestamp(max(moment_ms, 0))
 
 
@@ -132,7 +132,7 @@ def _number(text: str) -> int:
 async def _plans(
     admin: AdminClient, options: argparse.Namespace, group_ids: Sequence[str], given: OffsetsByGroup | None
 ) -> tuple[list[_GroupPlan], list[CommandFailed]]:
-    """The offsets to commit for each group, and the reasons why others are refused. Changes nothing."""
+    """Return the offsets to commit for each group, and the failures of rejected groups. Changes nothing."""
     described_groups = await admin.describe_groups(group_ids)
     committed = (await admin.committed_offsets(group_ids)).all()
     plans: list[_GroupPlan] = []
@@ -140,7 +140,7 @@ async def _plans(
     for group_id in group_ids:
         try:
             refusal = described_groups.refused.get(group_id)
-            # The first committed offset creates a group that does not exist.
+            # A missing group is fine, because the first commit creates it.
             if refusal is not None and not (isinstance(refusal, Refused) and refusal.code == ErrorCode.GROUP_ID_NOT_FOUND):
                 raise refusal
             if refusal is None and described_groups.done[group_id].has_members:
@@ -188,7 +188,7 @@ def _target(options: argparse.Namespace, group_id: str, given: OffsetsByGroup | 
 
 
 async def _carried_out(admin: AdminClient, options: argparse.Namespace, plans: Sequence[_GroupPlan]) -> Report:
-    """Commit the plans, except with `--dry-run`; the report has what was committed."""
+    """Commit the plans unless `--dry-run` is set, and report the committed offsets."""
     report = Report()
     errors_by_group: dict[str, ErrorByPartition] = {}
     done: list[_GroupPlan] = []

@@ -1,4 +1,4 @@
-"""`odradek log`: show the files of a partition."""
+"""`odradek log`: inspects the files of a partition."""
 
 from typing import Final
 

@@ -1,4 +1,4 @@
-"""What `odradek log dump DIR` makes of a directory: the segments of the log in it, in the order of their offsets."""
+"""Finds the segments in a directory for `odradek log dump DIR`, in offset order."""
 
 from __future__ import annotations
 
@@ -13,17 +13,17 @@ _PARTITIONS_NAMED_MAX: Final = 3
 
 
 def segments_in(directory: Path) -> tuple[list[Path], str]:
-    """The segments of a partition's directory, and which other files are in it, in a few words; empty where there are none.
+    """Return the segments in a partition directory, and a short summary of its other files (empty if there are none).
 
     Raises:
-        CommandFailed: there is no segment in it.
+        CommandFailed: the directory has no segments.
     """
     files = sorted(directory.iterdir())
-    # Names are offsets with leading zeros, so that their order is that of the log.
+    # File names are zero-padded offsets, so name order is log order.
     segments = [path for path in files if path.suffix == _SEGMENT_SUFFIX and path.is_file()]
     if not segments:
         raise _no_segments(directory, files)
-    # Files named after an offset are counted by their kind.
+    # Count the files that are named after an offset by suffix.
     others = Counter(f"*{path.suffix}" if path.stem.isdecimal() else path.name for path in files if path not in segments)
     return segments, ", ".join(f"{count} {name}" if name.startswith("*") else name for name, count in others.items())
 

@@ -1,10 +1,10 @@
-"""`odradek log dump`: prints what is in the files of a partition and of a log directory, whether Kafka wrote them or Odradek.
+"""`odradek log dump`: prints the files of a partition or log directory, written by either Kafka or Odradek.
 
-Of a directory the segments are printed, as one log.
+For a directory, the command prints its segments as one log. The file name determines the format: a segment (`.log`), an index, a producer
+snapshot, a metadata snapshot (`.checkpoint`) or a text file.
 
-The name of a file has its kind: a segment (`.log`), an index, a snapshot of producers, a snapshot of the metadata (`.checkpoint`), or
-one of the text files. Every checksum and every count is compared; the first thing that is wrong ends the dump with one sentence and exit
-code 1, after what was right has been printed. A file that a node is writing may end inside a batch, which is said in the same way.
+Every checksum and count is verified. At the first error, the dump prints the valid entries before it and a one-line message, and exits with
+1. A file that a node is still writing may end in a partial batch, which is reported the same way.
 """
 
 from __future__ import annotations
@@ -27,14 +27,14 @@ from odradek.cli.output.report import add_output_argument
 from odradek.cli.output.table import block_lines, cell, fitting_columns, not_shown, terminal_width
 from odradek.cli.problems import CommandFailed, ExitCode
 
-# The widths of columns are those of the first entries, so that a file of any size is printed while it is read.
+# Column widths come from this many leading entries, so that a file of any size can be streamed.
 _ALIGNED_ENTRIES: Final = 200
 _SEGMENT_SUFFIXES: Final = (".log", ".checkpoint")
-# Suffixes of a segment or an index that waits to be removed or swapped in.
+# Suffixes of a segment or index that is waiting to be deleted or swapped in.
 _PASSING_SUFFIXES: Final = (".deleted", ".cleaned", ".swap", ".part")
 
 
-# What a narrow terminal leaves out first.
+# The columns that a narrow terminal drops, in order.
 _DISPENSABLE: Final = (
     *(
         "crc",
@@ -85,7 +85,7 @@ def run(options: argparse.Namespace) -> int:
             else:
                 _print_table(entries)
         except BrokenPipeError:
-            # Standard output, not the file.
+            # The error is from stdout, not from the file.
             raise
         except FileNotFoundError:
             raise CommandFailed(f"there is no file {path}") from None
@@ -97,7 +97,7 @@ def run(options: argparse.Namespace) -> int:
 
 
 def _files_of(named: Iterable[Path]) -> list[Path]:
-    """The files that are meant: of a directory its segments, and what is passed over is said."""
+    """Expand each directory to its segments, and report the skipped files on stderr."""
     paths: list[Path] = []
     for path in named:
         if not path.is_dir():
@@ -144,7 +144,7 @@ def _print_table(entries: Iterator[DumpedEntry]) -> None:
         failure: OdradekError | None = None
     except OdradekError as error:
         failure = error
-    # `extend` keeps the lines before a failure, which are printed before it.
+    # `extend` keeps the entries read before a failure, so they are printed before it is raised.
     _print_rows(first, entries if failure is None else iter(()))
     if failure is not None:
         raise failure
@@ -167,7 +167,7 @@ def _print_rows(first: list[DumpedEntry], rest: Iterator[DumpedEntry]) -> None:
 
 
 def _column_names(entries: list[DumpedEntry]) -> list[str]:
-    """The columns with information: for most batches the producer's are all -1."""
+    """Return the columns that have a value. The producer columns, for example, are -1 in most batches."""
     names = dict.fromkeys(name for entry in entries for name in entry.fields)
     return [name for name in names if any(entry.fields.get(name) not in (-1, None, "") for entry in entries)] or list(names)
 
