@@ -1,10 +1,10 @@
-"""What one coordinator has decided and may not say or do before the records under it are committed, in the order of its log.
+"""A coordinator's responses and effects that wait, in log order, for their records to be committed.
 
-A decision without records waits too: it may rest on one before it that is not committed yet. What is let go can bring anything about, above
-all further decisions of the same coordinator, or its end; so each entry has left the queue before it is called, and what is decided from
-within such a call waits for its turn.
+A decision without records waits too, because it may depend on an earlier uncommitted one. A callback can do anything, including adding
+decisions to the same coordinator or stopping it. Each entry is therefore removed from the queue before it is called, and decisions made
+inside a callback wait for their turn.
 
-mypyc compiles this module; it also runs as it stands.
+mypyc compiles this module.
 """
 
 from __future__ import annotations
@@ -23,9 +23,9 @@ Then = Callable[[ErrorCode], None]
 
 @final
 class Decided:
-    """A response that is known, or effects that are due, once the log is committed up to `end_offset`.
+    """A response or effects to release once the log is committed up to `end_offset`.
 
-    `then` gives the response, for NONE, or refuses it; None where nobody waits for one any more.
+    `then` sends the response when called with NONE, and an error otherwise. It is None if no request is waiting.
     """
 
     __slots__ = ("deadline_ms", "effects", "end_offset", "then")
@@ -39,7 +39,7 @@ class Decided:
 
 @final
 class DecidedQueue:
-    """The decisions of one coordinator. `perform(effect)` does what one asked for. Times are monotonic."""
+    """The pending decisions of one coordinator. `perform(effect)` carries out an effect. Times are monotonic."""
 
     __slots__ = ("_entries", "_is_releasing", "_perform")
 
@@ -53,17 +53,17 @@ class DecidedQueue:
 
     @property
     def first_deadline_ms(self) -> int:
-        """Until when the first entry has to be committed."""
+        """The commit deadline of the first entry."""
         return self._entries[0].deadline_ms
 
     def add(self, end_offset: int, deadline_ms: int, then: Then | None, effects: Sequence[object] = ()) -> None:
-        """Let `then` and `effects` wait until the log is committed up to `end_offset`, which never goes back."""
+        """Queue `then` and `effects` until the log is committed up to `end_offset`, which must not decrease between calls."""
         self._entries.append(Decided(end_offset, deadline_ms, then, effects))
 
     def release(self, committed: int) -> None:
-        """The log is committed up to `committed`: let go what rests on nothing behind that."""
+        """Release the entries whose end offset is at most `committed`."""
         if self._is_releasing:
-            # From within a call below, whose loop comes to it.
+            # A re-entrant call; the outer loop handles the entries.
             return
         entries = self._entries
         self._is_releasing = True
@@ -78,7 +78,7 @@ class DecidedQueue:
             self._is_releasing = False
 
     def refuse_late(self, now_ms: int, next_deadline_ms: int) -> None:
-        """Refuse who has waited long enough. What was decided stands, and what is to be done then is done whenever it is committed."""
+        """Fail the requests that have timed out. Their decisions remain, and their effects still run once committed."""
         late: list[Then] = []
         for decided in self._entries:
             if decided.deadline_ms > now_ms:
@@ -91,7 +91,7 @@ class DecidedQueue:
             tell(then, ErrorCode.COORDINATOR_NOT_AVAILABLE)
 
     def refuse_all(self, code: ErrorCode) -> None:
-        """Nothing of this is committed here any more."""
+        """Fail all waiting requests with `code`, and drop their effects."""
         refused = list(self._entries)
         self._entries.clear()
         for decided in refused:
@@ -106,7 +106,7 @@ class DecidedQueue:
 
 
 def tell(then: Then, code: ErrorCode) -> None:
-    """A mistake in one response must not cost those behind it theirs."""
+    """Call `then` and log any exception, so that a bug in one response does not affect later ones."""
     try:
         then(code)
     except Exception:

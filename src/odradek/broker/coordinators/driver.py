@@ -1,8 +1,8 @@
-"""Runs the shards of one coordinator on this node: one for each partition of its topic that the node leads (`CoordinatorRuntime.java`).
+"""Runs a coordinator's shards on this node, one for each partition of its topic that the node leads (`CoordinatorRuntime.java`).
 
-Follows the metadata: a partition that begins to be led is loaded, one that is lost is given up, and one that has failed is loaded again,
-soon at first and then less and less often. Keeps one timer for the earliest deadline of all shards. Which partition keeps what is
-`coordinator.placement`; what is decided, the shard; how it is written, `coordinator_runner`.
+The driver follows the metadata: it loads a shard when the node gains leadership, unloads it when leadership is lost, and reloads a failed
+shard with exponential backoff. One timer serves the earliest deadline of all shards. `coordinator.placement` maps keys to partitions, the
+shard makes the decisions, and `shard_runner` writes them.
 """
 
 from __future__ import annotations
@@ -27,23 +27,23 @@ log = logging.getLogger("odradek.broker.coordinator")
 
 AnyShard = TypeVar("AnyShard", bound=Shard)
 
-# After the first failure a shard is loaded again at once; after others that follow, the wait doubles from and up to these.
+# The first reload is immediate. After repeated failures, the backoff doubles within these bounds.
 RELOAD_PAUSE_MS_MIN = 100
 RELOAD_PAUSE_MS_MAX = 5_000
-# Where the log says what cannot be read, reading it again helps only after somebody has done something about it.
+# Reloading a log with unreadable records helps only after an operator has repaired it.
 RELOAD_PAUSE_OF_WRONG_LOG_MS = 60_000
-# A shard that has done well for so long begins anew.
+# The backoff resets after a shard has run this long without a failure.
 WELL_MS_MIN = 10_000
-# How long all shards together may act before others have their turn.
+# The time budget for the timer work of all shards, before the event loop is released.
 ACTING_MS_MAX = 10
-# Who acts later than this stood still: the machine was suspended, or has too much to do. Members have said meanwhile that they are there,
-# or stood still themselves and say so now. They are listened to for a while before anybody's session ends.
+# A timer this late means that the process was suspended or overloaded. Members' heartbeats are then still unread, or about to be sent, so
+# no session expires for `LISTENING_MS`.
 LATE_MS_MAX = 2_000
 LISTENING_MS = 2_000
 
 
 class CoordinatorDriver(Generic[AnyShard]):
-    """The coordinator whose state is in `topic`. A subscriber of the metadata, after the partition registry."""
+    """The coordinator whose state is stored in `topic`. It subscribes to the metadata after the partition registry."""
 
     def __init__(
         self,
@@ -55,7 +55,7 @@ class CoordinatorDriver(Generic[AnyShard]):
         call_later: Callable[[float, Callable[[], None]], Cancellable],
         perform: Callable[[ShardRunner[AnyShard], object], None] | None = None,
     ) -> None:
-        """`make_shard(partition index)` makes an empty shard; `tasks` owns the loading."""
+        """`make_shard(partition_index)` creates an empty shard. `tasks` owns the loading tasks."""
         self.topic = topic
         self._make_shard = make_shard
         self._partitions = partitions
@@ -65,29 +65,29 @@ class CoordinatorDriver(Generic[AnyShard]):
         self._perform = perform or _refuse_effect
         self._runners: dict[int, ShardRunner[AnyShard]] = {}
         self._image = EMPTY_IMAGE
-        # Of the topic; 0 while it does not exist.
+        # The topic's partition count; 0 while it does not exist.
         self._partitions_count = 0
         self._timer: Cancellable | None = None
         self._armed_for_ms = 0
         self._listens_until_ms = 0
         self._is_closed = False
-        # The runners for whom the next writes mean something. A node has fifty, and most turns are none of theirs.
+        # The runners to check after the next writes. A node has about fifty, and most turns concern none of them.
         self._to_look_at: dict[ShardRunner[AnyShard], None] = {}
-        # By partition: when its shard was or will be loaded again last, and after what pause.
+        # By partition: the time of the latest reload, past or scheduled, and its backoff.
         self._reloads: dict[int, tuple[int, int]] = {}
         parts.appends.add_follower(self._after_writes)
 
-    # Asking
+    # Requests
 
     async def ask(self, key: str, question: Callable[[AnyShard, Ticket, Moment], Outcome]) -> Response:
-        """Ask the shard that keeps `key`.
+        """Run `question` on the shard that owns `key`, and return its response.
 
         Raises:
-            RequestRefused: it refuses, or is not here (NOT_COORDINATOR), or is loading, or its topic does not exist yet.
+            RequestRefused: the shard returned an error, is on another node (NOT_COORDINATOR) or is loading, or the topic does not exist.
         """
         runner = self._runner_of(key)
         later = runner.ask(question)
-        # What was decided may wait for something that only time brings.
+        # The decision may have set a new deadline.
         self._arm_for(runner.next_deadline_ms())
         response = await later
         if isinstance(response, Refusal):
@@ -95,7 +95,7 @@ class CoordinatorDriver(Generic[AnyShard]):
         return response
 
     def decide(self, key: str, question: Callable[[AnyShard, Ticket, Moment], Outcome], then: Callable[[Response], None]) -> bool:
-        """As `ShardRunner.decide`, of the shard that keeps `key`; False, and nothing is decided, where that cannot be asked here now."""
+        """Call `ShardRunner.decide` on the shard that owns `key`. Returns False, with no effect, if that shard is not active here."""
         index = self.partition_index_of(key)
         runner = None if index is None else self._runners.get(index)
         if runner is None or runner.state is not ACTIVE:
@@ -105,10 +105,10 @@ class CoordinatorDriver(Generic[AnyShard]):
         return True
 
     def shards(self) -> Iterator[AnyShard]:
-        """Every shard that can be asked, for reading.
+        """Yield every active shard, for reading.
 
         Raises:
-            RequestRefused: one is loading.
+            RequestRefused: a shard is loading.
         """
         for _, runner in sorted(self._runners.items()):
             if runner.state is RunnerState.LOADING:
@@ -118,11 +118,11 @@ class CoordinatorDriver(Generic[AnyShard]):
                 yield shard
 
     def loaded_shards(self) -> list[AnyShard]:
-        """The shards that can be read now."""
+        """Return the active shards, for reading."""
         return [shard for _, runner in sorted(self._runners.items()) if (shard := runner.peek()) is not None]
 
     def partition_index_of(self, key: str) -> int | None:
-        """The partition that keeps `key`; None while the topic does not exist."""
+        """Return the partition that owns `key`, or None while the topic does not exist."""
         return None if self._partitions_count == 0 else partition_of(key, self._partitions_count)
 
     def runner_at(self, index: int) -> ShardRunner[AnyShard] | None:
@@ -130,10 +130,10 @@ class CoordinatorDriver(Generic[AnyShard]):
         return self._runners.get(index)
 
     def peek(self, key: str) -> AnyShard:
-        """The shard that keeps `key`, for reading at once: what it says may not be committed yet.
+        """Return the shard that owns `key`, for reading. Its state may include uncommitted changes.
 
         Raises:
-            RequestRefused: it cannot be asked now.
+            RequestRefused: the shard is not active on this node.
         """
         runner = self._runner_of(key)
         shard = runner.peek()
@@ -143,7 +143,7 @@ class CoordinatorDriver(Generic[AnyShard]):
         return shard
 
     def peek_or_none(self, key: str) -> AnyShard | None:
-        """As `peek`, with None for a shard that cannot be asked now."""
+        """Like `peek`, but returns None if the shard is not active on this node."""
         index = self.partition_index_of(key)
         runner = None if index is None else self._runners.get(index)
         return None if runner is None else runner.peek()
@@ -160,7 +160,7 @@ class CoordinatorDriver(Generic[AnyShard]):
     # Leadership
 
     def on_metadata_update(self, delta: MetadataDelta, image: MetadataImage) -> None:
-        """Load what is led newly, give up what is not led any more, and tell the others of the change."""
+        """Load newly led partitions, unload those no longer led, and pass the update to the other shards."""
         self._image = image
         topic = image.topics.by_name.get(self.topic)
         self._partitions_count = 0 if topic is None else len(topic.partitions)
@@ -173,7 +173,7 @@ class CoordinatorDriver(Generic[AnyShard]):
             try:
                 runner.on_metadata_update(delta, image)
             except Exception:
-                # A mistake of ours costs this shard its state, which is read again, and no other anything.
+                # A bug affects only this shard, which is reloaded from its log.
                 log.exception("coordinator could not follow the metadata", extra={"partition": str(runner.partition.topic_partition)})
                 runner.fail()
         for index, partition in led.items():
@@ -208,14 +208,14 @@ class CoordinatorDriver(Generic[AnyShard]):
             try:
                 runner.after_writes()
             except Exception:
-                # A mistake of ours costs this shard its state, which is read again, and no other anything.
+                # A bug affects only this shard, which is reloaded from its log.
                 log.exception("coordinator could not go on", extra={"partition": str(runner.partition.topic_partition)})
                 runner.fail()
             if runner.state is RunnerState.FAILED:
                 self._reload(runner)
 
     def _reload(self, failed: ShardRunner[AnyShard]) -> None:
-        """What is in the log is the truth: read it again, perhaps after a pause."""
+        """Schedule a reload of a failed shard from its log, with backoff."""
         index = failed.partition.index
         if self._runners.get(index) is not failed or failed.is_given_up:
             return
@@ -231,18 +231,18 @@ class CoordinatorDriver(Generic[AnyShard]):
 
     def _restart(self, failed: ShardRunner[AnyShard]) -> None:
         partition = failed.partition
-        # Whoever has lost the partition meanwhile, or has it anew, has another runner or none.
+        # If leadership has changed meanwhile, the partition has another runner or none.
         if self._runners.get(partition.index) is failed and partition.is_leader and not partition.log.is_offline and not self._is_closed:
             self._start(partition.index, partition)
 
-    # Time
+    # Timers
 
     def _arm(self) -> None:
         deadlines = [deadline_ms for runner in self._runners.values() if (deadline_ms := runner.next_deadline_ms()) is not None]
         self._arm_for(min(deadlines, default=None))
 
     def _arm_for(self, deadline_ms: int | None) -> None:
-        """Act on time at `deadline_ms`, if nothing comes before that anyway."""
+        """Arm the timer for `deadline_ms`, unless it is already armed for an earlier time."""
         if self._is_closed or deadline_ms is None:
             return
         deadline_ms = max(deadline_ms, self._listens_until_ms)
@@ -255,10 +255,10 @@ class CoordinatorDriver(Generic[AnyShard]):
         self._timer = self._call_later(delay_ms / 1000, self._on_time)
 
     def _on_time(self) -> None:
-        """Let the shards act, the one that has waited for longest first, for as long as a turn may take. The rest is still due after it."""
+        """Run the shards' due work, earliest deadline first, within the time budget. The rest stays due for the next turn."""
         self._timer = None
         began_ms = self._parts.clock.monotonic_ms()
-        # Not twice in a row: where all is late always, sessions have to end too.
+        # Never twice in a row, so that sessions still expire on a node that is always late.
         if began_ms - self._armed_for_ms > LATE_MS_MAX and self._armed_for_ms != self._listens_until_ms:
             self._listens_until_ms = began_ms + LISTENING_MS
             self._arm()
@@ -272,10 +272,10 @@ class CoordinatorDriver(Generic[AnyShard]):
                 break
         self._arm()
 
-    # Ending
+    # Shutdown
 
     def close(self) -> None:
-        """The node stops: everybody who waits has to ask another coordinator."""
+        """Stop all shards. Waiting requests fail with NOT_COORDINATOR."""
         self._is_closed = True
         if self._timer is not None:
             self._timer.cancel()

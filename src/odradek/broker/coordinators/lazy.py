@@ -1,7 +1,9 @@
-"""A coordinator that begins with its topic: a node that never had a group, or a transaction, loads nothing of them.
+"""The base class of the group and transaction coordinators, which start only when their topic exists.
 
-What groups and transactions have in common here: until the topic is there nobody can be asked, from then on the `coordinator_driver` is.
-mypyc compiles this module and the two; they also run as they stand.
+A node that has never had a group or a transaction does not import their code. Requests fail until the topic exists, and then go to the
+`CoordinatorDriver`.
+
+mypyc compiles this module and both subclasses.
 """
 
 from __future__ import annotations
@@ -24,7 +26,7 @@ AnyShard = TypeVar("AnyShard", bound="Shard")
 
 
 class LazyCoordinator(ABC, Generic[AnyShard]):
-    """A subscriber of the metadata, after the partition registry. Its state is in `topic`."""
+    """A coordinator whose state is stored in `topic`. It subscribes to the metadata after the partition registry."""
 
     def __init__(self, topic: str, parts: CoordinatorParts) -> None:
         self._topic = topic
@@ -33,7 +35,7 @@ class LazyCoordinator(ABC, Generic[AnyShard]):
 
     @abstractmethod
     def _make_driver(self) -> CoordinatorDriver[AnyShard]:
-        """Called once, when the topic is there; what only a coordinator needs is imported in here."""
+        """Create the driver. Called once, when the topic appears; import the coordinator's modules here."""
 
     def _present_driver(self) -> CoordinatorDriver[AnyShard]:
         if self._driver is None:
@@ -41,30 +43,30 @@ class LazyCoordinator(ABC, Generic[AnyShard]):
         return self._driver
 
     async def ask(self, key: str, question: Callable[[AnyShard, Ticket, Moment], Outcome]) -> Response:
-        """The response of the shard that keeps `key`.
+        """Return the response of the shard that owns `key`.
 
         Raises:
-            RequestRefused: it refuses, is loading, or is not on this node.
+            RequestRefused: the shard returned an error, is loading, or is not on this node.
         """
         return await self._present_driver().ask(key, question)
 
     def decide(self, key: str, question: Callable[[AnyShard, Ticket, Moment], Outcome], then: Callable[[Response], None]) -> bool:
-        """As `ask`, for who does not wait: `then` is called with the response, perhaps before this returns.
+        """The callback form of `ask`: `then` receives the response, possibly before this method returns.
 
-        False, and nothing is decided, where the shard cannot be asked here now: `ask` says why.
+        Returns False, with no effect, if the shard is not active on this node. `ask` raises the specific error.
         """
         return self._driver is not None and self._driver.decide(key, question, then)
 
     def shards(self) -> Iterator[AnyShard]:
-        """Every shard of this node, for reading.
+        """Return every shard of this node, for reading.
 
         Raises:
-            RequestRefused: one is loading.
+            RequestRefused: a shard is loading.
         """
         return iter(()) if self._driver is None else self._driver.shards()
 
     def loaded_shards(self) -> list[AnyShard]:
-        """The shards of this node that can be read now; those that are loading are left out."""
+        """Return the active shards of this node, skipping those that are loading."""
         return [] if self._driver is None else self._driver.loaded_shards()
 
     def on_metadata_update(self, delta: MetadataDelta, image: MetadataImage) -> None:
@@ -74,6 +76,6 @@ class LazyCoordinator(ABC, Generic[AnyShard]):
             self._driver.on_metadata_update(delta, image)
 
     def close(self) -> None:
-        """The node stops: whoever waits has to look for another coordinator."""
+        """Stop all shards. Waiting requests fail with NOT_COORDINATOR."""
         if self._driver is not None:
             self._driver.close()

@@ -1,9 +1,9 @@
-"""What the records of a coordinator's partition come to, before its shard sees them.
+"""Compacts the records of a coordinator's partition in memory before its shard replays them.
 
-The topics of coordinators are compacted: of all plain records with one key only the last counts, whether a cleaner has been there or
-not. So the gathering half, which runs in a pool while the node serves, keeps just that one, in the form in which the shard wants it, and
-the shard takes in tens of thousands of records where the log may hold millions. Records of transactions and the markers that end them
-keep their whole order, for what they come to depends on it.
+Coordinator topics are compacted, so only the last non-transactional record of each key matters, whether or not the log cleaner has run. The
+gathering phase runs on the thread pool while the node serves requests, and keeps only that record, in the form that the shard needs. The
+shard then replays tens of thousands of records where the log may hold millions. Transactional records and their markers are all kept in
+order, because their effect depends on it.
 """
 
 from __future__ import annotations
@@ -19,13 +19,13 @@ from odradek.records.key_values import KeyValue
 from odradek.records.plain_walk import PlainBatches
 from odradek.records.record import Record
 
-# How many records are gathered, or are replayed, before somebody else may have the interpreter; of one batch all are gathered at once.
+# How many records are gathered or replayed before other work may run. A batch is always gathered whole.
 GATHERED_RECORDS_MAX: Final = 2_000
 REPLAYED_RECORDS_MAX: Final = 500
 
 
 class GatheredRecord(NamedTuple):
-    """One record as it stands in the log; `producer_id` is -1 where it belongs to no transaction."""
+    """A log record. `producer_id` is -1 if it is not transactional."""
 
     offset: int
     producer_id: int
@@ -34,7 +34,7 @@ class GatheredRecord(NamedTuple):
 
 
 class EndOfTransaction(NamedTuple):
-    """A marker."""
+    """A transaction marker."""
 
     offset: int
     producer_id: int
@@ -43,7 +43,7 @@ class EndOfTransaction(NamedTuple):
 
 @final
 class GatheredRecords:
-    """The records of a partition, gathered piece by piece from its log start on; the plain ones by `gatherer`."""
+    """The records of a partition, collected in chunks from its log start offset. `gatherer` takes the non-transactional ones."""
 
     __slots__ = ("_gatherer", "_in_transactions", "records_count")
 
@@ -53,14 +53,14 @@ class GatheredRecords:
         self.records_count = 0
 
     def take(self, data: bytes, first_offset: int) -> None:
-        """The next piece of the log: whole batches. Records below `first_offset` are of a batch that begins before the log start.
+        """Add the next chunk of whole batches. Records below `first_offset` are in a batch that spans the log start offset.
 
         Raises:
-            CorruptRecords: a batch fails its checksum or its structure.
+            CorruptRecords: a batch has an invalid CRC or structure.
         """
         batches = PlainBatches(data)
         while True:
-            # Between two rounds, not within one, another thread can go on.
+            # Other threads can run between iterations, but not within one.
             while batches.give_to(self._gatherer, first_offset, GATHERED_RECORDS_MAX):
                 pass
             found = next(iterate_batches(data, batches.position), None)
@@ -73,7 +73,7 @@ class GatheredRecords:
         self.records_count += batches.records_count
 
     def _take_otherwise(self, records: list[Record], header: BatchHeader, first_offset: int) -> None:
-        """Records of a transaction, its marker, or those of a batch that is seldom."""
+        """Add transactional records, markers, or the records of a batch that the fast path does not handle."""
         self.records_count += len(records)
         producer_id = int(header.producer_id)
         if header.is_control():
@@ -89,7 +89,7 @@ class GatheredRecords:
                     self._gatherer.take((record.offset, record.key, record.value))
 
     def in_order(self) -> Iterator[GatheredRecord | EndOfTransaction]:
-        """What the shard has to replay one by one, by offset."""
+        """Yield the records and markers that the shard must replay individually, in offset order."""
         return _merged(self._gatherer.others(), self._in_transactions)
 
 

@@ -1,6 +1,6 @@
-"""The parts of a node that its coordinators share, those of groups and those of transactions.
+"""The node components that the group and transaction coordinators share.
 
-Compiled by mypyc, for they are read for every marker; it also runs as it stands.
+Compiled by mypyc, because they are read for every transaction marker.
 """
 
 from __future__ import annotations
@@ -25,9 +25,9 @@ if TYPE_CHECKING:
 
 @final
 class CoordinatorParts:
-    """`settings` are the static ones; `configuration` has what changes while running.
+    """`settings` are the static settings, and `configuration` includes the dynamic ones.
 
-    `tasks` owns what goes on beside requests; `brokers` are the other ones.
+    `tasks` owns the background tasks, and `brokers` sends requests to other brokers.
     """
 
     __slots__ = (

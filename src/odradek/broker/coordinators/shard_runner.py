@@ -1,12 +1,12 @@
-"""Runs one shard of a coordinator on the partition that keeps its state: loads it, asks it, writes what it decides, lets responses go.
+"""Runs one coordinator shard on its partition: loads it, passes it requests, writes its records and releases its responses.
 
-A decision's records are staged in the log as one batch at once, and written with everything else at the end of the turn; its responses,
-and those of decisions without records that may rest on earlier ones, wait until the high watermark has passed what was staged before
-them (`decided_queue`). Whenever anything waits, in a turn or between two, it is looked at right after the next writes (`after_writes`), and
-parked if it has to wait for the disk or for replicas. When a write fails or the leadership goes, everybody who waits is refused and the
-shard is thrown away; a partition that is still led is loaded again.
+A decision's records are staged immediately as one batch, and written with all others at the end of the turn. Its responses wait until the
+high watermark has passed everything staged before them (`decided_queue`); so do those of decisions without records, which may depend on
+earlier ones. Pending responses are checked right after the next writes (`after_writes`), and parked if they must wait for the disk or for
+replication. If a write fails or leadership is lost, all waiting requests fail and the shard is discarded. It is reloaded if the node still
+leads the partition.
 
-What need not be atomic is written in as many batches as it takes (`CoordinatorRuntime.append`).
+Records that need not be atomic are split into as many batches as necessary (`CoordinatorRuntime.append`).
 """
 
 from __future__ import annotations
@@ -45,29 +45,29 @@ AnyShard = TypeVar("AnyShard", bound=Shard)
 
 
 class RunnerState(Enum):
-    """Whether the shard can be asked."""
+    """The lifecycle state of a shard."""
 
     LOADING = "loading"
     ACTIVE = "active"
-    # The log could not be read or written; it is read again by another runner.
+    # The log could not be read or written. A new runner reloads it.
     FAILED = "failed"
     OVER = "over"
 
 
-# For every request: Python 3.11 looks for a member of an enum with 900 instructions.
+# Used for every request: an enum member lookup costs 900 instructions in Python 3.11.
 ACTIVE: Final = RunnerState.ACTIVE
 NOT_COMPRESSED: Final = Codec.NONE
-# How long a shard does nothing by the clock after something that it wanted to write then was larger than the topic allows.
+# How long a shard suspends its timers after timer work produced a batch larger than the topic allows.
 QUIET_MS: Final = 1000
 
 
 @dataclass(frozen=True, slots=True)
 class RunnerParts:
-    """What all runners of a node share.
+    """The dependencies and settings that all runners of a node share.
 
-    A response waits `commit_timeout_ms` for its records to be committed. `load_bytes_max` of log are read at once while loading. Batches
-    are written with `base_sequence`, though no sequence is kept. A record that the shard cannot read costs its partition the coordinator,
-    or is left out where `skips_unreadable_records`.
+    A response waits up to `commit_timeout_ms` for its records to be committed. Loading reads `load_bytes_max` at a time. Batches are
+    written with `base_sequence`, although no sequence is tracked. An unreadable record fails the load, unless `skips_unreadable_records` is
+    set.
     """
 
     clock: Clock
@@ -83,7 +83,7 @@ class RunnerParts:
 
 
 class ShardRunner(Generic[AnyShard]):
-    """One shard for one leadership of this node over `partition`."""
+    """Runs one shard for one leadership of `partition`."""
 
     def __init__(
         self,
@@ -94,14 +94,15 @@ class ShardRunner(Generic[AnyShard]):
         perform: Callable[[ShardRunner[AnyShard], object], None],
         look_later: Callable[[ShardRunner[AnyShard]], None],
     ) -> None:
-        """`perform(runner, effect)` does what an outcome asked for, once that is committed. `look_later(runner)` has `after_writes` called
-        behind the next writes, and the shard loaded again if it has failed by then.
+        """`perform(runner, effect)` carries out an outcome's effect once it is committed.
+
+        `look_later(runner)` schedules `after_writes` for after the next writes, and a reload if the shard has failed by then.
         """
         self.partition = partition
         self.state = RunnerState.LOADING
-        # Whether another runner is about to replace this one, which has failed.
+        # Whether a reload that replaces this failed runner is already scheduled.
         self.is_given_up = False
-        # Whether it has failed for what the log says, and not for a want of the machine.
+        # Whether the load failed because of the log's content rather than an I/O error.
         self.is_log_wrong = False
         self._look_later = look_later
         self._image = image
@@ -110,21 +111,21 @@ class ShardRunner(Generic[AnyShard]):
         self._tickets = 0
         self._waiting: dict[Ticket, Callable[[Response], None]] = {}
         self._decided = DecidedQueue(lambda effect: perform(self, effect))
-        # Where the log ends once everything that was staged here is written.
+        # The log end offset once everything that this runner has staged is written.
         self._end_offset = 0
         self._is_parked = False
-        # Something that was due could not be written and never will be: until then nothing is tried again.
+        # Timers are suspended until then, because timer work produced records that are too large to write.
         self._quiet_until_ms = 0
         # Records of types that this release does not know.
         self._unknown_count = 0
-        # Records that could not be read and were left out, and why the first of them.
+        # The number of unreadable records that were skipped, and the error for the first.
         self._unreadable_count = 0
         self._first_unreadable = ""
 
     # Loading
 
     async def load(self) -> None:
-        """Read the partition and begin to coordinate. What cannot be read makes the runner fail, not the node."""
+        """Load the partition and activate the shard. An error fails this runner, not the node."""
         started_ms = self._parts.clock.monotonic_ms()
         gathered = GatheredRecords(self._shard.gatherer())
         try:
@@ -137,7 +138,7 @@ class ShardRunner(Generic[AnyShard]):
             now = self._now()
             self._take(self._shard.on_loaded(self._image(), now), now)
         except Exception as error:
-            # Whatever stands in this partition: it costs those whose state it keeps their coordinator, and nobody else anything.
+            # Whatever this partition contains, only the groups or transactions that it owns are affected.
             if self.state is not RunnerState.OVER:
                 self.is_log_wrong = not isinstance(error, (StorageFailure, OSError))
                 self.fail()
@@ -167,7 +168,7 @@ class ShardRunner(Generic[AnyShard]):
             offset = piece.next_offset
 
     async def _replay(self, gathered: GatheredRecords) -> int:
-        """How many records and markers there were."""
+        """Replay the gathered records and markers, and return their number."""
         count = 0
         for item in gathered.in_order():
             self._replay_one(item)
@@ -188,7 +189,7 @@ class ShardRunner(Generic[AnyShard]):
         return count
 
     async def _has_paused(self) -> bool:
-        """Let others have the loop; False if the loading is over with that."""
+        """Yield to the event loop. Returns False if loading was aborted meanwhile."""
         await asyncio.sleep(0)
         return self.state is RunnerState.LOADING
 
@@ -209,13 +210,13 @@ class ShardRunner(Generic[AnyShard]):
             self._unreadable_count += 1
             self._first_unreadable = self._first_unreadable or reason
 
-    # Asking
+    # Requests
 
     def ask(self, question: Callable[[AnyShard, Ticket, Moment], Outcome]) -> Later[Response]:
-        """As `decide`, for whoever awaits the response.
+        """The awaitable form of `decide`.
 
         Raises:
-            RequestRefused: the shard cannot be asked now.
+            RequestRefused: the shard is not active.
         """
         if self.state is not ACTIVE:
             raise RequestRefused(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS if self.state is RunnerState.LOADING else ErrorCode.NOT_COORDINATOR)
@@ -224,9 +225,7 @@ class ShardRunner(Generic[AnyShard]):
         return later
 
     def decide(self, question: Callable[[AnyShard, Ticket, Moment], Outcome], then: Callable[[Response], None]) -> None:
-        """Have the shard, which is active, decide. `then` is called with the response once what that rests on is committed, perhaps before
-        this returns.
-        """
+        """Run `question` on the active shard. `then` receives the response once it is committed, possibly before this returns."""
         assert self.state is ACTIVE
         self._tickets += 1
         ticket = Ticket(self._tickets)
@@ -239,7 +238,7 @@ class ShardRunner(Generic[AnyShard]):
             raise
 
     def peek(self) -> AnyShard | None:
-        """The shard for reading, None while it cannot be asked. What it says may not be committed yet."""
+        """Return the shard for reading, or None if it is not active. Its state may include uncommitted changes."""
         return self._shard if self.state is ACTIVE else None
 
     def on_metadata_update(self, delta: MetadataDelta, image: MetadataImage) -> None:
@@ -252,7 +251,7 @@ class ShardRunner(Generic[AnyShard]):
         return deadline_ms if deadline_ms is None or deadline_ms > self._quiet_until_ms else self._quiet_until_ms
 
     def act_on_time(self) -> None:
-        """Have the shard do what is due. A mistake of ours in it costs this shard its state, which is read again, and no other anything."""
+        """Run the shard's due timers. An exception fails only this shard, which is then reloaded."""
         now = self._now()
         if self.state is not ACTIVE or now.monotonic_ms < self._quiet_until_ms:
             return
@@ -269,19 +268,19 @@ class ShardRunner(Generic[AnyShard]):
                 return
 
     def act(self, outcome_of: Callable[[AnyShard, Moment], Outcome]) -> None:
-        """Have the shard decide something that nobody waits for."""
+        """Run a shard operation that has no waiting request."""
         if self.state is ACTIVE:
             now = self._now()
             self._take(outcome_of(self._shard, now), now)
 
     def marker_staged(self, producer_id: int, *, is_committed: bool) -> None:
-        """A marker was staged behind everything else in this partition: what is decided from now on rests on it."""
+        """Apply a transaction marker that was just staged in this partition. Later decisions wait for its commit."""
         assert self.state is ACTIVE, "whoever loads this partition may or may not have read the marker"
         self._shard.replay_end_of_transaction(producer_id, is_committed=is_committed)
         self._note_staged(self.partition.log.staged_end_offset)
 
     def _take(self, outcome: Outcome, now: Moment) -> None:
-        """Stage the records, apply them, and let the responses wait for the commit."""
+        """Stage and apply the outcome's records, and queue its responses and effects until the commit."""
         if outcome.records and not self._take_records(outcome, outcome.records, now):
             return
         deadline_ms = self._commit_deadline_ms(now.monotonic_ms)
@@ -293,12 +292,12 @@ class ShardRunner(Generic[AnyShard]):
             self._decided.add(self._end_offset, deadline_ms, None, outcome.effects)
         self._decided.release(self.partition.high_watermark)
         if self._decided and not self._is_parked:
-            # Perhaps outside of any turn, and behind a record of which nobody waits to hear.
+            # This may run outside a turn, or depend on a record that no other request is waiting for.
             self._parts.appends.request_end()
             self._look_later(self)
 
     def _take_records(self, outcome: Outcome, records: list[CoordinatorRecord], now: Moment) -> bool:
-        """Stage `records` of `outcome` and apply them; False if something else was done instead."""
+        """Stage and apply `records` of `outcome`. Returns False if they were rejected and the failure has been handled."""
         batch = self._encoded(outcome, records, now.wall_ms)
         if len(batch) > self.partition.produce_rules.message_bytes_max:
             return self._take_in_parts(outcome, records, len(batch), now)
@@ -319,7 +318,7 @@ class ShardRunner(Generic[AnyShard]):
         return True
 
     def _take_in_parts(self, outcome: Outcome, records: list[CoordinatorRecord], size: int, now: Moment) -> bool:
-        """As `_take_records`, for what does not fit into one batch of the topic."""
+        """Like `_take_records`, for records that exceed the topic's maximum batch size."""
         if not outcome.is_atomic and len(records) > 1:
             middle = len(records) // 2
             is_begun = self._take_records(outcome, records[:middle], now)
@@ -328,7 +327,7 @@ class ShardRunner(Generic[AnyShard]):
         return False
 
     def _take_too_large(self, outcome: Outcome, size: int, now: Moment) -> None:
-        """One batch of the topic cannot hold what has to stand in one."""
+        """Handle records that must be atomic but do not fit into one batch."""
         if outcome.if_too_large is None:
             log.warning(
                 "coordinator's records are larger than max.message.bytes",
@@ -364,7 +363,7 @@ class ShardRunner(Generic[AnyShard]):
         )
 
     def _stage(self, batch: bytes, now_ms: int) -> int:
-        """Stage a batch for the end of the turn; its base offset, -1 if it is larger than a segment may be."""
+        """Stage a batch for the end of the turn. Returns its base offset, or -1 if it exceeds the segment size."""
         partition = self.partition
         staged = partition.log.stage(batch, 0, parse_header(batch, 0), partition.leader_epoch, now_ms)
         if staged.error_code != NO_ERROR:
@@ -373,7 +372,7 @@ class ShardRunner(Generic[AnyShard]):
         return int(staged.base_offset)
 
     def _stage_in_transaction(self, batch: bytes) -> int:
-        """Stage a batch of a producer's transaction; its base offset, -1 if the producer is fenced."""
+        """Stage a transactional batch. Returns its base offset, or -1 if the producer is fenced."""
         held = self.partition.log
         base_offset = held.staged_end_offset
         if held.stage_of_coordinator(batch) != NO_ERROR:
@@ -390,8 +389,8 @@ class ShardRunner(Generic[AnyShard]):
     # Responses
 
     def after_writes(self) -> None:
-        """The turn's writes are done: what was staged is in the log, or will never be. What is not committed with that waits."""
-        # A log that could not be written takes back what was staged in it.
+        """After the turn's writes: fail the shard if its records were lost, release committed responses, and park the rest."""
+        # A failed write discards the staged batches.
         if self.state is ACTIVE and self.partition.log.staged_end_offset < self._end_offset:
             self.fail()
             return
@@ -400,12 +399,12 @@ class ShardRunner(Generic[AnyShard]):
             self._parts.purgatory.park(_Waiting(self), (self.partition,), self._decided.first_deadline_ms, is_limited=False)
 
     def release(self) -> bool:
-        """Let go what is committed; True if nothing waits any more."""
+        """Release the committed responses and effects. Returns True if none are left."""
         self._decided.release(self.partition.high_watermark)
         return not self._decided
 
     def expire(self) -> None:
-        """What was decided first has waited long enough for its commit (`offsets.commit.timeout.ms`)."""
+        """Fail the requests whose commit has timed out (`offsets.commit.timeout.ms`)."""
         self._is_parked = False
         now_ms = self._parts.clock.monotonic_ms()
         self._decided.refuse_late(now_ms, self._commit_deadline_ms(now_ms))
@@ -413,17 +412,17 @@ class ShardRunner(Generic[AnyShard]):
         self._look_later(self)
 
     def unparked(self) -> None:
-        """Nothing waits for the high watermark any more."""
+        """Record that the runner has left the purgatory."""
         self._is_parked = False
 
     def fail(self) -> None:
-        """A write failed: what the shard believes is not what the log says."""
+        """Fail the shard, because its state may no longer match the log."""
         self.stop(RunnerState.FAILED)
         self._parts.appends.request_end()
         self._look_later(self)
 
     def stop(self, state: RunnerState = RunnerState.OVER, code: ErrorCode = ErrorCode.NOT_COORDINATOR) -> None:
-        """This node coordinates here no longer: everybody who waits has to ask elsewhere, or again."""
+        """Stop the shard, and fail all waiting requests with `code`."""
         self.state = state
         waiting, self._waiting = self._waiting, {}
         for then in waiting.values():
@@ -431,7 +430,7 @@ class ShardRunner(Generic[AnyShard]):
         self._decided.refuse_all(code)
 
     def _commit_deadline_ms(self, decided_ms: int) -> int:
-        """Until when what was decided at `decided_ms`, in monotonic time, has to be committed."""
+        """Return the commit deadline for a decision made at the monotonic time `decided_ms`."""
         return decided_ms + self._parts.commit_timeout_ms()
 
     def _now(self) -> Moment:
@@ -439,7 +438,7 @@ class ShardRunner(Generic[AnyShard]):
 
 
 class _Waiting:
-    """The decided responses of a runner, parked under its partition until the high watermark moves."""
+    """A runner's pending responses, parked under its partition until the high watermark moves."""
 
     __slots__ = ("_runner",)
 
@@ -457,5 +456,5 @@ class _Waiting:
 
 
 def _giving(then: Callable[[Response], None], response: Response) -> Callable[[ErrorCode], None]:
-    """Gives the response, or says why there is none."""
+    """Return a callback that passes `then` either the response or an error."""
     return lambda code: then(response if code is NO_ERROR else Refusal(code))

@@ -1,4 +1,4 @@
-"""AddOffsetsToTxn (key 25): a producer says that it will commit the offsets of a group in its transaction."""
+"""AddOffsetsToTxn (key 25): a producer declares that its transaction will commit a group's offsets."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ PRODUCER_FENCED_VERSION_MIN: Final = 2
 
 
 async def handle(node: Node, request: AddOffsetsToTxnRequest, context: RequestContext) -> AddOffsetsToTxnResponse:
-    """The partition that keeps the group's offsets is in the transaction, or why it is not."""
-    # The first group of a new broker may come by here: clients look for its coordinator only after the response to this.
+    """Add the group's offsets partition to the transaction."""
+    # The offsets topic may not exist yet, because clients look up the group coordinator only after this request.
     await node.auto_topics.ensure(GROUP_METADATA_TOPIC, context)
     code = await add_offsets_partition(
         node, request.transactional_id, (request.producer_id, request.producer_epoch), request.group_id, client_version=0
@@ -31,7 +31,7 @@ async def handle(node: Node, request: AddOffsetsToTxnRequest, context: RequestCo
 async def add_offsets_partition(
     node: Node, transactional_id: str, producer: tuple[int, int], group_id: str, *, client_version: int
 ) -> ErrorCode:
-    """Add the partition that keeps the offsets of `group_id` to a transaction."""
+    """Add the `__consumer_offsets` partition of `group_id` to a transaction."""
     index = node.groups.partition_index_of(group_id)
     if index is None:
         return ErrorCode.COORDINATOR_NOT_AVAILABLE

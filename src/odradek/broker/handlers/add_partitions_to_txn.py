@@ -1,10 +1,9 @@
-"""AddPartitionsToTxn (key 24): a producer says where it will write, before it does; other brokers ask whether it has (KIP-890).
+"""AddPartitionsToTxn (key 24): a producer adds partitions to its transaction before writing; brokers use it to verify that (KIP-890).
 
-Version 2: a fenced producer is refused with PRODUCER_FENCED, before with INVALID_PRODUCER_EPOCH.
-Version 4: brokers send it, several transactions in one request, some of them only to be verified. Clients stay at version 3.
+Version 2: a fenced producer gets PRODUCER_FENCED instead of INVALID_PRODUCER_EPOCH.
+Version 4: sent by brokers, with several transactions per request, some of them verify-only. Clients stay at version 3.
 
-`broker.transactions.path` has the same decided for nearly every request of a client; one for a partition that does not exist, or for an
-internal topic, comes here.
+`broker.transactions.path` serves nearly all client requests. Those with an unknown partition or an internal topic come here.
 """
 
 from __future__ import annotations
@@ -36,7 +35,7 @@ if TYPE_CHECKING:
 
 
 async def handle(node: Node, request: AddPartitionsToTxnRequest, context: RequestContext) -> AddPartitionsToTxnResponse:
-    """One code for each partition."""
+    """Return an error code for each partition."""
     access = node.access
     if context.api_version >= ADD_PARTITIONS_TO_TXN_TRANSACTIONS_SINCE:
         if access is not None and not access.may(context, AclOperation.CLUSTER_ACTION, ResourceKind.CLUSTER):
@@ -65,7 +64,7 @@ async def handle(node: Node, request: AddPartitionsToTxnRequest, context: Reques
 
 
 def _not_writable(access: Access | None, topics: list[AddPartitionsToTxnTopic], context: RequestContext) -> Set[str]:
-    """Internal topics are nobody's to write to, whoever asks."""
+    """Return the topics that the client may not write to. No client may write to an internal topic."""
     return {
         topic.name
         for topic in topics
@@ -77,11 +76,11 @@ def _not_writable(access: Access | None, topics: list[AddPartitionsToTxnTopic], 
 async def _decide(
     node: Node, it: AddPartitionsToTxnTransaction, *, client_version: int, hidden: Set[str] = frozenset()
 ) -> list[AddPartitionsToTxnTopicResult]:
-    """A code for each partition; `hidden` are topics to which the client may not write."""
+    """Add or verify the partitions, and return a code for each. `hidden` are the topics that the client may not write to."""
     partitions = [(topic.name, index) for topic in it.topics for index in topic.partitions]
     unknown = {partition for partition in partitions if node.image.topics.partition(*partition) is None}
     if unknown or hidden:
-        # All or none: what could be added is not either.
+        # The request is atomic, so the valid partitions are not added either.
         code_by_partition = {
             partition: ErrorCode.TOPIC_AUTHORIZATION_FAILED
             if partition[0] in hidden

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 async def handle(node: Node, request: AlterConfigsRequest, context: RequestContext) -> AlterConfigsResponse:
-    """One result for each resource; the controller sees only those that this broker has neither refused nor changed itself."""
+    """Return a result for each resource. Only resources that this broker has not rejected or handled go to the controller."""
     outcomes = preprocessing_of(node, context).of_legacy(request)
     remaining = [resource for position, resource in enumerate(request.resources) if position not in outcomes]
     decided: list[AlterConfigsResourceResponse] = []

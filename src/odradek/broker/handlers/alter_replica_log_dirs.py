@@ -1,6 +1,7 @@
-"""AlterReplicaLogDirs (key 34): replicas of this node move to other log directories of it (KIP-113). The response says what has begun.
+"""AlterReplicaLogDirs (key 34): starts moving replicas between this broker's log directories (KIP-113).
 
-One that the node does not have yet will be made there; the response is REPLICA_NOT_AVAILABLE, on which `kafka-reassign-partitions` goes on.
+A replica that the broker does not host yet will be created in the requested directory. Its result is REPLICA_NOT_AVAILABLE, which
+`kafka-reassign-partitions` expects.
 
 Version 2: flexible (KIP-482).
 """
@@ -19,7 +20,7 @@ from odradek.protocol.messages.alter_replica_log_dirs import (
     AlterReplicaLogDirTopicResult,
 )
 
-# More than a node can have replicas. What is beyond goes where new replicas go.
+# More than a node can host. Replicas beyond this limit get the default placement.
 CHOSEN_DIRECTORIES_MAX: Final = 100_000
 
 if TYPE_CHECKING:
@@ -28,7 +29,7 @@ if TYPE_CHECKING:
 
 
 def handle(node: Node, request: AlterReplicaLogDirsRequest, context: RequestContext) -> AlterReplicaLogDirsResponse:
-    """A result for each partition; with the last directory that is named for one, if there are several."""
+    """Return a result for each partition. If a partition is listed under several directories, the last one wins."""
     result_by_topic: dict[str, dict[int, ErrorCode]] = {}
     for asked in request.dirs:
         for topic in asked.topics:

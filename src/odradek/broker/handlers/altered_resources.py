@@ -1,4 +1,4 @@
-"""What AlterConfigs and IncrementalAlterConfigs share: the checks of this node, and one result for each resource."""
+"""Code shared by AlterConfigs and IncrementalAlterConfigs: local preprocessing, and merging the results."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ AnyResult = TypeVar("AnyResult", bound=ResourceResult)
 
 
 def preprocessing_of(node: Node, context: RequestContext) -> Preprocessing:
-    """The way of a request through this node: as the controller when it came to the controller's listener, otherwise as a broker."""
+    """Return the preprocessing for a request: the controller's on a controller listener, otherwise the broker's."""
     is_at_controller = context.listener_name in node.configuration.static[CONTROLLER_LISTENER_NAMES]
     return Preprocessing(node.node_id, node.configuration, node.image, is_at_controller=is_at_controller)
 
@@ -35,7 +35,7 @@ def preprocessing_of(node: Node, context: RequestContext) -> Preprocessing:
 def results_of(
     resources: Sequence[Resource], outcomes: Mapping[int, Outcome], decided: Sequence[AnyResult], new_result: Callable[[], AnyResult]
 ) -> list[AnyResult]:
-    """The results in the order of `resources`: those of this broker by position in `outcomes`, the rest in `decided` by the controller."""
+    """Merge this broker's `outcomes` (by position) with the controller's `decided` results, in the order of `resources`."""
     decided_by_resource = {(result.resource_type, result.resource_name): result for result in decided}
     results = []
     for position, resource in enumerate(resources):
@@ -48,7 +48,7 @@ def results_of(
             if refused is not None:
                 result.error_code, result.error_message = refused.code, refused.message
             elif position not in outcomes:
-                # A controller whose response leaves out a resource has a bug, and the client has to know.
+                # The controller omitted a resource, which is a bug that must not look like success.
                 result.error_code = ErrorCode.UNKNOWN_SERVER_ERROR
         results.append(result)
     return results

@@ -1,12 +1,12 @@
-"""ApiVersions (key 18): which APIs this node serves, and the features that the cluster has agreed on (KIP-511, KIP-584).
+"""ApiVersions (key 18): the APIs that this node serves, and the cluster's supported and finalized features (KIP-511, KIP-584).
 
-The table is that of a 4.3 node to the letter, because clients draw conclusions from ranges (librdkafka turns features off). The telemetry
-APIs are announced while somebody can read the metrics of clients, as in Kafka with a receiver for them.
+The version ranges are exactly those of Kafka 4.3, because clients infer capabilities from them (librdkafka disables features). The
+telemetry APIs are advertised only while client metrics are being collected, as in Kafka with a telemetry receiver.
 
 Version 1: the response has a throttle time.
-Version 3: clients name their software, and one with an impossible name is refused; the response has features; flexible (KIP-482).
-Version 4: the response has features whose lowest level is 0, which earlier clients take for a mistake (KIP-1022).
-Any other version: UNSUPPORTED_VERSION in a response of version 0, which says what the client can use instead.
+Version 3: the request has the client's software name, which must be valid; the response has features; flexible (KIP-482).
+Version 4: the response includes features whose minimum level is 0, which older clients treat as an error (KIP-1022).
+Any other version: a version 0 response with UNSUPPORTED_VERSION and the supported range.
 """
 
 from __future__ import annotations
@@ -32,13 +32,13 @@ if TYPE_CHECKING:
     from odradek.broker.node import Node
     from odradek.broker.requests.context import RequestContext
 
-# Before this version clients took a feature with level 0 for a mistake (KIP-1022).
+# Older clients treat a feature with minimum level 0 as an error (KIP-1022).
 KNOWS_LEVEL_ZERO_SINCE = 4
 _SOFTWARE = re.compile(r"[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?", re.ASCII)
 
 
 def handle(node: Node, request: ApiVersionsRequest, context: RequestContext) -> ApiVersionsResponse:
-    """All that is served on the listener the client came in on."""
+    """Return the APIs served on the client's listener."""
     if context.api_version >= API_VERSIONS_CLIENT_SOFTWARE_NAME_SINCE and not _names_software(request):
         return ApiVersionsResponse(error_code=ErrorCode.INVALID_REQUEST)
     node.telemetry.remember_software(context.connection_id, request.client_software_name, request.client_software_version)
@@ -58,12 +58,12 @@ def handle(node: Node, request: ApiVersionsRequest, context: RequestContext) -> 
 
 
 def unsupported_version_response() -> ApiVersionsResponse:
-    """The response, in version 0, to a version that is not served: it names the versions of this API that are."""
+    """Return the version 0 response to an unsupported version, which lists the supported ApiVersions range."""
     return ApiVersionsResponse(error_code=ErrorCode.UNSUPPORTED_VERSION, api_keys=[_announced(API_BY_KEY[API_VERSIONS])])
 
 
 def announced_versions(*, for_controller: bool, has_telemetry: bool = False) -> list[ApiVersion]:
-    """The table of one kind of listener, by key."""
+    """Return the version ranges for a broker or controller listener, ordered by API key."""
     return [
         _announced(entry)
         for entry in API_BY_KEY.values()

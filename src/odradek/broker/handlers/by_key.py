@@ -1,4 +1,4 @@
-"""Which function serves an API: `handle` of the module with its name, or one that several APIs share."""
+"""Maps an API key to its handler: `handle` in the module named after the API, or a handler that several APIs share."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from odradek.protocol.message import Message
 
 
 def handler_of(api_key: int) -> Handler:
-    """The handler of an API, whose module is loaded if this is the first call; `refusals.handle` where there is none."""
+    """Return the handler of an API, importing its module on first use. An API without one gets `refusals.handle`."""
     if api_key in forwarding.FORWARDED_KEYS:
         return forwarding.handle
     if api_key in quorum.QUORUM_KEYS:
@@ -41,7 +41,7 @@ def handler_on(node: Node, api_key: int) -> Handler:
         handler = _with_repeats_limit(handler)
     if node.access is None:
         return handler
-    # A node without an authorizer does not load what it needs.
+    # A node without an authorizer never imports this module.
     from odradek.broker.handlers.guard import guarded
 
     return guarded(node.access, api_key, handler)

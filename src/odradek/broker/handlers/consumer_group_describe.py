@@ -1,6 +1,6 @@
-"""ConsumerGroupDescribe (key 69): the members of groups that speak the consumer protocol, what they have and are meant to have.
+"""ConsumerGroupDescribe (key 69): the members of consumer-protocol groups, with their current and target assignments.
 
-Clients ask this way first and fall back to DescribeGroups for each group that comes back with GROUP_ID_NOT_FOUND.
+Clients try this API first, and fall back to DescribeGroups for each group that returns GROUP_ID_NOT_FOUND.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""ConsumerGroupHeartbeat (key 68): a member of a group joins, goes on and leaves, and hears what it has (KIP-848)."""
+"""ConsumerGroupHeartbeat (key 68): a member joins a group, stays in it or leaves it, and receives its assignment (KIP-848)."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 async def handle(node: Node, request: ConsumerGroupHeartbeatRequest, context: RequestContext) -> ConsumerGroupHeartbeatResponse:
-    """What the member has from now on, where that has changed."""
+    """The response includes the member's assignment if it has changed."""
     access = node.access
     if access is not None and not all(
         access.may(context, AclOperation.DESCRIBE, ResourceKind.TOPIC, name) for name in request.subscribed_topic_names or ()

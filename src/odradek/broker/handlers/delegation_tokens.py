@@ -1,4 +1,4 @@
-"""Delegation tokens (keys 38 to 41: Create, Renew, Expire, Describe; KIP-48, KIP-373): here is who may ask, the controller decides."""
+"""Authorizes delegation token requests (keys 38 to 41; KIP-48, KIP-373). Describe is served here, and the rest by the controller."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 
 async def handle(node: Node, request: Message, context: RequestContext) -> Message:
-    """Nobody may ask whom the node does not know, nor who has logged in by a token."""
+    """Anonymous clients and clients that authenticated with a token are rejected."""
     identity = context.identity
     if identity.is_by_token or identity.principal == ANONYMOUS:
         return refusals.refusal(request, context, ErrorCode.DELEGATION_TOKEN_REQUEST_NOT_ALLOWED, None)

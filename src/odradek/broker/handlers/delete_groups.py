@@ -1,4 +1,4 @@
-"""DeleteGroups (key 42): forget groups that have no members, with all they have committed."""
+"""DeleteGroups (key 42): deletes empty groups and their committed offsets."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 
 async def handle(node: Node, request: DeleteGroupsRequest, context: RequestContext) -> DeleteGroupsResponse:
-    """One result for each group, named once."""
+    """Return one result for each distinct group."""
     return DeleteGroupsResponse(results=[await _delete(node, group_id) for group_id in dict.fromkeys(request.groups_names)])
 
 

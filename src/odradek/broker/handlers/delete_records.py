@@ -1,9 +1,9 @@
-"""DeleteRecords (key 21): deletes everything of a partition below an offset (KIP-107).
+"""DeleteRecords (key 21): deletes a partition's records below an offset (KIP-107).
 
-Only the log start moves, and it is on disk before the response leaves, so that what was deleted stays deleted; retention removes the
-files. The response also waits until the followers have deleted as much, so that nobody who leads later has the records
-(`DelayedDeleteRecords`). The offset -1 stands for the high watermark. A topic that is only compacted is refused, because its log is its
-table, and so are internal topics, which the cluster needs.
+Only the log start offset moves; retention deletes the files later. The new offset is checkpointed before the response is sent, so that the
+records stay deleted after a crash. The response also waits for the followers, so that no future leader has the records
+(`DelayedDeleteRecords`). Offset -1 means the high watermark. Compact-only topics are rejected because their log holds a table, and internal
+topics because the cluster needs them.
 
 Version 2: flexible (KIP-482).
 """
@@ -56,7 +56,7 @@ def handle(
 
 @final
 class _Deletion:
-    """One partition on its way to be without its records below `offset` everywhere."""
+    """One partition whose deletion below `offset` must reach all live replicas."""
 
     __slots__ = ("_is_over", "offset", "outcome", "partition")
 
@@ -95,7 +95,7 @@ class _Deletion:
 
 
 async def _when_deleted(node: Node, response: DeleteRecordsResponse, deletions: list[_Deletion], timeout_ms: int) -> DeleteRecordsResponse:
-    """The response, once neither a crash nor another leader can bring back what was deleted."""
+    """Return the response once neither a crash nor a leader change can restore the deleted records."""
     deadline_ms = node.clock.monotonic_ms() + timeout_ms
     await _make_durable(node, deletions)
     for deletion in deletions:
@@ -104,9 +104,10 @@ async def _when_deleted(node: Node, response: DeleteRecordsResponse, deletions: 
 
 
 async def _make_durable(node: Node, deletions: list[_Deletion]) -> None:
-    """Have the log starts on the disk. Kafka responds before that; its checkpoint comes within a minute.
+    """Checkpoint the log start offsets. Kafka responds first and writes its checkpoint within a minute.
 
-    Where a full disk has no room for the checkpoint, the records are gone and their segments make room, but that is not promised yet.
+    If the disk is too full for the checkpoint, the records are still deleted and their segments freed, but the result is an error because
+    the deletion is not durable yet.
     """
     work = node.logs.checkpoints.begin(Checkpoint.LOG_STARTS)
     await asyncio.get_running_loop().run_in_executor(node.pool, work.run)

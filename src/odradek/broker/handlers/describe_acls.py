@@ -1,4 +1,4 @@
-"""DescribeAcls (key 29): the entries of the access control list that fit a filter, by resource."""
+"""DescribeAcls (key 29): the ACLs that match a filter, grouped by resource."""
 
 from __future__ import annotations
 
@@ -16,7 +16,6 @@ if TYPE_CHECKING:
 
 
 def handle(node: Node, request: DescribeAclsRequest, context: RequestContext) -> Message:
-    """Every resource with an entry, once."""
     if node.access is None:
         return refusals.refusal(request, context, ErrorCode.SECURITY_DISABLED, refusals.NO_AUTHORIZER)
     wanted = filter_of(request)

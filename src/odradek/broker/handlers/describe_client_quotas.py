@@ -1,6 +1,6 @@
-"""DescribeClientQuotas (key 48): the limits of users, client ids and addresses, as the metadata log has them (KIP-546).
+"""DescribeClientQuotas (key 48): the quotas of users, client ids and IP addresses, from the metadata (KIP-546).
 
-What they do is in `broker/access`.
+`broker/access` enforces them.
 
 Version 1: flexible (KIP-482).
 """
@@ -26,14 +26,14 @@ if TYPE_CHECKING:
     from odradek.broker.requests.context import RequestContext
 
 USER, CLIENT_ID, IP = "user", "client-id", "ip"
-# How a name is asked for: this one, the default's, any.
+# The match types: an exact name, the default entity, or any name.
 EXACT, DEFAULT, SPECIFIED = 0, 1, 2
 MATCH_NAMES: Final = {EXACT: "MATCH_TYPE_EXACT", DEFAULT: "MATCH_TYPE_DEFAULT", SPECIFIED: "MATCH_TYPE_SPECIFIED"}
 
 
 @dataclass(slots=True)
 class _Filter:
-    """The names that are asked for by type, where None is the default's; and the types that only have to be there."""
+    """The required name for each entity type (None is the default entity), and the types that match any name."""
 
     names: dict[str, str | None] = field(default_factory=dict)
     types: set[str] = field(default_factory=set)
@@ -43,7 +43,7 @@ class _Filter:
 
 
 def handle(node: Node, request: DescribeClientQuotasRequest, context: RequestContext) -> DescribeClientQuotasResponse:
-    """Every entity that fits all components of the filter."""
+    """Return every entity that matches all components of the filter."""
     wanted = _Filter()
     for component in request.components:
         complaint = _take(component, wanted)
@@ -68,7 +68,7 @@ def handle(node: Node, request: DescribeClientQuotasRequest, context: RequestCon
 
 
 def _take(component: ComponentData, wanted: _Filter) -> str | None:
-    """Add one component to the filter, or say what is wrong with it."""
+    """Add a component to the filter. Returns an error message if it is invalid."""
     entity_type, match_type, name = component.entity_type, component.match_type, component.match
     if not entity_type:
         return "Invalid empty entity type."

@@ -1,8 +1,8 @@
-"""DescribeCluster (key 60): the brokers, or on a controller's listener the controllers (KIP-700, KIP-919).
+"""DescribeCluster (key 60): lists the brokers or, on a controller listener, the controllers (KIP-700, KIP-919).
 
-Version 0: asks for brokers only; the refusal of a controller is INVALID_REQUEST.
-Version 1: the request says which of the two it means, and a mismatch has an error code of its own.
-Version 2: fenced brokers are listed too where the request asks for them.
+Version 0: brokers only; a controller responds with INVALID_REQUEST.
+Version 1: the request has an endpoint type, and a mismatch has its own error code.
+Version 2: the request can include fenced brokers.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ NO_CONTROLLER = -1
 
 
 def handle(node: Node, request: DescribeClusterRequest, context: RequestContext) -> DescribeClusterResponse:
-    """The nodes of the kind the client is speaking to; another kind is refused."""
+    """List the nodes of the listener's endpoint type. A request for the other type is rejected."""
     served = CONTROLLERS if is_for_controller(node.settings, context) else BROKERS
     if request.endpoint_type != served:
         return _refused(request, served, context.api_version)
@@ -53,7 +53,7 @@ def _brokers(node: Node, request: DescribeClusterRequest, context: RequestContex
         if request.include_fenced_brokers or not broker.is_fenced
     ]
     in_service = [broker.broker_id for broker in listed if not broker.is_fenced]
-    # As in Metadata: any broker takes what is meant for the controller.
+    # As in Metadata, a random broker is reported as the controller, because any broker forwards controller requests.
     return listed, node.rng.choice(in_service) if in_service else NO_CONTROLLER
 
 

@@ -1,8 +1,8 @@
-"""DescribeConfigs (key 32): the settings of topics, brokers, groups and metrics subscriptions, and the log levels.
+"""DescribeConfigs (key 32): the configs of topics, brokers, groups and client metrics subscriptions, and the log levels.
 
-Each resource has a result, or an error, of its own; only a type that does not exist refuses the whole request, as in Kafka.
+Each resource has its own result or error. As in Kafka, only an unknown resource type fails the whole request.
 
-Version 3: the response has the type of each setting, and its documentation where the request asks for it.
+Version 3: the response has the type of each config and, if requested, its documentation.
 Version 4: flexible (KIP-482).
 """
 
@@ -26,8 +26,10 @@ from odradek.protocol.messages.describe_configs import (
 
 
 def handle(node: Node, request: DescribeConfigsRequest, context: RequestContext) -> DescribeConfigsResponse:
-    """Raises:
-    RequestRefused: INVALID_REQUEST, a resource has a type that does not exist.
+    """Describe each resource.
+
+    Raises:
+        RequestRefused: INVALID_REQUEST, a resource type is unknown.
     """
     for resource in request.resources:
         if resource.resource_type not in RESOURCE_TYPES:

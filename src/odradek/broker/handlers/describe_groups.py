@@ -1,4 +1,4 @@
-"""DescribeGroups (key 15): the members of classic groups, and what they were assigned."""
+"""DescribeGroups (key 15): the members of classic groups, and their assignments."""
 
 from __future__ import annotations
 

@@ -1,9 +1,9 @@
-"""DescribeLogDirs (key 35): which directory holds which partitions, how large they are, and how much space is left (KIP-113, 827).
+"""DescribeLogDirs (key 35): the partitions in each log directory, their sizes, and the free space (KIP-113, KIP-827).
 
 Version 2: flexible (KIP-482).
-Version 3: the response has an error code for the whole request.
-Version 4: each directory has its total and its usable bytes.
-Version 5: each directory says whether it is cordoned.
+Version 3: the response has a top-level error code.
+Version 4: each directory has its total and usable bytes.
+Version 5: each directory has a cordoned flag.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 
 
 def handle(node: Node, request: DescribeLogDirsRequest, context: RequestContext) -> DescribeLogDirsResponse:
-    """Every configured directory is described, also one that has failed; without topics in the request, every partition."""
+    """Describe every configured directory, including failed ones. A null topic list selects all partitions."""
     if request.topics is None:
 
         def is_wanted(log: Log) -> bool:
@@ -87,7 +87,7 @@ def _describe(node: Node, directory: LogDirectory, is_wanted: Callable[[Log], bo
 
 
 def _never_opened(node: Node) -> list[DescribeLogDirsResult]:
-    """The configured directories that could not be opened at the start."""
+    """Return results for the configured directories that could not be opened at startup."""
     opened = {os.path.abspath(directory.path) for directory in node.logs.directories}
     configured = [os.path.abspath(path) for path in log_directories(node.settings)]
     return [

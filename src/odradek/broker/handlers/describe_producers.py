@@ -1,4 +1,4 @@
-"""DescribeProducers (key 61): the producers a partition remembers, what they sent last, and which transaction they have open (KIP-664)."""
+"""DescribeProducers (key 61): a partition's active producers, with their last sequence and open transaction (KIP-664)."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 def handle(node: Node, request: DescribeProducersRequest, context: RequestContext) -> DescribeProducersResponse:
-    """Every replica describes its producers, leader or not."""
+    """Both leaders and followers serve this request."""
     response = DescribeProducersResponse()
     for topic in request.topics:
         complaint = topic_name_complaint(topic.name)

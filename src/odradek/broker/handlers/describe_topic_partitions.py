@@ -1,6 +1,7 @@
-"""DescribeTopicPartitions (key 75): topics in the order of their names, a page of partitions at a time (KIP-966).
+"""DescribeTopicPartitions (key 75): topics in name order, paginated by partition (KIP-966).
 
-A page ends after so many partitions, and the cursor says where the next begins. The only API that shows eligible leader replicas.
+A page ends at the partition limit, and a cursor marks the start of the next. This is the only API that returns eligible leader replicas
+(ELR).
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ if TYPE_CHECKING:
 
 
 def handle(node: Node, request: DescribeTopicPartitionsRequest, context: RequestContext) -> DescribeTopicPartitionsResponse:
-    """One page."""
+    """Return one page."""
     names = _names_from_cursor(request, list(node.image.topics.by_name))
     hidden = _hidden(node, names, context, is_asked=bool(request.topics))
     limit = max(min(node.settings[MAX_REQUEST_PARTITION_SIZE_LIMIT], request.response_partition_limit), 1)
@@ -47,7 +48,7 @@ def handle(node: Node, request: DescribeTopicPartitionsRequest, context: Request
 
 
 def _hidden(node: Node, names: list[str], context: RequestContext, *, is_asked: bool) -> dict[str, None]:
-    """The topics that the client may not see. Only one that it has named is refused."""
+    """Return the topics that the client may not describe. Only those that it requested by name get an error."""
     access = node.access
     if access is None:
         return {}
@@ -88,7 +89,7 @@ class _Page:
         self.response = DescribeTopicPartitionsResponse()
 
     def add(self, name: str, first_index: int) -> bool:
-        """Add the topic's partitions from `first_index`; whether there is room for another topic."""
+        """Add the topic's partitions from `first_index`. Returns False when the page is complete."""
         if self._remaining == 0:
             self.response.next_cursor = DescribeTopicPartitionsResponseCursor(topic_name=name, partition_index=0)
             return False

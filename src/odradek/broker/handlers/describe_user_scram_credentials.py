@@ -1,4 +1,4 @@
-"""DescribeUserScramCredentials (key 50): which users have passwords for SCRAM, as the metadata log has them (KIP-554)."""
+"""DescribeUserScramCredentials (key 50): the SCRAM mechanisms and iteration counts of users, from the metadata (KIP-554)."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 def handle(node: Node, request: DescribeUserScramCredentialsRequest, context: RequestContext) -> DescribeUserScramCredentialsResponse:
-    """One result for each user that is asked for; for every user that has any credential where none is."""
+    """Return a result for each requested user, or for all users with credentials if none is requested."""
     by_user: dict[str, list[CredentialInfo]] = {}
     for key, credential in node.image.scram.credentials.items():
         by_user.setdefault(key.user, []).append(CredentialInfo(key.mechanism, credential.iterations))

@@ -1,9 +1,9 @@
-"""EndTxn (key 26): a producer commits its transaction, or aborts it.
+"""EndTxn (key 26): a producer commits or aborts its transaction.
 
-Version 2: a fenced producer is refused with PRODUCER_FENCED, before with INVALID_PRODUCER_EPOCH.
-Version 5: the producer gets another epoch with every transaction that ends (KIP-890), and the response says it.
+Version 2: a fenced producer gets PRODUCER_FENCED instead of INVALID_PRODUCER_EPOCH.
+Version 5: the producer epoch is bumped at the end of every transaction (KIP-890), and returned in the response.
 
-`broker.transactions.path` has the same decided for nearly every request; what takes another producer id comes here.
+`broker.transactions.path` serves nearly all requests. Those that need a new producer id come here.
 """
 
 from __future__ import annotations
@@ -24,7 +24,6 @@ if TYPE_CHECKING:
 
 
 async def handle(node: Node, request: EndTxnRequest, context: RequestContext) -> EndTxnResponse:
-    """The outcome is decided, or why it is not."""
     transactional_id = request.transactional_id
     client_version = EPOCH_BUMP_VERSION if context.api_version >= END_TXN_RESPONSE_PRODUCER_ID_SINCE else 0
     try:

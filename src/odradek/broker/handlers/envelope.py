@@ -1,4 +1,4 @@
-"""Envelope (key 58): a request that a client has sent to another broker, for this controller to decide (KIP-590)."""
+"""Envelope (key 58): a client request that a broker has forwarded to this controller (KIP-590)."""
 
 from __future__ import annotations
 
@@ -18,10 +18,10 @@ if TYPE_CHECKING:
 
 
 async def handle(node: Node, request: EnvelopeRequest, context: RequestContext) -> EnvelopeResponse:
-    """What this controller responds to the client, in an envelope of its own.
+    """Handle the inner request, and return its response in an envelope.
 
     Raises:
-        RequestRefused: the envelope cannot be opened, or this controller is not the active one.
+        RequestRefused: the envelope is invalid, or this controller is not active.
     """
     message, client = opened(request, context)
     try:
@@ -29,7 +29,7 @@ async def handle(node: Node, request: EnvelopeRequest, context: RequestContext) 
         response = await outcome if isawaitable(outcome) else outcome
     except RequestRefused as refusal:
         if refusal.code is ErrorCode.NOT_CONTROLLER:
-            # The broker looks for the active controller then, and the client hears nothing of it.
+            # The broker retries with the active controller, transparently to the client.
             raise
         response = refusals.refusal(message, client, refusal.code, refusal.message)
     return seal_response(response, client)

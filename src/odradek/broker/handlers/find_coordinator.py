@@ -1,7 +1,7 @@
-"""FindCoordinator (key 10): which node coordinates a group, a transaction or a share partition: the leader of the partition that keeps it.
+"""FindCoordinator (key 10): returns the coordinator of a group or transactional id, which is the leader of its state partition.
 
-The internal topic is made when somebody first asks for a coordinator whose state it keeps; until it is there, clients have to ask
-again. Share groups have no coordinator in this release: whoever looks for one has to wait, and nothing is made for them.
+The first request for a coordinator type creates its internal topic, and clients retry until that exists. This release has no share
+coordinator: such requests get a retriable error and create no topic.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ TRANSACTION: Final = 1
 SHARE: Final = 2
 SHARE_VERSION_MIN: Final = 6
 TOPIC_BY_KEY_TYPE: Final = {GROUP: GROUP_METADATA_TOPIC, TRANSACTION: TRANSACTION_STATE_TOPIC}
-# What the keys of a type name, and the error for who may not see it.
+# The ACL resource type and authorization error of each key type.
 RIGHT_BY_KEY_TYPE: Final = {
     GROUP: (ResourceKind.GROUP, ErrorCode.GROUP_AUTHORIZATION_FAILED),
     TRANSACTION: (ResourceKind.TRANSACTIONAL_ID, ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED),
@@ -40,7 +40,7 @@ def handle(node: Node, request: FindCoordinatorRequest, context: RequestContext)
     if request.key_type not in (GROUP, TRANSACTION, SHARE):
         return refusals.refusal(request, context, ErrorCode.INVALID_REQUEST, None)
     if request.key_type == SHARE and context.api_version < SHARE_VERSION_MIN:
-        # Each of the keys is refused, and not the request: so there is nothing more to say about it.
+        # As an error for each key rather than for the request, this has no message.
         return refusals.refusal(request, context, ErrorCode.INVALID_REQUEST, "")
     topic = TOPIC_BY_KEY_TYPE.get(request.key_type)
     if topic is None:
@@ -55,7 +55,7 @@ def handle(node: Node, request: FindCoordinatorRequest, context: RequestContext)
 
 
 def _hidden(node: Node, key_type: int, keys: list[str], context: RequestContext) -> Set[str]:
-    """The groups or transactional ids that the client may not see."""
+    """Return the groups or transactional ids that the client may not describe."""
     access = node.access
     if access is None:
         return frozenset()

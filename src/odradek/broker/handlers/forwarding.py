@@ -1,7 +1,7 @@
-"""Requests that only the controller decides. The response leaves when its records are committed and applied on this node.
+"""Requests that are forwarded to the controller. The response is sent once its records are committed and applied on this node.
 
-Where versions differ in more than fields, the code that decides says so: DeleteTopics in `controller/topic_deletion.py`, UpdateFeatures in
-`controller/features.py`, DescribeQuorum in `raft/describe.py`.
+Version differences beyond fields are documented where the request is decided: DeleteTopics in `controller/topic_deletion.py`,
+UpdateFeatures in `controller/features.py`, DescribeQuorum in `raft/describe.py`.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
         CreateTopicsRequest | DeleteTopicsRequest | CreatePartitionsRequest | ElectLeadersRequest | AlterPartitionReassignmentsRequest
     )
 
-# Kafka refuses these at once where `timeout_ms` leaves the controller no time.
+# As in Kafka, these requests time out immediately if `timeout_ms` is not positive.
 TIMED_KEYS: Final = frozenset(
     {
         api_keys.CREATE_TOPICS,

@@ -1,4 +1,4 @@
-"""GetTelemetrySubscriptions (key 71): which of its metrics a client should push, and how often (KIP-714)."""
+"""GetTelemetrySubscriptions (key 71): which metrics a client should push, and how often (KIP-714)."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ if TYPE_CHECKING:
     from odradek.broker.metrics.client_subscriptions import ClientSubscriptions
     from odradek.broker.node import Node
 
-# zstd, lz4, gzip, snappy: in the order in which a client should prefer them.
+# zstd, lz4, gzip and snappy, in order of preference.
 ACCEPTED_CODECS: Final = (4, 3, 1, 2)
 
 
 def handle(node: Node, request: GetTelemetrySubscriptionsRequest, context: RequestContext) -> GetTelemetrySubscriptionsResponse:
-    """A client without an id is given one."""
+    """A client without a client instance id is assigned one."""
     client = request.client_instance_id
     if client == ZERO_UUID:
         client = random_uuid(node.rng)
@@ -42,14 +42,14 @@ def handle(node: Node, request: GetTelemetrySubscriptionsRequest, context: Reque
 
 
 def current_subscriptions(node: Node) -> ClientSubscriptions:
-    """Those that the metadata has now."""
+    """Refresh the subscriptions from the current metadata, and return them."""
     configs, kind = node.image.configs, ResourceType.CLIENT_METRICS
     node.telemetry.subscriptions.use({name: configs.of(kind, name) for name in configs.names(kind)})
     return node.telemetry.subscriptions
 
 
 def attributes_of(node: Node, client: Uuid, context: RequestContext) -> dict[str, str]:
-    """What a subscription can name of a client."""
+    """Return the client attributes that a subscription can match."""
     software, version = node.telemetry.software_of(context.connection_id)
     return {
         "client_instance_id": uuid_to_text(client),

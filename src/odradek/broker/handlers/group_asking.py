@@ -1,4 +1,4 @@
-"""What the handlers of groups share: who asks, in the words of the coordinator."""
+"""Converts a request context to the group coordinator's `Caller`."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 
 def caller_of(context: RequestContext, access: Access | None = None) -> Caller:
-    """The client as records of groups bear it (`InetAddress.toString` begins with a slash), and what it may know of by `access`."""
+    """Build the caller, with a topic filter from `access`. The host has a leading slash, as in Java's `InetAddress.toString`."""
     host = f"/{context.client_host}"
     if access is None:
         return Caller(context.api_version, context.client_id or "", host)

@@ -39,7 +39,7 @@ CODE_BY_RESOURCE: Final[Mapping[ResourceKind, ErrorCode]] = {
 }
 REFUSED: Final = "Authorization failed."
 
-# Who was refused what only nodes may do, and is in the log already.
+# Principals and hosts whose denied inter-node request has already been logged.
 STRANGERS_MAX: Final = 100
 _strangers: Final[set[tuple[str, str]]] = set()
 
@@ -53,11 +53,11 @@ _KIND_BY_TYPE: Final[Mapping[int, ResourceKind]] = {
 
 
 def guarded(access: Access, api_key: int, handler: Handler) -> Handler:
-    """`handler` behind the rule of its API."""
+    """Wrap `handler` with the ACL rule of its API."""
     rule = RULES[api_key]
     on_controller = RULES_ON_CONTROLLER.get(api_key, rule)
 
-    def handle(node: Node, request: Message, context: RequestContext) -> Any:  # as the handler has it: a response, or one that comes later
+    def handle(node: Node, request: Message, context: RequestContext) -> Any:  # a response or an awaitable, like the handler
         applied = on_controller if is_for_controller(node.settings, context) else rule
         refused: list[Message] = []
         if applied.instead is None or not access.suffices(context, applied.instead.operation, ResourceKind.CLUSTER):
@@ -81,7 +81,7 @@ def guarded(access: Access, api_key: int, handler: Handler) -> Handler:
 async def _respond(
     access: Access, node: Node, request: Message, context: RequestContext, handler: Handler, rule: Rule, refused: list[Message]
 ) -> Message:
-    """What the handler says of all that it may, with all that was refused."""
+    """Run the handler on the authorized items, filter its response, and add the errors for the denied items."""
     if refused and not _names_anything(rule, request):
         response = apis.response_type(context.api_key)()
     else:
@@ -107,7 +107,7 @@ def _refusal_of_all(access: Access, need: Need, request: Message, context: Reque
 
 
 def _tell_of_stranger(context: RequestContext) -> None:
-    """A cluster whose nodes refuse each other does not start, and says nothing else about it."""
+    """Log a denied inter-node request once per principal and host. It is the only sign of why such a cluster does not start."""
     stranger = (context.identity.principal, context.identity.host)
     if stranger in _strangers or len(_strangers) >= STRANGERS_MAX:
         return
@@ -117,7 +117,7 @@ def _tell_of_stranger(context: RequestContext) -> None:
 
 
 def _take_out(access: Access, node: Node, need: Need, request: Message, context: RequestContext) -> list[Message]:
-    """Take out of `request` what its client may not; the responses that say so, one for each code."""
+    """Remove the denied items from `request`, and return one error response for each error code."""
     refused: dict[ErrorCode, list[object]] = {}
     list_name = _list_name(need, context)
     kept = []
@@ -160,7 +160,7 @@ def _audit_topics(access: Access, node: Node, rule: Rule, request: Message, cont
 
 
 def _subject(node: Node, need: Need, element: Any) -> tuple[ResourceKind | None, str | None]:
-    """What an element of a request is about; None for what the handler has to refuse, because there is no such thing."""
+    """Return the resource type and name of a request item. Either is None if it is unknown, which the handler rejects."""
     if need.resource is None:
         kind = _KIND_BY_TYPE.get(element.resource_type)
         return kind, CLUSTER_NAME if kind is ResourceKind.CLUSTER else element.resource_name

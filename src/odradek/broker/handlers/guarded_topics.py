@@ -1,4 +1,4 @@
-"""What the rights to topics hide in the responses to CreateTopics and DeleteTopics, beside refusing some of them."""
+"""The ACL rules specific to CreateTopics and DeleteTopics, including what their responses may reveal."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ UNKNOWN_COUNT: Final = -1
 
 
 def list_of_deleted(context: RequestContext) -> str:
-    """Where a DeleteTopics request has its topics."""
+    """Return the name of the DeleteTopics field that lists the topics in this version."""
     return "topics" if context.api_version >= DELETE_TOPICS_TOPICS_SINCE else "topic_names"
 
 
@@ -38,7 +38,7 @@ def deletion_by_name(access: Access, node: Node, name: str, context: RequestCont
 
 
 def hide_settings(access: Access, response: Message, context: RequestContext) -> None:
-    """Who made a topic and may not see its settings does not see them now either."""
+    """Remove a created topic's configs and counts from the response if the client lacks DESCRIBE_CONFIGS."""
     for topic in cast(CreateTopicsResponse, response).topics:
         is_made = topic.error_code == ErrorCode.NONE
         if is_made and not access.can(context, AclOperation.DESCRIBE_CONFIGS, ResourceKind.TOPIC, topic.name):
@@ -48,7 +48,7 @@ def hide_settings(access: Access, response: Message, context: RequestContext) ->
 
 
 def name_known(access: Access, node: Node, response: Message, context: RequestContext) -> None:
-    """Topics that may not be deleted and were named by id get their names, for those who may see them."""
+    """Add the name to each denied deletion by topic id, if the client may describe that topic."""
     for result in cast(DeleteTopicsResponse, response).responses:
         topic = node.image.topics.by_id.get(result.topic_id) if result.name is None else None
         if topic is not None and access.can(context, AclOperation.DESCRIBE, ResourceKind.TOPIC, topic.name):

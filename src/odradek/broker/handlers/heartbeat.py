@@ -1,4 +1,4 @@
-"""Heartbeat (key 12): a member of a classic group says that it lives, and hears whether it has to rejoin."""
+"""Heartbeat (key 12): a classic group member renews its session, and learns whether it must rejoin."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 async def handle(node: Node, request: HeartbeatRequest, context: RequestContext) -> HeartbeatResponse:
-    """A coordinator that is still loading accepts every heartbeat, since nobody's session has begun."""
+    """A coordinator that is still loading accepts every heartbeat, because no session timer has started yet."""
     try:
         response = await node.groups.ask(request.group_id, lambda shard, ticket, now: shard.heartbeat(ticket, request, now))
     except RequestRefused as refused:

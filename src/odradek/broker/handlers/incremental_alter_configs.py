@@ -1,6 +1,6 @@
-"""IncrementalAlterConfigs (key 44): changes single settings of resources.
+"""IncrementalAlterConfigs (key 44): changes individual configs of resources.
 
-This broker checks its own settings and log levels; the controller decides on the rest and stores it.
+This broker validates its own configs and handles log levels. The controller validates the rest and stores the configs.
 
 Version 1: flexible (KIP-482).
 """
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 
 async def handle(node: Node, request: IncrementalAlterConfigsRequest, context: RequestContext) -> IncrementalAlterConfigsResponse:
-    """One result for each resource; the controller sees only those that this broker has neither refused nor changed itself."""
+    """Return a result for each resource. Only resources that this broker has not rejected or handled go to the controller."""
     outcomes = preprocessing_of(node, context).of_incremental(request)
     remaining = [resource for position, resource in enumerate(request.resources) if position not in outcomes]
     decided: list[AlterConfigsResourceResponse] = []

@@ -1,7 +1,7 @@
-"""InitProducerId (key 22): a producer id, for an idempotent producer a new one (KIP-98), for a transactional one that of its name.
+"""InitProducerId (key 22): returns a new producer id for an idempotent producer (KIP-98), or the id of a transactional id.
 
-A transactional producer gets an epoch that fences whoever bore its name before; what that had open is aborted first, and the new one
-has to ask again meanwhile.
+A transactional producer gets an epoch that fences earlier producers with the same transactional id. An open transaction is aborted first,
+and the new producer must retry meanwhile.
 """
 
 from __future__ import annotations
@@ -21,12 +21,11 @@ if TYPE_CHECKING:
     from odradek.broker.requests.context import RequestContext
 
 NO_PRODUCER_EPOCH: Final = -1
-# Older clients know a fenced producer by the error of Produce.
+# Older clients expect INVALID_PRODUCER_EPOCH for a fenced producer.
 PRODUCER_FENCED_VERSION_MIN: Final = 4
 
 
 async def handle(node: Node, request: InitProducerIdRequest, context: RequestContext) -> InitProducerIdResponse:
-    """The id and its epoch."""
     if node.access is not None:
         code = _missing_right(node.access, request, context)
         if code is not ErrorCode.NONE:
@@ -53,7 +52,7 @@ async def handle(node: Node, request: InitProducerIdRequest, context: RequestCon
 
 
 def _missing_right(access: Access, request: InitProducerIdRequest, context: RequestContext) -> ErrorCode:
-    """Who may write to any topic may also write without duplicates (KIP-679)."""
+    """Authorize the request. WRITE on any topic also permits idempotent writes (KIP-679)."""
     name = request.transactional_id
     if name:
         is_allowed = access.may(context, AclOperation.WRITE, ResourceKind.TRANSACTIONAL_ID, name) and (

@@ -1,4 +1,4 @@
-"""JoinGroup (key 11): a member of a classic group asks to be in the next generation, and waits for it."""
+"""JoinGroup (key 11): a classic group member joins the next generation."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ if TYPE_CHECKING:
 
 
 async def handle(node: Node, request: JoinGroupRequest, context: RequestContext) -> JoinGroupResponse:
-    """The response comes when the generation is complete."""
+    """The response is sent when the join phase of the rebalance completes."""
     caller = caller_of(context, node.access)
     await node.auto_topics.ensure(GROUP_METADATA_TOPIC, context)
     response = cast(
         JoinGroupResponse, await node.groups.ask(request.group_id, lambda shard, ticket, now: shard.join(ticket, request, caller, now))
     )
-    # No protocol is null where the version can say that, else an empty name.
+    # A missing protocol name is null in versions that allow it, and empty otherwise.
     name = response.protocol_name or ""
     response.protocol_name = name if name or context.api_version < JOIN_GROUP_PROTOCOL_NAME_NULLABLE_SINCE else None
     return response

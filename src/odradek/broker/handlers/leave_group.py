@@ -1,4 +1,4 @@
-"""LeaveGroup (key 13): members of a classic group go, or are sent away by a tool."""
+"""LeaveGroup (key 13): members leave a classic group, or an admin client removes them."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 async def handle(node: Node, request: LeaveGroupRequest, context: RequestContext) -> LeaveGroupResponse:
-    """What became of each member; older versions name one member and have one error."""
+    """Return a result for each member. Older versions have a single member and a single error code."""
     is_single = context.api_version < LEAVE_GROUP_MEMBERS_SINCE
     if is_single:
         request.members = [MemberIdentity(member_id=request.member_id)]

@@ -1,7 +1,7 @@
-"""ListConfigResources (key 74): what can be described. Groups and metrics subscriptions only where something is set for them.
+"""ListConfigResources (key 74): lists describable resources. Groups and client metrics subscriptions appear only if they have configs.
 
-Version 0: the older ListClientMetricsResources, which knows metrics subscriptions alone (KIP-1142).
-Version 1: the request can name types of resources, and the response has the type of each.
+Version 0: the former ListClientMetricsResources, which lists only client metrics subscriptions (KIP-1142).
+Version 1: the request can filter by resource type, and the response has each resource's type.
 """
 
 from __future__ import annotations

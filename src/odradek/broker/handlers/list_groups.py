@@ -12,6 +12,6 @@ if TYPE_CHECKING:
 
 
 def handle(node: Node, request: ListGroupsRequest, context: RequestContext) -> ListGroupsResponse:
-    """All of them, or those in some states and of some types."""
+    """List the groups, optionally filtered by state and type."""
     groups = [group for shard in node.groups.shards() for group in shard.list_groups(request.states_filter, request.types_filter)]
     return ListGroupsResponse(groups=groups)

@@ -1,22 +1,21 @@
-"""ListOffsets (key 2): which offset a partition has at a time, at its beginning or at its end.
+"""ListOffsets (key 2): looks up a partition's offset for a timestamp, or its earliest or latest offset.
 
-Times below zero are names. -1 is what a consumer may read next at the end (the high watermark, or the last stable offset if it reads
-committed records), and for anybody who is not a consumer the log end. -4, -5 and -6 are about tiered storage; without it there is nothing
-at -5 and -6. Any other time is looked up in the log; what a consumer cannot read yet is not found. Where the log begins in the remote
-store, that is looked up there, in threads; after the time of the request, or `remote.list.offsets.request.timeout.ms`, the result is
-REQUEST_TIMED_OUT.
+Negative timestamps are special. -1 is the high watermark for a consumer (the last stable offset with read_committed), and the log end
+offset for a replica. -4, -5 and -6 concern tiered storage; without it, -5 and -6 find nothing. Other timestamps are looked up in the log,
+ignoring records that a consumer cannot read yet. If the log starts in remote storage, threads search it there; after the request's timeout,
+or `remote.list.offsets.request.timeout.ms`, the result is REQUEST_TIMED_OUT.
 
-As in Kafka, -3 is the largest timestamp among the segments on the disk. Most requests for -1 and -2 never come here (`fetch.offsets_path`).
+As in Kafka, -3 finds the largest timestamp in the local segments. `fetch.offsets_path` serves most requests for -1 and -2.
 
-A new leader may not know yet how much of its log is committed: until its high watermark has reached the start of its leader epoch,
-consumers get a retriable error (KIP-207).
+A new leader may not know how much of its log is committed. Until its high watermark reaches the start of its leader epoch, consumers get a
+retriable error (KIP-207).
 
 Version 2: the request has an isolation level.
-Version 4: the request can have the leader epoch that the client knows, and the response has that of the offset.
-Version 5: the retriable error is OFFSET_NOT_AVAILABLE; before, it is LEADER_NOT_AVAILABLE.
+Version 4: the request can carry the client's current leader epoch, and the response has the offset's leader epoch.
+Version 5: the retriable error is OFFSET_NOT_AVAILABLE instead of LEADER_NOT_AVAILABLE.
 Version 6: flexible (KIP-482).
 Version 7: -3 is the offset with the largest timestamp.
-Version 8: -4 is the first offset on the disk of the leader.
+Version 8: -4 is the leader's local log start offset.
 Version 9: -5 is the last offset in tiered storage.
 Version 10: the request has a timeout, for tiered storage.
 Version 11: -6 is the first offset that is not in tiered storage yet.
@@ -68,7 +67,7 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("odradek.broker.list_offsets")
 
-# From which version of the request on each name is one.
+# The first request version that supports each special timestamp.
 VERSION_MIN_BY_NAME: Final[Mapping[int, int]] = MappingProxyType(
     {
         LATEST_TIMESTAMP: 1,
@@ -86,7 +85,7 @@ NOWHERE: Final = TimestampAt(NO_TIMESTAMP, NO_OFFSET, NO_LEADER_EPOCH)
 
 @dataclass(frozen=True, slots=True)
 class _Search:
-    """A time that has to be looked up in the remote store, too; `outcome` is filled in when that is done."""
+    """A timestamp lookup that includes remote storage. `outcome` is filled in when it completes."""
 
     partition: Partition
     timestamp: int
@@ -96,13 +95,13 @@ class _Search:
 def handle(
     node: Node, request: ListOffsetsRequest, context: RequestContext
 ) -> ListOffsetsResponse | Coroutine[None, None, ListOffsetsResponse]:
-    """Each partition has an offset, or an error, of its own."""
+    """Return an offset or an error for each partition."""
     asked = Counter((topic.name, partition.partition_index) for topic in request.topics for partition in topic.partitions)
     response = ListOffsetsResponse()
     searches: list[_Search] = []
     for topic in request.topics:
         partitions = []
-        # A partition that is asked for twice is refused once, as Kafka does.
+        # As in Kafka, a duplicate partition gets a single error.
         for question in {question.partition_index: question for question in topic.partitions}.values():
             if asked[topic.name, question.partition_index] > 1:
                 found: TimestampAt | ErrorCode | Partition = ErrorCode.INVALID_REQUEST
@@ -121,7 +120,7 @@ def handle(
 
 
 def _find(node: Node, topic: str, question: ListOffsetsPartition, request: ListOffsetsRequest) -> TimestampAt | ErrorCode | Partition:
-    """What `question` asks for; the partition itself if the remote store has to be searched for it."""
+    """Look up the offset. Returns the partition itself if remote storage must be searched."""
     partition = node.partitions.get(topic, question.partition_index)
     if partition is None:
         return node.partitions.why_absent(topic, question.partition_index, node.image)
@@ -154,7 +153,7 @@ def _latest(partition: Partition, request: ListOffsetsRequest) -> TimestampAt | 
 
 
 def _offset_with_name(held: Log, name: int) -> TimestampAt | None:
-    """The offset that `name` stands for wherever a reader is; None if it stands for none."""
+    """Resolve a special timestamp whose result is the same for all readers. Returns None for any other timestamp."""
     if name == EARLIEST_TIMESTAMP:
         return held.earliest()
     is_tiered = held.configuration.remote_storage_enable
@@ -168,7 +167,7 @@ def _offset_with_name(held: Log, name: int) -> TimestampAt | None:
 
 
 def _if_visible(partition: Partition, found: TimestampAt | None, request: ListOffsetsRequest) -> TimestampAt | ErrorCode:
-    """A record that was found, unless whoever asks cannot read it yet."""
+    """Return `found` if the client may read that offset, and otherwise an error or an empty result."""
     if found is not None and found.offset < _end(partition, request):
         return found
     if request.replica_id == CONSUMER_REPLICA_ID and not partition.is_end_known:
@@ -177,7 +176,7 @@ def _if_visible(partition: Partition, found: TimestampAt | None, request: ListOf
 
 
 def _end(partition: Partition, request: ListOffsetsRequest) -> int:
-    """Up to where the log is visible to whoever asks."""
+    """Return the end offset that is visible to the client."""
     if request.replica_id != CONSUMER_REPLICA_ID:
         return partition.log.log_end_offset
     return partition.consumer_end(request.isolation_level == READ_COMMITTED)
@@ -186,7 +185,7 @@ def _end(partition: Partition, request: ListOffsetsRequest) -> int:
 async def _when_found(
     node: Node, request: ListOffsetsRequest, response: ListOffsetsResponse, searches: Sequence[_Search], version: int
 ) -> ListOffsetsResponse:
-    """The response, once the remote store was searched, or the time is over."""
+    """Return the response once the remote lookups have completed or timed out."""
     timeout_ms = request.timeout_ms if request.timeout_ms > 0 else node.configuration[REMOTE_LIST_OFFSETS_REQUEST_TIMEOUT_MS]
     with suppress(TimeoutError):
         async with asyncio.timeout(timeout_ms / 1000):

@@ -1,4 +1,4 @@
-"""ListPartitionReassignments (key 46): partitions whose replicas are being moved (KIP-455). `kafka-topics --describe` always asks."""
+"""ListPartitionReassignments (key 46): lists ongoing reassignments (KIP-455). `kafka-topics --describe` always sends it."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 def handle(node: Node, request: ListPartitionReassignmentsRequest, context: RequestContext) -> ListPartitionReassignmentsResponse:
-    """Those among the partitions asked for, or among all; partitions that do not exist are passed over."""
+    """List the reassignments of the requested partitions, or of all. Unknown partitions are skipped."""
     topics = node.image.topics.by_name
     if request.topics is None:
         asked = [_moving(topic, topic.partitions) for topic in topics.values()]

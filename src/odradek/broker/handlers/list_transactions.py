@@ -13,12 +13,12 @@ from odradek.protocol.messages.list_transactions import ListTransactionsRequest,
 if TYPE_CHECKING:
     from odradek.broker.node import Node
 
-# A state of Kafka's in which no transactional id is ever seen here: one that is being fenced is in PrepareAbort at once.
+# A valid Kafka state that never occurs here: a producer that is being fenced goes straight to PrepareAbort.
 _NEVER_RECORDED = "PrepareEpochFence"
 
 
 def handle(node: Node, request: ListTransactionsRequest, context: RequestContext) -> ListTransactionsResponse:
-    """Those that pass every filter that is set."""
+    """List the transactions that match all filters."""
     from odradek.coordinator.group.consumer import topic_regex
     from odradek.coordinator.group.consumer.re2j_syntax import NotAnExpression
 

@@ -1,22 +1,22 @@
-"""Metadata (key 3): which topics there are, who leads their partitions, and where the brokers are.
+"""Metadata (key 3): the topics, their partitions' leaders, and the brokers' addresses.
 
-Topics that do not exist are created where both the client and `auto.create.topics.enable` allow it. Kafka responds before such a topic
-exists, and the client asks again; here the response waits for the topic, which saves that round trip.
+Unknown topics are created if both the client and `auto.create.topics.enable` allow it. Kafka responds before such a topic exists, and the
+client retries. Odradek waits for the topic, which saves that round trip.
 
-Version 0: an empty list asks for all topics. Replicas that are down are left out, with REPLICA_NOT_AVAILABLE.
-Version 1: null asks for all topics; the response has the controller, racks, and which topics are internal.
+Version 0: an empty list requests all topics. Offline replicas are omitted, with REPLICA_NOT_AVAILABLE.
+Version 1: null requests all topics; the response has the controller, racks, and which topics are internal.
 Version 2: the response has the cluster id.
 Version 3: the response has a throttle time.
-Version 4: the request says whether topics may be created; before, they always may.
-Version 5: the response has the replicas that are offline.
-Version 6: a leader without the client's listener is LISTENER_NOT_FOUND; before, it is LEADER_NOT_AVAILABLE.
+Version 4: the request can disallow topic creation, which older versions always allow.
+Version 5: the response has the offline replicas.
+Version 6: a leader without the client's listener gives LISTENER_NOT_FOUND instead of LEADER_NOT_AVAILABLE.
 Version 7: the response has leader epochs.
-Version 8: the response has authorized operations where the request asks for them.
+Version 8: the request can ask for authorized operations.
 Version 9: flexible (KIP-482).
 Version 10: the response has topic ids.
-Version 11: DescribeCluster has the authorized operations of the cluster instead.
-Version 12: topics can be asked for by id.
-Version 13: the response has an error code for the whole request.
+Version 11: the cluster's authorized operations move to DescribeCluster.
+Version 12: topics can be requested by id.
+Version 13: the response has a top-level error code.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ NO_CONTROLLER = -1
 
 
 def handle(node: Node, request: MetadataRequest, context: RequestContext) -> MetadataResponse | Awaitable[MetadataResponse]:
-    """What the client asked for, at once unless a topic has to be made first."""
+    """Respond immediately, unless a topic must be created first."""
     asked = _asked(request, context.api_version)
     refused: dict[str, ErrorCode] = {}
     if asked is not None:
@@ -72,7 +72,7 @@ def handle(node: Node, request: MetadataRequest, context: RequestContext) -> Met
 
 
 def _refused_topics(node: Node, access: Access, asked: Iterable[MetadataRequestTopic], context: RequestContext) -> dict[str, ErrorCode]:
-    """The names of topics that the client may not see, whether they exist or not."""
+    """Return an error for each topic name that the client may not describe, whether or not the topic exists."""
     names = {topic.name for topic in asked if topic.name} | {
         known.name for topic in asked if (known := node.image.topics.by_id.get(topic.topic_id)) is not None
     }
@@ -84,7 +84,7 @@ def _refused_topics(node: Node, access: Access, asked: Iterable[MetadataRequestT
 
 
 def _creatable(access: Access, missing: list[str], refused: dict[str, ErrorCode], context: RequestContext) -> list[str]:
-    """Those of the missing topics that the client may have made; the others are refused."""
+    """Return the missing topics that the client may create, and add the others to `refused`."""
     if access.suffices(context, AclOperation.CREATE, ResourceKind.CLUSTER):
         return missing
     for name in missing:
@@ -105,7 +105,7 @@ async def _create_and_respond(
 
 
 def _asked(request: MetadataRequest, api_version: int) -> list[MetadataRequestTopic] | None:
-    """The topics asked for; None for all. Version 0 has no null and means all by none."""
+    """Return the requested topics, or None for all. Version 0 has no null and uses an empty list for all."""
     if request.topics is None or (api_version == 0 and not request.topics):
         return None
     return request.topics
@@ -116,7 +116,7 @@ def _check(asked: Sequence[MetadataRequestTopic], api_version: int) -> None:
         return
     for topic in asked:
         if topic.name is None:
-            # The refusal names the topics again, and these versions have no null to name one with.
+            # The error response echoes the topics, and these versions cannot encode a null name.
             for nameless in asked:
                 nameless.name = nameless.name or ""
             raise RequestRefused(ErrorCode.INVALID_REQUEST, f"Topic name can not be null for version {api_version}")
@@ -142,7 +142,7 @@ def _respond(
     asked: list[MetadataRequestTopic] | None,
     errors: dict[str, ErrorCode],
 ) -> MetadataResponse:
-    """`errors` are those of topics that could not be made, or may not be seen."""
+    """`errors` holds the topics that could not be created or that the client may not describe."""
     image = node.image
     replicas = VisibleReplicas(node.endpoints, image, context)
     builder = _TopicsBuilder(node, request, context, replicas, errors)
@@ -155,7 +155,7 @@ def _respond(
     return MetadataResponse(
         brokers=brokers,
         cluster_id=node.cluster_id,
-        # Clients send to the broker named here what the controller decides; any broker forwards it, so Kafka names a random one.
+        # Clients send controller requests to this broker. Any broker forwards them, so Kafka returns a random one.
         controller_id=node.rng.choice(brokers).node_id if brokers else NO_CONTROLLER,
         topics=topics,
         cluster_authorized_operations=(
@@ -165,7 +165,7 @@ def _respond(
 
 
 class _TopicsBuilder:
-    """Topics as one client sees them."""
+    """Builds the topic entries of one response."""
 
     __slots__ = ("_access", "_context", "_encoded", "_errors", "_image", "_replicas", "_tells_operations", "_view")
 
@@ -187,7 +187,7 @@ class _TopicsBuilder:
         self._errors = errors
 
     def all(self) -> list[MetadataResponseTopic]:
-        """Every topic that the client may see."""
+        """Return every topic that the client may describe."""
         topics = self._image.topics.by_name.values()
         access = self._access
         if access is None:
@@ -195,7 +195,7 @@ class _TopicsBuilder:
         return [self.known(it) for it in topics if access.can(self._context, AclOperation.DESCRIBE, ResourceKind.TOPIC, it.name)]
 
     def asked(self, asked: Iterable[MetadataRequestTopic]) -> list[MetadataResponseTopic]:
-        """Each topic once, however often it was asked for. Ids, where there are any, make names be passed over."""
+        """Return each requested topic once. If the request has any topic ids, its names are ignored."""
         ids = {topic.topic_id: None for topic in asked if topic.topic_id != ZERO_UUID}
         if ids:
             return [self._by_id(topic_id) for topic_id in ids]
@@ -255,7 +255,7 @@ class _TopicsBuilder:
                 code = ErrorCode.LISTENER_NOT_FOUND
         replicas, isr = list(registration.replicas), list(registration.isr)
         if self._view.version == 0:
-            # The first version names only replicas that are up, and says so by an error when that leaves any out.
+            # Version 0 lists only live replicas, and returns an error if any were omitted.
             offline = self._replicas.offline(registration)
             replicas = [broker_id for broker_id in replicas if broker_id not in offline]
             isr = [broker_id for broker_id in isr if broker_id not in offline]

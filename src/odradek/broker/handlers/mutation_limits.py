@@ -1,7 +1,7 @@
-"""CreateTopics, DeleteTopics and CreatePartitions of clients that may change only so many partitions a second (KIP-599).
+"""Applies the controller mutation quota to CreateTopics, DeleteTopics and CreatePartitions (KIP-599).
 
-Topic by topic, until the permits are used up: the others are refused, and the client tries again after the time that the response says.
-Clients from before that get all that they ask for, and have to be silent afterwards.
+Topics are accepted in order until the quota is exhausted. The rest are rejected, and the client retries after the response's throttle time.
+Older clients have all their topics accepted and are throttled afterwards.
 """
 
 from __future__ import annotations
@@ -21,13 +21,13 @@ if TYPE_CHECKING:
     from odradek.broker.requests.context import RequestContext
     from odradek.protocol.message import Message
 
-# By API: the version from which on clients know the refusal.
+# By API: the first version that supports THROTTLING_QUOTA_EXCEEDED.
 STRICT_SINCE: Final[Mapping[int, int]] = {api_keys.CREATE_TOPICS: 6, api_keys.DELETE_TOPICS: 5, api_keys.CREATE_PARTITIONS: 3}
 REFUSED: Final = "The throttling quota has been exceeded."
 
 
 async def decide_within_limits(node: Node, request: Message, context: RequestContext) -> Message:
-    """The controller's response about what the client still had permits for, and the refusals of the rest."""
+    """Forward the topics that fit into the quota to the controller, and add errors for the rest."""
     permits = node.mutations.of(context)
     if permits is None or getattr(request, "validate_only", False):
         return await node.controller.request(request, context)
@@ -62,13 +62,13 @@ def _list_of(context: RequestContext) -> str:
 
 
 def _results(response: Message) -> list[Any]:
-    """One for each topic, in whichever of the three responses."""
+    """Return the per-topic results of any of the three response types."""
     name = next(name for name in ("topics", "responses", "results") if hasattr(response, name))
     return cast(list[Any], getattr(response, name))
 
 
 def _change(node: Node, topic: Any, context: RequestContext) -> tuple[str, int]:
-    """The name of a topic, and how many partitions the request makes or deletes."""
+    """Return the topic's name and the number of partitions that the request creates or deletes."""
     if context.api_key == api_keys.CREATE_TOPICS:
         return topic.name, len(topic.assignments) or (topic.num_partitions if topic.num_partitions > 0 else node.settings[NUM_PARTITIONS])
     topics = node.image.topics

@@ -1,10 +1,10 @@
-"""OffsetCommit (key 8): a group notes how far it has come.
+"""OffsetCommit (key 8): commits a group's offsets.
 
-Versions 2 to 4: the request may say how long its offsets are kept.
-Version 10: topics are named by their ids. Offsets are kept with the id, so that those of a deleted topic do not count for its successor.
+Versions 2 to 4: the request can set a retention time.
+Version 10: topics are identified by id. Offsets are stored with the id, so that a recreated topic does not inherit them.
 
-`broker.groups.commit_path` has the same decided for nearly every request. What comes here can name topics and partitions that do not exist:
-they are refused here, each for itself, and the coordinator decides on the rest as a whole.
+`broker.groups.commit_path` serves nearly all requests. Those that come here may list unknown topics or partitions, which are rejected
+individually; the coordinator handles the rest together.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 
 async def handle(node: Node, request: OffsetCommitRequest, context: RequestContext) -> OffsetCommitResponse:
-    """One code for each partition."""
+    """Return an error code for each partition."""
     known: list[OffsetCommitRequestTopic] = []
     refused: list[OffsetCommitResponseTopic] = []
     for topic in request.topics:
@@ -79,7 +79,7 @@ def _sort_out(
 
 
 def _merged(topics: list[OffsetCommitResponseTopic]) -> list[OffsetCommitResponseTopic]:
-    """Each topic once."""
+    """Merge the entries of each topic into one."""
     by_topic: dict[tuple[bytes, str], OffsetCommitResponseTopic] = {}
     for topic in topics:
         first = by_topic.setdefault((topic.topic_id, topic.name), topic)

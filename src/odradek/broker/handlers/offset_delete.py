@@ -1,4 +1,4 @@
-"""OffsetDelete (key 47): forget offsets of a group that its members do not need."""
+"""OffsetDelete (key 47): deletes a group's committed offsets for topics that its members do not subscribe to."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 async def handle(node: Node, request: OffsetDeleteRequest, context: RequestContext) -> OffsetDeleteResponse:
-    """One code for each partition; those that do not exist are refused here."""
+    """Return an error code for each partition. Unknown partitions are rejected before the request reaches the coordinator."""
     known: list[OffsetDeleteRequestTopic] = []
     by_name: dict[str, OffsetDeleteResponseTopic] = {}
     for topic in request.topics:

@@ -1,4 +1,4 @@
-"""OffsetFetch (key 9): how far groups have come; several groups at once from version 8 on, topics by id from version 10 on."""
+"""OffsetFetch (key 9): returns committed offsets. Version 8 adds several groups per request, and version 10 topic ids."""
 
 from __future__ import annotations
 
@@ -82,7 +82,7 @@ async def _fetch(
 def _without_hidden(
     access: Access, group: OffsetFetchRequestGroup, context: RequestContext
 ) -> tuple[OffsetFetchRequestGroup, list[OffsetFetchResponseTopics]]:
-    """What is asked for without the topics that the client may not see, and the refusals of these."""
+    """Return the request without the topics that the client may not describe, and error results for those."""
     visible, hidden = [], []
     for topic in group.topics or ():
         if access.may(context, AclOperation.DESCRIBE, ResourceKind.TOPIC, topic.name):
@@ -93,7 +93,7 @@ def _without_hidden(
 
 
 def _has_id(node: Node, topic: OffsetFetchResponseTopics) -> bool:
-    """Give the topic its id; without one it cannot be said."""
+    """Fill in the topic's id. Returns False if it has none, in which case the response cannot include it."""
     found = node.image.topics.by_name.get(topic.name)
     if found is not None and topic.topic_id == ZERO_UUID:
         topic.topic_id = found.id

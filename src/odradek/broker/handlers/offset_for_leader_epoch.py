@@ -1,6 +1,6 @@
-"""OffsetForLeaderEpoch (key 23): where a leader epoch ended, so that a reader finds where its log diverges (KIP-101, 320).
+"""OffsetForLeaderEpoch (key 23): the end offset of a leader epoch, with which a reader detects log divergence (KIP-101, KIP-320).
 
-Version 3: the request says which replica asks; the response does not depend on it.
+Version 3: the request has a replica id, which does not affect the response.
 Version 4: flexible (KIP-482).
 """
 
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 
 def handle(node: Node, request: OffsetForLeaderEpochRequest, context: RequestContext) -> OffsetForLeaderEpochResponse:
-    """From leaders only: the largest epoch in the log that is not above the one asked for, and where it ended."""
+    """Return the log's largest epoch not above the requested one, and its end offset. Only leaders serve this request."""
     return OffsetForLeaderEpochResponse(
         topics=[
             OffsetForLeaderTopicResult(topic=topic.topic, partitions=[_end_of_epoch(node, topic.topic, it) for it in topic.partitions])

@@ -1,4 +1,4 @@
-"""PushTelemetry (key 72): metrics of a client (KIP-714). `--metrics-port` shows them beside those of the node."""
+"""PushTelemetry (key 72): receives client metrics (KIP-714), which `--metrics-port` exposes alongside the node's own."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 def handle(node: Node, request: PushTelemetryRequest, context: RequestContext) -> PushTelemetryResponse:
-    """Take them where the client was asked for them."""
+    """Accept the metrics if they match the client's subscription."""
     current_subscriptions(node)
     client, metrics = request.client_instance_id, bytes(request.metrics)
     push = Push(subscription_id=request.subscription_id, codec=request.compression_type, size=len(metrics), is_last=request.terminating)

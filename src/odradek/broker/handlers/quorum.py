@@ -1,6 +1,6 @@
-"""What replicas of the metadata log ask each other: about votes and epochs, for the log and its snapshots, and where they listen.
+"""KRaft requests between replicas of the metadata log: votes, epoch changes, log and snapshot fetches, and voter updates.
 
-They come in on listeners of controllers only. `raft/wire` has the meaning of each version.
+They are served only on controller listeners. `raft/wire` documents each version.
 """
 
 from __future__ import annotations
@@ -28,5 +28,5 @@ QUORUM_KEYS: Final = frozenset(
 
 
 async def handle(node: Node, request: Message, context: RequestContext) -> Message:
-    """What the replica of this node responds, at once or when there is something to say."""
+    """Return the local replica's response, which may wait for new data."""
     return await respond(node.quorum, request, context.api_version)

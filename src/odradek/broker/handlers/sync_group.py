@@ -1,4 +1,4 @@
-"""SyncGroup (key 14): the leader of a classic group brings the assignment, everybody fetches his own."""
+"""SyncGroup (key 14): the leader of a classic group sends the assignment, and each member receives its share."""
 
 from __future__ import annotations
 

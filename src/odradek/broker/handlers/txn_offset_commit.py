@@ -1,7 +1,7 @@
-"""TxnOffsetCommit (key 28): a producer commits the offsets of a group in its transaction, together with what it has written.
+"""TxnOffsetCommit (key 28): a producer commits a group's offsets as part of its transaction.
 
-A producer of transaction version 2 (from request version 5 on) does not announce the group beforehand: that is done here for it. Of
-older ones it is verified that they have, so that nothing late of a fenced producer gets into the offsets (KIP-890).
+With transaction version 2 (request version 5 and later), the producer does not send AddOffsetsToTxn, so this handler adds the offsets
+partition. For older producers it verifies that the partition was added, so that a fenced producer's late commit is not written (KIP-890).
 """
 
 from __future__ import annotations
@@ -30,12 +30,12 @@ if TYPE_CHECKING:
 
 EPOCH_BUMP_VERSION_MIN: Final = 5
 ABORTABLE_VERSION_MIN: Final = 4
-# Before it, clients know a coordinator that is loading only as one that is not there.
+# Older clients get COORDINATOR_NOT_AVAILABLE instead of COORDINATOR_LOAD_IN_PROGRESS.
 LOAD_IN_PROGRESS_VERSION_MIN: Final = 2
 
 
 async def handle(node: Node, request: TxnOffsetCommitRequest, context: RequestContext) -> TxnOffsetCommitResponse:
-    """One code for each partition."""
+    """Return an error code for each partition."""
     partitions = [(topic.name, it.partition_index) for topic in request.topics for it in topic.partitions]
     codes = {partition: ErrorCode.UNKNOWN_TOPIC_OR_PARTITION for partition in partitions if node.image.topics.partition(*partition) is None}
     known = [
@@ -76,13 +76,13 @@ async def _commit(node: Node, request: TxnOffsetCommitRequest, context: RequestC
 
 
 async def _join_transaction(node: Node, request: TxnOffsetCommitRequest, context: RequestContext) -> ErrorCode:
-    """Make sure that the transaction knows of the group."""
+    """Add the group's offsets partition to the transaction, or verify that it was added."""
     producer = (request.producer_id, request.producer_epoch)
     elsewhere = node.transactions.elsewhere.broker_of(request.transactional_id)
     if elsewhere is not None:
         return await _ask_elsewhere(node, elsewhere, request, is_to_add=context.api_version >= EPOCH_BUMP_VERSION_MIN)
     if context.api_version >= EPOCH_BUMP_VERSION_MIN:
-        # Should the transaction end while this is written, its marker has another epoch, and the log refuses offsets that come after it.
+        # If the transaction ends meanwhile, its marker bumps the epoch, and the log rejects offsets written after it.
         return await add_offsets_partition(node, request.transactional_id, producer, request.group_id, client_version=EPOCH_BUMP_VERSION)
     index = node.groups.partition_index_of(request.group_id)
     if index is None:
@@ -94,7 +94,7 @@ async def _join_transaction(node: Node, request: TxnOffsetCommitRequest, context
 
 
 async def _ask_elsewhere(node: Node, broker_id: int, request: TxnOffsetCommitRequest, *, is_to_add: bool) -> ErrorCode:
-    """As above, where the transaction's coordinator is on another broker."""
+    """Like `_join_transaction`, for a transaction coordinator on another broker."""
     index = node.groups.partition_index_of(request.group_id)
     partition = None if index is None else node.partitions.get(GROUP_METADATA_TOPIC, index)
     if partition is None or not partition.is_leader:
@@ -107,11 +107,11 @@ async def _ask_elsewhere(node: Node, broker_id: int, request: TxnOffsetCommitReq
 
 
 def as_commits_say(code: ErrorCode, version: int) -> ErrorCode:
-    """Why the group is not in the transaction, in words that the producer's version knows (`AddPartitionsToTxnManager`)."""
+    """Map a verification error to one that this TxnOffsetCommit version supports (`AddPartitionsToTxnManager`)."""
     if code is ErrorCode.PRODUCER_FENCED:
         return ErrorCode.INVALID_PRODUCER_EPOCH
     if code is ErrorCode.NETWORK_EXCEPTION:
-        # The transaction's coordinator could not be reached. Clients try again after this, and look for no other coordinator of the group.
+        # The transaction coordinator was unreachable. This error makes clients retry without rediscovering the group coordinator.
         return ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
     if code is ErrorCode.TRANSACTION_ABORTABLE and version < ABORTABLE_VERSION_MIN:
         return ErrorCode.INVALID_TXN_STATE

@@ -1,8 +1,8 @@
-"""The error response of any API: for handlers that refuse a request, and for APIs that are announced but not built yet.
+"""Builds the error response of any API, for rejected requests and for APIs that are advertised but not implemented.
 
-`handle` stands in where an API has no handler of its own. It refuses with the error of an Apache Kafka node of the same release whose
-feature behind the API is switched off; where such a node always has the feature, the error is UNSUPPORTED_VERSION, which every client
-understands as "not with this broker". COMPATIBILITY.md lists these APIs as not served.
+`handle` serves APIs that have no handler. It returns the error that the same Apache Kafka release returns when the feature is disabled. If
+Kafka cannot disable the feature, the error is UNSUPPORTED_VERSION, which every client understands. COMPATIBILITY.md lists these APIs as not
+served.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ if TYPE_CHECKING:
 
 NO_AUTHORIZER: Final = "No Authorizer is configured."
 
-# Share and streams groups have their coordinators in a later release: a client waits and asks again.
+# Share and streams groups have no coordinator in this release, so clients get a retriable error.
 _COORDINATOR_KEYS: Final = (
     *range(api_keys.SHARE_GROUP_HEARTBEAT, api_keys.SHARE_GROUP_DESCRIBE + 1),
     *range(api_keys.INITIALIZE_SHARE_GROUP_STATE, api_keys.DELETE_SHARE_GROUP_OFFSETS + 1),
@@ -48,28 +48,28 @@ _COORDINATOR_KEYS: Final = (
 TOKEN_KEYS: Final = range(api_keys.CREATE_DELEGATION_TOKEN, api_keys.DESCRIBE_DELEGATION_TOKEN + 1)
 _CODE_BY_KEY: Final[Mapping[int, tuple[ErrorCode, str | None]]] = {
     **dict.fromkeys(_COORDINATOR_KEYS, (ErrorCode.COORDINATOR_NOT_AVAILABLE, None)),
-    # Without SASL on the listener there is no state in which these may come.
+    # These requests are never valid on a listener without SASL.
     **dict.fromkeys((api_keys.SASL_HANDSHAKE, api_keys.SASL_AUTHENTICATE), (ErrorCode.ILLEGAL_SASL_STATE, None)),
     **dict.fromkeys((api_keys.DESCRIBE_ACLS, api_keys.CREATE_ACLS, api_keys.DELETE_ACLS), (ErrorCode.SECURITY_DISABLED, NO_AUTHORIZER)),
-    # Who is not authenticated may not ask for tokens, and that is checked before anything else.
+    # Unauthenticated clients may not request tokens, which is checked first.
     **dict.fromkeys(TOKEN_KEYS, (ErrorCode.DELEGATION_TOKEN_REQUEST_NOT_ALLOWED, None)),
 }
 _NOT_SERVED: Final = (ErrorCode.UNSUPPORTED_VERSION, "This API is not served by this release.")
 
 
 def handle(node: Node, request: Message, context: RequestContext) -> Message:
-    """Refuse a request of an API that has no handler."""
+    """Reject a request of an API that has no handler."""
     code, message = refusal_code(context.api_key)
     return refusal(request, context, code, message)
 
 
 def refusal_code(api_key: int) -> tuple[ErrorCode, str | None]:
-    """The error of `handle` for an API, and the sentence where its response has a field for one."""
+    """Return the error code and message that `handle` uses for an API."""
     return _CODE_BY_KEY.get(api_key, _NOT_SERVED)
 
 
 def refusal(request: Message, context: RequestContext, code: ErrorCode, message: str | None) -> Message:
-    """The response to `request` that says `code` wherever the API has a field for an error."""
+    """Return a response to `request` with `code` in every error field."""
     module = apis.api_of(context.api_key).module
     response = apis.response_type(context.api_key)()
     for echo in _echoes(context, module):
@@ -83,7 +83,7 @@ def refusal(request: Message, context: RequestContext, code: ErrorCode, message:
 
 
 def refusal_of_items(request: Message, context: RequestContext, code: ErrorCode, message: str | None) -> Message:
-    """As `refusal`, for what the request names: that can have errors of its own though the refusal of the whole request names nothing."""
+    """Like `refusal`, but also sets per-item errors for APIs whose whole-request error response lists no items."""
     echoes = ITEM_ECHOES.get(context.api_key)
     if echoes is None:
         return refusal(request, context, code, message)
@@ -95,7 +95,7 @@ def refusal_of_items(request: Message, context: RequestContext, code: ErrorCode,
 
 
 def add_items(response: Message, refused: Message, context: RequestContext) -> None:
-    """Add what `refusal_of_items` says of some items to the response about the others."""
+    """Append the items of a `refusal_of_items` response to the response for the other items."""
     echoes = ITEM_ECHOES.get(context.api_key) or _echoes(context, apis.api_of(context.api_key).module)
     for target in dict.fromkeys(echo.target for echo in echoes):
         getattr(response, target).extend(getattr(refused, target))
@@ -126,8 +126,8 @@ def _has_error_at_top(context: RequestContext) -> bool:
 
 
 def _fill_in(response: Message, context: RequestContext) -> None:
-    """What an error response of Kafka holds beside the error."""
-    filled = cast(Any, response)  # one of several generated classes; the key says which
+    """Set the non-error fields to the values in Kafka's error responses."""
+    filled = cast(Any, response)  # one of several generated classes, depending on the API key
     key = context.api_key
     if key == api_keys.FIND_COORDINATOR:
         for found in filled.coordinators if context.api_version >= FIND_COORDINATOR_COORDINATORS_SINCE else [filled]:

@@ -1,4 +1,4 @@
-"""WriteTxnMarkers (key 27): a coordinator, or an operator who ends a hanging transaction, has markers written into partitions here."""
+"""WriteTxnMarkers (key 27): writes transaction markers for a coordinator, or for an operator who aborts a hanging transaction."""
 
 from __future__ import annotations
 
@@ -22,8 +22,8 @@ if TYPE_CHECKING:
 
 
 async def handle(node: Node, request: WriteTxnMarkersRequest, context: RequestContext) -> WriteTxnMarkersResponse:
-    """One code for each partition of each producer: several markers of one producer have one result, that of the last."""
-    # All are written in this turn, and then wait for their replicas together.
+    """Return a code for each producer and partition. For duplicates, the last marker's result is returned."""
+    # Write all markers in this turn, so that they wait for replication concurrently.
     written = [
         (marker.producer_id, (topic.name, index), _write(node, marker, (topic.name, index)))
         for marker in request.markers
@@ -38,7 +38,7 @@ async def handle(node: Node, request: WriteTxnMarkersRequest, context: RequestCo
 
 def _write(node: Node, marker: WritableTxnMarker, partition: tuple[str, int]) -> ErrorCode | Later[ErrorCode]:
     if marker.producer_epoch < 0:
-        # No producer is ever in such an epoch, so none could be fenced by it.
+        # No producer has a negative epoch, so such a marker could not fence one.
         return ErrorCode.INVALID_PRODUCER_EPOCH
     if node.partitions.get(*partition) is None:
         return ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
