@@ -1,7 +1,7 @@
-"""What stands in the metadata log and its snapshots, batch by batch: values of the state machine, or control records of the quorum.
+"""Batches of the metadata log and its snapshots. A batch holds either state machine values or quorum control records.
 
-A batch is what the log holds whole or not at all, so the values of one decision are never spread over two. The values are bytes here: what
-they mean is known to `metadata`, a room beside this one.
+A batch is atomic, so the values of one decision are never split across batches. Values are opaque bytes here; the `metadata` package
+interprets them.
 """
 
 from __future__ import annotations
@@ -20,13 +20,13 @@ from odradek.records.key_values import NotPlain, values_in
 from odradek.records.plain_batch import PlainBatch
 from odradek.records.record import Record
 
-# Kafka's limit for one batch of the metadata log: followers fetch that much at once (`KafkaRaftClient.MAX_BATCH_SIZE_BYTES`).
+# Kafka's batch size limit for the metadata log, which is also the followers' fetch size (`KafkaRaftClient.MAX_BATCH_SIZE_BYTES`).
 BATCH_SIZE_MAX = 8 << 20
 
 
 @dataclass(frozen=True, slots=True)
 class ReadBatch:
-    """One batch as it was found. Either `values` or `control_records` is empty."""
+    """A decoded batch. Either `values` or `control_records` is empty."""
 
     base_offset: int
     next_offset: int
@@ -38,7 +38,7 @@ class ReadBatch:
 
 
 def pack(groups: Iterable[Sequence[bytes]], *, timestamp_ms: int) -> list[ProposedBatch]:
-    """As few batches as hold all `groups`, each group whole in one batch; an empty group is no group."""
+    """Pack `groups` into as few batches as possible without splitting a group. Empty groups are ignored."""
     batches: list[ProposedBatch] = []
     gathered: list[bytes] = []
     size = 0
@@ -55,10 +55,10 @@ def pack(groups: Iterable[Sequence[bytes]], *, timestamp_ms: int) -> list[Propos
 
 
 def read_batches(data: bytes, *, is_control_only: bool = False) -> Iterator[ReadBatch]:
-    """The batches of a run of them, decoded; with `is_control_only` those of the state machine are left out.
+    """Decode consecutive batches. With `is_control_only`, skip the state machine's batches.
 
     Raises:
-        CorruptRecords: a batch fails its checksum or its structure.
+        CorruptRecords: a batch is malformed or fails its checksum.
     """
     for position, header in iterate_batches(data):
         if is_control_only and not header.is_control():
@@ -77,7 +77,7 @@ def read_batches(data: bytes, *, is_control_only: bool = False) -> Iterator[Read
 
 
 def _values(data: bytes, position: int, header: BatchHeader) -> list[bytes]:
-    """A start reads tens of thousands, so records become objects only where one is unusual, or wrong."""
+    """Return a batch's values. Startup reads tens of thousands, so only unusual or corrupt batches are decoded into objects."""
     if header.magic == CURRENT_MAGIC and header.record_count > 0:
         with suppress(NotPlain):
             return values_in(batch_body(data, position, header), header.record_count)

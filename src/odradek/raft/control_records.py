@@ -1,7 +1,7 @@
-"""The records of the metadata log that raft itself writes and reads: who leads, which protocol level, who votes.
+"""The KRaft control records: leader changes, kraft.version and the voter set.
 
-They travel in control batches. `QuorumHistory` follows them through a snapshot and the log, because the voters that count are the last
-ones *appended*, committed or not (KIP-853).
+They are stored in control batches. `QuorumHistory` replays them from a snapshot and the log, because the effective voter set is the last
+one *appended*, whether or not it is committed (KIP-853).
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ VOTERS_NOT_IN_LOG = -1
 
 @dataclass(frozen=True, slots=True)
 class _Before:
-    """What held before the record at `offset`."""
+    """The state before the record at `offset`."""
 
     offset: int
     kraft_version: int
@@ -31,16 +31,16 @@ class _Before:
 
 @dataclass(slots=True)
 class QuorumHistory:
-    """What the control records read so far amount to. `voters_offset` is -1 while the voters stand only in the snapshot at 0-0."""
+    """The quorum state from the control records so far. `voters_offset` is -1 while the voters come from the bootstrap snapshot."""
 
     kraft_version: int = 0
     voters: VoterSet | None = None
     voters_offset: int = VOTERS_NOT_IN_LOG
-    # Records that are not committed may be cut off again, and the voters with them.
+    # The undo log for uncommitted records, which may still be truncated.
     _revocable: list[_Before] = field(default_factory=list, repr=False, compare=False)
 
     def replay(self, record: ControlRecord, offset: int) -> None:
-        """Take one control record in; those that do not speak of the quorum are passed over."""
+        """Apply a kraft.version or voters record. Other control records are ignored."""
         if record.control_type not in (ControlType.KRAFT_VERSION, ControlType.KRAFT_VOTERS):
             return
         self._revocable.append(_Before(offset, self.kraft_version, self.voters, self.voters_offset))
@@ -51,25 +51,25 @@ class QuorumHistory:
             self.voters_offset = offset
 
     def truncate(self, end_offset: int) -> None:
-        """The records from `end_offset` on are gone, and hold no more."""
+        """Undo the records at and after `end_offset`."""
         while self._revocable and self._revocable[-1].offset >= end_offset:
             before = self._revocable.pop()
             self.kraft_version, self.voters, self.voters_offset = before.kraft_version, before.voters, before.voters_offset
 
     @property
     def committed(self) -> QuorumHistory:
-        """What holds whatever becomes of records that are not committed."""
+        """The state without the uncommitted records."""
         if not self._revocable:
             return QuorumHistory(self.kraft_version, self.voters, self.voters_offset)
         before = self._revocable[0]
         return QuorumHistory(before.kraft_version, before.voters, before.voters_offset)
 
     def may_hold(self, key: VoterKey) -> bool:
-        """Whether `key` votes now, or would if records that are not known to be committed were cut off again."""
+        """Whether `key` is a voter now, or could be one again after uncommitted records are truncated."""
         return any(voters is not None and voters.contains(key) for voters in (self.voters, *(before.voters for before in self._revocable)))
 
     def commit(self, end_offset: int) -> None:
-        """The records below `end_offset` stay for good."""
+        """Mark the records below `end_offset` as committed."""
         while self._revocable and self._revocable[0].offset < end_offset:
             del self._revocable[0]
 
@@ -88,40 +88,39 @@ def leader_change(leader_id: int, voters: VoterSet, granted_by: frozenset[int]) 
 
 
 def quorum_records(kraft_version: int, voters: VoterSet) -> Sequence[ControlRecord]:
-    """The protocol level and the voters, as they stand in a snapshot's first batch or at the start of an epoch."""
+    """Build the kraft.version and voters records for the first batch of a snapshot or an epoch."""
     return kraft_version_record(kraft_version), voters_record(voters)
 
 
 def kraft_version_record(kraft_version: int) -> ControlRecord:
-    """The quorum works at this level from now on."""
     value = bytearray()
     records.KRaftVersionRecord(version=0, kraft_version=kraft_version).encode(value, 0)
     return ControlRecord(ControlType.KRAFT_VERSION, bytes(value))
 
 
 def voters_record(voters: VoterSet) -> ControlRecord:
-    """These vote from now on, and nobody else."""
+    """Build the record that replaces the voter set."""
     value = bytearray()
     voters.to_record().encode(value, 0)
     return ControlRecord(ControlType.KRAFT_VOTERS, bytes(value))
 
 
 def snapshot_header(last_contained_log_timestamp_ms: int) -> ControlRecord:
-    """The record every snapshot begins with."""
+    """Build the first record of a snapshot."""
     value = bytearray()
     records.SnapshotHeaderRecord(version=0, last_contained_log_timestamp=last_contained_log_timestamp_ms).encode(value, 0)
     return ControlRecord(ControlType.SNAPSHOT_HEADER, bytes(value))
 
 
 def snapshot_footer() -> ControlRecord:
-    """The record every whole snapshot ends with."""
+    """Build the last record of a complete snapshot."""
     value = bytearray()
     records.SnapshotFooterRecord(version=0).encode(value, 0)
     return ControlRecord(ControlType.SNAPSHOT_FOOTER, bytes(value))
 
 
 def voter_key(node_id: int, directory_id: Uuid, kraft_version: int) -> VoterKey:
-    """How this node is known in the quorum at a level of kraft.version."""
+    """Return a node's voter key, which includes the directory id only from kraft.version 1."""
     return VoterKey(node_id) if kraft_version == 0 else VoterKey(node_id, directory_id)
 
 

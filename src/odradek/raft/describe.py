@@ -1,4 +1,4 @@
-"""DescribeQuorum: what the leader of the metadata log tells about its voters (KIP-595, KIP-836)."""
+"""DescribeQuorum: the leader's view of the voters and observers (KIP-595, KIP-836)."""
 
 from __future__ import annotations
 
@@ -32,11 +32,10 @@ def describe_quorum(
     *,
     wall_clock_ahead_ms: int,
 ) -> DescribeQuorumResponse:
-    """The state of the quorum as its leader knows it; an error for any other partition, or from any other node.
+    """Describe the quorum. Return an error for any other partition, or if this node is not the leader.
 
-    `heard_at_ms` stands in for the last fetch of a node that has not fetched from this leader: one that fell silent before it was elected.
-
-    The replica measures by a clock that never jumps; the response has the time of day, which is `wall_clock_ahead_ms` more.
+    `heard_at_ms` supplies the last fetch time of nodes that have not fetched from this leader, because they went silent before its
+    election. The replica uses a monotonic clock; adding `wall_clock_ahead_ms` converts its times to the wall-clock times in the response.
     """
     asked = [(topic.topic_name, [partition.partition_index for partition in topic.partitions]) for topic in request.topics]
     if asked != [(METADATA_TOPIC_NAME, [0])]:
@@ -70,7 +69,7 @@ def _state(
     wall_clock_ahead_ms: int,
     api_version: int,
 ) -> ReplicaState:
-    # The leader needs no fetching from itself and is always caught up.
+    # The leader does not fetch from itself and is always caught up.
     is_leader = progress.key.node_id == leader.leader_id
     fetched_at_ms = progress.fetched_at_ms if progress.fetched_at_ms != NEVER_MS else heard_at_ms.get(progress.key.node_id, NEVER_MS)
 

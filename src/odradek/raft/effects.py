@@ -1,7 +1,7 @@
-"""What a replica wants done, in the order in which it must be done: persist, send, apply, complete.
+"""The actions that a replica requests from its driver: persist, send, apply, complete.
 
-A driver works one list from front to back, and one list after the other. It may run ahead with nothing: an epoch that was announced before
-it was on disk could be lost in a crash and given away twice.
+The driver must perform effects strictly in order, within and across lists. An epoch that is announced before it is on disk could be lost in
+a crash and used twice.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ class AppendToLog:
 
 @dataclass(frozen=True, slots=True)
 class AppendFetched:
-    """Append batches of the leader as they are; the first begins at `base_offset`."""
+    """Append the leader's batches unchanged. The first starts at `base_offset`."""
 
     base_offset: int
     data: bytes
@@ -40,14 +40,14 @@ class AppendFetched:
 
 @dataclass(frozen=True, slots=True)
 class TruncateLog:
-    """Remove every record from `end_offset` on."""
+    """Remove all records at and after `end_offset`."""
 
     end_offset: int
 
 
 @dataclass(frozen=True, slots=True)
 class FlushLog:
-    """Bring the log to disk up to `end_offset`, then report `LogFlushed`. Later effects do not wait for it."""
+    """Flush the log up to `end_offset`, then report `LogFlushed`. Later effects do not wait for it."""
 
     end_offset: int
 
@@ -71,7 +71,7 @@ class Respond:
 
 @dataclass(frozen=True, slots=True)
 class RespondWithRecords:
-    """Respond with `response`, its records filled in from `offset` on: whole batches, at least one."""
+    """Send `response` with the records starting at `offset`: at least one batch, and only whole batches."""
 
     ticket: int
     offset: int
@@ -80,7 +80,7 @@ class RespondWithRecords:
 
 @dataclass(frozen=True, slots=True)
 class RespondWithSnapshot:
-    """Respond with `response`, its size and data filled in for `request`; SNAPSHOT_NOT_FOUND if it is not there any more."""
+    """Send `response` with the snapshot size and data for `request`, or SNAPSHOT_NOT_FOUND if it has been deleted."""
 
     ticket: int
     request: FetchSnapshotRequest
@@ -89,7 +89,7 @@ class RespondWithSnapshot:
 
 @dataclass(frozen=True, slots=True)
 class WriteSnapshotPart:
-    """Write a part of a snapshot that is being fetched; position 0 begins it anew."""
+    """Write a chunk of a snapshot that is being fetched. Position 0 restarts the file."""
 
     snapshot: OffsetAndEpoch
     position: int
@@ -98,14 +98,14 @@ class WriteSnapshotPart:
 
 @dataclass(frozen=True, slots=True)
 class InstallSnapshot:
-    """The snapshot is whole: make it durable, replace the whole log by it, then report `SnapshotInstalled`."""
+    """Make the fully fetched snapshot durable, replace the whole log with it, then report `SnapshotInstalled`."""
 
     snapshot: OffsetAndEpoch
 
 
 @dataclass(frozen=True, slots=True)
 class LeadershipChanged:
-    """Whom this node believes to lead; -1 for nobody. Reported only when something changed."""
+    """The leader or epoch known to this node has changed. `leader_id` is -1 if unknown."""
 
     leader_id: int
     epoch: int
@@ -120,7 +120,7 @@ class HighWatermarkAdvanced:
 
 @dataclass(frozen=True, slots=True)
 class ProposalRefused:
-    """This node does not lead: the proposal was dropped whole."""
+    """The whole proposal was dropped because this node is not the leader."""
 
 
 Effect = (

@@ -1,7 +1,7 @@
-"""What a replica must never forget: the epoch it has reached, whom it voted for there, and who leads it (`QuorumStateData`).
+"""A replica's durable election state: its epoch, its vote in that epoch, and the leader (`QuorumStateData`).
 
-Kept as one line of JSON in `__cluster_metadata-0/quorum-state`, in the form Kafka writes: data version 1 when the voters are in the log
-(kraft.version 1), version 0 with the static voters otherwise. It is on disk before anybody hears of the epoch.
+It is stored in Kafka's format as one line of JSON in `__cluster_metadata-0/quorum-state`: data version 1 if the voters are in the log
+(kraft.version 1), otherwise version 0 with the static voters. It is written to disk before the epoch is announced to any peer.
 """
 
 from __future__ import annotations
@@ -19,14 +19,14 @@ NOBODY = -1
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ElectionState:
-    """`leader_id` is -1 while unknown, `voted` is None when no vote was given in this epoch."""
+    """`leader_id` is -1 while unknown. `voted` is None if the replica has not voted in this epoch."""
 
     epoch: int = 0
     leader_id: int = NOBODY
     voted: VoterKey | None = None
 
     def to_json(self, kraft_version: int, static_voters: Iterable[int]) -> str:
-        """The line of the file."""
+        """Serialize to the contents of the quorum-state file."""
         voted_id = NOBODY if self.voted is None else self.voted.node_id
         if kraft_version == 0:
             fields: dict[str, object] = {
@@ -51,10 +51,10 @@ class ElectionState:
 
     @classmethod
     def from_json(cls, text: str) -> ElectionState:
-        """The state that the line holds, in either data version.
+        """Parse the quorum-state file in either data version.
 
         Raises:
-            CorruptRecords: the line is not what a Kafka node writes.
+            CorruptRecords: the text is not in Kafka's format.
         """
         try:
             fields = json.loads(text)

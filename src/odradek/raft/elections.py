@@ -1,6 +1,6 @@
-"""Who gets a vote, and what the messages say that begin and end an epoch (KIP-595, KIP-996).
+"""Handles Vote, BeginQuorumEpoch and EndQuorumEpoch (KIP-595, KIP-996).
 
-Requests are refused in the order in which Apache Kafka's voters refuse them (`KafkaRaftClient.java`).
+Requests are validated in the same order as in Apache Kafka (`KafkaRaftClient.java`).
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from odradek.raft.roles.unattached import Unattached
 
 
 def on_vote_requested(replica: Replica, ticket: int, request: VoteRequest, now_ms: int) -> None:
-    """Give or refuse a vote. The vote is on disk before the response leaves."""
+    """Grant or reject a vote. A granted vote is persisted before the response is sent."""
     error = _vote_error(replica, request)
     is_granted = False
     if error is ErrorCode.NONE:
@@ -41,7 +41,7 @@ def on_vote_requested(replica: Replica, ticket: int, request: VoteRequest, now_m
 
 
 def on_vote(replica: Replica, node_id: int, request: VoteRequest, response: VoteResponse, now_ms: int) -> None:
-    """A voter has responded to this node as a candidate or a prospective one."""
+    """Handle a Vote response as a candidate or prospective."""
     role = replica.role
     if response.error is not ErrorCode.NONE:
         replica.peers.pause(node_id, now_ms)
@@ -56,7 +56,7 @@ def on_vote(replica: Replica, node_id: int, request: VoteRequest, response: Vote
 
 
 def on_epoch_begun(replica: Replica, ticket: int, request: BeginQuorumEpochRequest, now_ms: int) -> None:
-    """A leader says that it leads."""
+    """Handle a BeginQuorumEpoch request from a new leader."""
     error = ErrorCode.NONE
     if request.leader.epoch < replica.epoch:
         error = ErrorCode.FENCED_LEADER_EPOCH
@@ -70,7 +70,7 @@ def on_epoch_begun(replica: Replica, ticket: int, request: BeginQuorumEpochReque
 
 
 def on_epoch_begin_acknowledged(replica: Replica, node_id: int, response: BeginQuorumEpochResponse, now_ms: int) -> None:
-    """A voter knows of this leader now; it has an interval to begin fetching."""
+    """Handle a BeginQuorumEpoch response. The voter has one interval to start fetching before it is notified again."""
     if isinstance(replica.role, Leader) and response.error is ErrorCode.NONE:
         replica.role.on_announced(node_id, now_ms)
     else:
@@ -78,7 +78,7 @@ def on_epoch_begin_acknowledged(replica: Replica, node_id: int, response: BeginQ
 
 
 def on_epoch_ended(replica: Replica, ticket: int, request: EndQuorumEpochRequest, now_ms: int) -> None:
-    """A leader goes. The voters stand one after the other, the one that has come furthest at once."""
+    """Handle a leader's resignation. Voters start elections one after another, the most up-to-date one immediately."""
     error = ErrorCode.NONE
     if request.leader.epoch < replica.epoch:
         error = ErrorCode.FENCED_LEADER_EPOCH
@@ -94,7 +94,7 @@ def on_epoch_ended(replica: Replica, ticket: int, request: EndQuorumEpochRequest
 
 
 def on_epoch_end_acknowledged(replica: Replica, node_id: int, response: EndQuorumEpochResponse, now_ms: int) -> None:
-    """A voter knows that this leader has gone."""
+    """Handle an EndQuorumEpoch response."""
     if isinstance(replica.role, Resigned) and response.error is ErrorCode.NONE:
         replica.role.unaware.discard(node_id)
     else:
@@ -103,7 +103,7 @@ def on_epoch_end_acknowledged(replica: Replica, node_id: int, response: EndQuoru
 
 def _vote_error(replica: Replica, request: VoteRequest) -> ErrorCode:
     log_end = request.log_end
-    # A candidate has begun its epoch and written nothing in it; a prospective one may have records of the epoch it is in.
+    # A candidate has no records in its new epoch. A prospective may have records of its current epoch.
     epoch_max = request.epoch if request.is_pre_vote else request.epoch - 1
     if log_end.offset < 0 or log_end.epoch < 0 or log_end.epoch > epoch_max:
         return ErrorCode.INVALID_REQUEST
@@ -119,7 +119,7 @@ def _grants(replica: Replica, request: VoteRequest) -> bool:
 
 
 def _is_up_to_date(replica: Replica, request: VoteRequest) -> bool:
-    """Whether the log of the candidate holds all that this one may have committed."""
+    """Whether the candidate's log is at least as up to date as this replica's."""
     candidate, own = request.log_end, replica.log.end
     return (candidate.epoch, candidate.offset) >= (own.epoch, own.offset)
 
@@ -127,5 +127,5 @@ def _is_up_to_date(replica: Replica, request: VoteRequest) -> bool:
 def _successor_delay_ms(replica: Replica, request: EndQuorumEpochRequest) -> int:
     preferred = request.preferred_candidates
     position = next((index for index, key in enumerate(preferred) if key.matches(replica.key)), len(preferred))
-    # Each waits twice as long as the one before, so that there is an outcome before the next stands.
+    # Each successor waits twice as long as the previous one, so that one election ends before the next starts.
     return 0 if position == 0 else min(replica.timeouts.retry_backoff_ms << position, replica.timeouts.election_timeout_ms)

@@ -1,4 +1,4 @@
-"""What can happen to a replica of the metadata log."""
+"""The input events of a metadata log replica."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class Started:
-    """The node is up, with what `RaftNode` was made of."""
+    """The node has started with the state passed to `RaftNode`."""
 
 
 @dataclass(frozen=True, slots=True)
 class ProposedBatch:
-    """One encoded batch whose offsets and epoch are still open."""
+    """An encoded batch that has no offsets or epoch yet."""
 
     data: bytes
     record_count: int
@@ -27,14 +27,14 @@ class ProposedBatch:
 
 @dataclass(frozen=True, slots=True)
 class BatchesProposed:
-    """The state machine on this node wants these batches in the log, in this order, each whole or not at all."""
+    """The local state machine proposes these batches in this order. Each batch is atomic."""
 
     batches: tuple[ProposedBatch, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class AppendRefused:
-    """There was no room for an append (`effects.AppendToLog`, `effects.AppendFetched`): the log still ends at `end_offset`."""
+    """`effects.AppendToLog` or `effects.AppendFetched` ran out of disk space. The log still ends at `end_offset`."""
 
     end_offset: int
 
@@ -48,7 +48,7 @@ class LogFlushed:
 
 @dataclass(frozen=True, slots=True)
 class RequestReceived:
-    """A peer asks something. `ticket` names it in the effect that responds, which comes once, now or later."""
+    """A peer has sent a request. Exactly one effect responds to `ticket`, immediately or later."""
 
     ticket: int
     request: PeerRequest
@@ -65,9 +65,9 @@ class ResponseReceived:
 
 @dataclass(frozen=True, slots=True)
 class RequestFailed:
-    """`request` gets no response from `node_id`: no connection, no time left, or nonsense came back.
+    """`request` failed because of a connection error, a timeout or an invalid response.
 
-    With `is_refused` the machine is there and says that nobody listens: the process has ended.
+    `is_refused` means that the connection was refused: the host is up, but the process has exited.
     """
 
     node_id: int
@@ -77,7 +77,7 @@ class RequestFailed:
 
 @dataclass(frozen=True, slots=True)
 class SnapshotInstalled:
-    """The log was replaced by a snapshot that was fetched (`effects.InstallSnapshot`); `history` is what it says about the quorum."""
+    """A fetched snapshot has replaced the log (`effects.InstallSnapshot`). `history` is its quorum state."""
 
     snapshot: OffsetAndEpoch
     history: QuorumHistory
@@ -85,7 +85,7 @@ class SnapshotInstalled:
 
 @dataclass(frozen=True, slots=True)
 class SnapshotWritten:
-    """This node has written a snapshot of its own, and the log begins at `start` now."""
+    """This node has written a snapshot, and the log now starts at `start`."""
 
     snapshot: OffsetAndEpoch
     start: OffsetAndEpoch
@@ -93,17 +93,17 @@ class SnapshotWritten:
 
 @dataclass(frozen=True, slots=True)
 class ResignRequested:
-    """The node wants to stop, or its controller cannot go on: somebody else shall lead."""
+    """The node should give up leadership, because it is shutting down or its controller cannot continue."""
 
 
 @dataclass(frozen=True, slots=True)
 class UpgradeRequested:
-    """The voters shall stand in the log from now on (kraft.version 1), if nothing is in the way."""
+    """Upgrade to kraft.version 1, which stores the voters in the log, if the preconditions are met."""
 
 
 @dataclass(frozen=True, slots=True)
 class DeadlineReached:
-    """The time `RaftNode.deadline_ms()` named has come, or has passed by `late_ms`."""
+    """The time returned by `RaftNode.deadline_ms()` was reached `late_ms` ago."""
 
     late_ms: int = 0
 

@@ -1,8 +1,8 @@
-"""Which flushes of the metadata log still count after a part of it was cut off.
+"""Tracks which flushes of the metadata log are still valid after a truncation.
 
-A flush says that the log was on the disk as it was when the flush began. When the replica has decided since then to cut the log to its
-leader's, the same offsets may hold other records at the end of the flush, of which it says nothing: a follower that acknowledged them could
-forget in a power cut what the quorum has committed. The driver counts cuts when they are decided and again when they are performed.
+A flush covers the log as it was when the flush started. If the replica has decided to truncate since then, the same offsets may hold
+different, unflushed records. A follower that acknowledged them could lose committed records on power loss. The driver counts truncations
+when they are decided and again when they are performed.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from odradek.raft.effects import Effect, InstallSnapshot, TruncateLog
 
 @final
 class LogCuts:
-    """The cuts of one log."""
+    """The truncation counters of one log."""
 
     __slots__ = ("_decided", "_performed")
 
@@ -24,23 +24,23 @@ class LogCuts:
         self._performed = 0
 
     def note(self, effects: Iterable[Effect]) -> None:
-        """The replica has decided this."""
+        """Count the truncations among newly decided effects."""
         self._decided += sum(isinstance(effect, TruncateLog | InstallSnapshot) for effect in effects)
 
     def perform(self) -> None:
-        """One of them has been done to the log."""
+        """Record that one truncation has been performed."""
         self._performed += 1
 
     @property
     def is_pending(self) -> bool:
-        """Whether the log is still to be cut: no flush that begins now counts."""
+        """Whether a truncation is outstanding, which invalidates any flush that starts now."""
         return self._performed < self._decided
 
     @property
     def count(self) -> int:
-        """What a flush that begins now has to remember."""
+        """The value to save when a flush starts, for `is_current`."""
         return self._performed
 
     def is_current(self, count: int) -> bool:
-        """Whether a flush that began then has seen what the replica takes to be in the log."""
+        """Whether a flush that started at `count` covers the log that the replica believes it has."""
         return count == self._decided

@@ -1,6 +1,6 @@
-"""The follower's side of replication: what comes back from the leader goes into the log, or says that the log has to change first.
+"""The follower side of replication: appends fetched records, truncates on divergence, and downloads snapshots.
 
-A replica fetches only when everything it has is on its disk: the offset in a fetch is a promise, which the leader counts.
+A replica fetches only when its whole log is flushed, because the leader treats the fetch offset as an acknowledgment.
 """
 
 from __future__ import annotations
@@ -16,13 +16,13 @@ from odradek.raft.roles.follower import Follower, SnapshotDownload
 
 
 def on_fetched(replica: Replica, follower: Follower, response: FetchResponse, now_ms: int) -> None:
-    """Take what the leader has responded.
+    """Handle a Fetch response from the leader.
 
     Raises:
-        CorruptRecords: the leader wants committed records cut off, or sent what cannot follow this log. Nothing was changed.
+        CorruptRecords: the response would truncate committed records or does not continue this log. Nothing was changed.
     """
     if response.error is ErrorCode.NOT_LEADER_OR_FOLLOWER:
-        # It was the leader of this epoch and is not any more, so nobody is.
+        # The leader of this epoch has resigned, so the epoch has no leader.
         follower.is_orphaned = True
         replica.miss_leader(follower, now_ms)
     if response.error is not ErrorCode.NONE:
@@ -43,13 +43,13 @@ def on_fetched(replica: Replica, follower: Follower, response: FetchResponse, no
 
 
 def on_snapshot_fetched(replica: Replica, follower: Follower, response: FetchSnapshotResponse, now_ms: int) -> None:
-    """Take the next part of a snapshot; what does not fit begins the download anew."""
+    """Handle the next chunk of a snapshot. An error or an unexpected chunk restarts the download."""
     download = follower.download
     if download is None or download.is_whole:
         return
     is_next_part = response.snapshot == download.snapshot and response.position == download.position and response.data
     if response.error is not ErrorCode.NONE or not is_next_part:
-        # The leader may have deleted it for a newer one: its response to the next fetch names that.
+        # The leader may have replaced the snapshot. The next Fetch response names the newer one.
         follower.download = None
         replica.peers.pause(follower.leader_id, now_ms)
         return
@@ -97,5 +97,5 @@ def _append(replica: Replica, data: bytes) -> None:
         replica.log.append(batch.epoch, batch.next_offset - batch.base_offset)
         for index, record in enumerate(batch.control_records):
             replica.history.replay(record, batch.base_offset + index)
-    # A fetch may end in the middle of a batch.
+    # A fetch response may end with a partial batch.
     replica.do(AppendFetched(base_offset, data[:size]), FlushLog(replica.log.end_offset))

@@ -1,6 +1,6 @@
-"""The replica's log as raft has to know it: where it begins and ends, and which epoch wrote which offsets.
+"""Raft's in-memory view of the log: its start and end offsets, and the offset range of each epoch.
 
-It follows every effect on the log at the moment it is decided, so it may be ahead of the files. Nothing here reads them.
+It is updated when an effect is decided, so it may be ahead of the files. It never reads them.
 """
 
 from __future__ import annotations
@@ -12,21 +12,21 @@ from odradek.base.quick_tuple import NamedTuple
 
 
 class OffsetAndEpoch(NamedTuple):
-    """An end offset with the epoch of the record before it; also the name of the snapshot that ends there."""
+    """An end offset and the epoch of the preceding record. It also identifies the snapshot that ends there."""
 
     offset: int
     epoch: int
 
 
 class LogOutline:
-    """`snapshot` is the newest whole snapshot, if the log has one that stands for records."""
+    """`snapshot` is the latest complete snapshot, or None if no snapshot covers any records."""
 
     __slots__ = ("_end_offset", "_epochs", "_start_offsets", "snapshot", "start")
 
     def __init__(
         self, *, start: OffsetAndEpoch, end_offset: int, epochs: Iterable[OffsetAndEpoch] = (), snapshot: OffsetAndEpoch | None = None
     ) -> None:
-        """`start` is where the log begins, with the epoch of the record before it; `epochs` are the first offsets of the epochs in it."""
+        """`start` is the log start offset with the epoch of the preceding record. `epochs` holds each epoch's first offset."""
         self.start = start
         self.snapshot = snapshot
         self._end_offset = end_offset
@@ -44,12 +44,11 @@ class LogOutline:
         return OffsetAndEpoch(self._end_offset, self._epochs[-1] if self._epochs else self.start.epoch)
 
     def append(self, epoch: int, record_count: int) -> None:
-        """`record_count` records of `epoch` were added."""
         self._begin_epoch(epoch, self._end_offset)
         self._end_offset += record_count
 
     def truncate(self, end_offset: int) -> None:
-        """Everything from `end_offset` on is gone."""
+        """Remove all records at and after `end_offset`."""
         assert self.start.offset <= end_offset <= self._end_offset, (
             f"cannot truncate {self.start.offset}..{self._end_offset} to {end_offset}"
         )
@@ -59,7 +58,7 @@ class LogOutline:
         self._end_offset = end_offset
 
     def cut_front(self, start: OffsetAndEpoch, snapshot: OffsetAndEpoch) -> None:
-        """A new snapshot was written, and the log begins at `start` now."""
+        """Advance the log start to `start` after a new snapshot was written."""
         while len(self._epochs) > 1 and self._start_offsets[1] <= start.offset:
             del self._epochs[0], self._start_offsets[0]
         if self._start_offsets and self._start_offsets[0] < start.offset:
@@ -68,14 +67,14 @@ class LogOutline:
         self.snapshot = snapshot
 
     def begin_after(self, snapshot: OffsetAndEpoch) -> None:
-        """The whole log was replaced by a snapshot."""
+        """Replace the whole log with a snapshot."""
         self._epochs.clear()
         self._start_offsets.clear()
         self.start = self.snapshot = snapshot
         self._end_offset = snapshot.offset
 
     def end_of_epoch(self, epoch: int) -> OffsetAndEpoch:
-        """The largest epoch of this log that is not above `epoch`, and where its records end."""
+        """Return the largest epoch in this log that is at most `epoch`, and its end offset."""
         index = bisect_right(self._epochs, epoch)
         if index == 0:
             return self.start
@@ -83,15 +82,15 @@ class LogOutline:
         return OffsetAndEpoch(end_offset, self._epochs[index - 1])
 
     def diverges_at(self, end: OffsetAndEpoch) -> OffsetAndEpoch | None:
-        """Where a log that ends at `end` leaves this one at the latest; None if it is a beginning of this one."""
+        """Return the latest point at which a log ending at `end` diverges from this log, or None if it is a prefix."""
         common = self.end_of_epoch(end.epoch)
         return None if common.epoch == end.epoch and end.offset <= common.offset else common
 
     def needs_snapshot(self, end: OffsetAndEpoch) -> bool:
-        """Whether a replica whose log ends at `end` cannot go on from what this log still holds."""
+        """Whether a replica whose log ends at `end` must fetch a snapshot to catch up."""
         if self.snapshot is None:
             return False
-        # An empty replica is quicker with the snapshot even while the log reaches back to its beginning.
+        # An empty replica catches up faster from the snapshot, even if the whole log is still available.
         if end.offset == 0:
             return True
         if end.offset < self.start.offset or end.epoch < self.start.epoch:

@@ -1,6 +1,7 @@
-"""The leader's side of replication: what a fetch from the metadata log and from its snapshots gets (KIP-595, KIP-630).
+"""The leader side of replication: serves Fetch and FetchSnapshot for the metadata log (KIP-595, KIP-630).
 
-A fetch says how far the replica's disk has come, so it moves the high watermark. One that finds nothing new waits.
+The fetch offset reports how much the replica has flushed, so a fetch can advance the high watermark. A fetch with nothing new to return is
+parked.
 """
 
 from __future__ import annotations
@@ -11,12 +12,12 @@ from odradek.raft.messages import UNKNOWN_OFFSET, FetchRequest, FetchResponse, F
 from odradek.raft.replica import Replica
 from odradek.raft.roles.leader import Leader, ParkedFetch
 
-# A leader has at most one fetch of every replica; the rest are connections that were given up. The oldest goes first.
+# Each replica has at most one live fetch; any others are from abandoned connections. The oldest is answered first at the limit.
 PARKED_MAX = 10_000
 
 
 def on_fetch(replica: Replica, ticket: int, request: FetchRequest, now_ms: int) -> None:
-    """Respond, or park the request until there is something to say."""
+    """Respond to a Fetch, or park it until there are new records or a new high watermark."""
     leader = replica.role
     error = _fetch_error(replica, request)
     if error is not ErrorCode.NONE or not isinstance(leader, Leader):
@@ -45,7 +46,7 @@ def on_fetch(replica: Replica, ticket: int, request: FetchRequest, now_ms: int) 
 
 
 def on_snapshot_fetch(replica: Replica, ticket: int, request: FetchSnapshotRequest, now_ms: int) -> None:
-    """Hand out a part of a snapshot."""
+    """Respond to a FetchSnapshot with a chunk of the snapshot."""
     leader = replica.role
     error = ErrorCode.POSITION_OUT_OF_RANGE if request.position < 0 else leader_error(replica, request.epoch)
     response = FetchSnapshotResponse(leader=leader.leader, snapshot=request.snapshot, position=request.position, error=error)
@@ -57,21 +58,21 @@ def on_snapshot_fetch(replica: Replica, ticket: int, request: FetchSnapshotReque
 
 
 def on_committed(replica: Replica, leader: Leader) -> None:
-    """The leader's high watermark has moved: those who wait hear of it."""
+    """Commit up to the new high watermark and complete the parked fetches."""
     assert leader.high_watermark is not None
     replica.commit(leader.high_watermark)
     respond_to_parked(replica, leader)
 
 
 def respond_to_parked(replica: Replica, leader: Leader) -> None:
-    """Respond to every fetch for which there is news."""
+    """Complete every parked fetch that has new records or a new high watermark."""
     for ticket, parked in list(leader.parked.items()):
         if _respond_if_news(replica, leader, ticket, parked.request):
             del leader.parked[ticket]
 
 
 def end_waits(replica: Replica, leader: Leader, now_ms: int) -> None:
-    """Respond to every fetch that has waited long enough."""
+    """Complete every parked fetch whose maximum wait time has elapsed."""
     for ticket, parked in list(leader.parked.items()):
         if parked.deadline_ms <= now_ms:
             del leader.parked[ticket]
@@ -106,7 +107,7 @@ def _fetch_error(replica: Replica, request: FetchRequest) -> ErrorCode:
 
 
 def leader_error(replica: Replica, epoch: int) -> ErrorCode:
-    """What is wrong with a request to the leader of `epoch`."""
+    """Validate that this replica is the leader of `epoch`. Return NONE if it is."""
     if epoch < replica.epoch:
         return ErrorCode.FENCED_LEADER_EPOCH
     if epoch > replica.epoch:

@@ -1,11 +1,13 @@
-"""Who votes, and how that changes while the quorum works (KIP-853): one voter at a time, by a record that counts as soon as it is written.
+"""Dynamic quorum membership (KIP-853). Voters change one at a time, and a change takes effect as soon as its record is appended.
 
-The leader writes the next change only when the one before is committed and it has committed something in its own epoch. With two changes
-under way, or with one that an earlier leader may not have finished, two majorities without a common member could each elect a leader.
-A new voter has to be near the end of the log already: otherwise nothing could be committed until it had caught up. A leader that is removed
-leads until that is committed, without counting itself, and then resigns.
+The leader writes a change only after the previous change and a record of its own epoch are committed. With two changes in progress, or one
+that an earlier leader left unfinished, two disjoint majorities could each elect a leader.
 
-Requests are refused in the order and with the errors of Apache Kafka (`AddVoterHandler`, `RemoveVoterHandler`, `UpdateVoterHandler`).
+A new voter must already be caught up; otherwise nothing could be committed until it was. A leader that removes itself keeps leading,
+without counting itself, until the change is committed, and then resigns.
+
+Requests are validated in the same order and with the same errors as in Apache Kafka (`AddVoterHandler`, `RemoveVoterHandler`,
+`UpdateVoterHandler`).
 """
 
 from __future__ import annotations
@@ -34,13 +36,13 @@ from odradek.raft.roles.follower import Follower
 from odradek.raft.roles.leader import NEVER_MS, Leader, VoterChange
 from odradek.raft.voters import Voter, VoterKey, VoterSet
 
-# An observer that has reached the end of the log, and was heard of so lately, is near it (`LeaderState.isReplicaCaughtUp`).
+# An observer is caught up if it has reached the log end and has fetched within this time (`LeaderState.isReplicaCaughtUp`).
 CAUGHT_UP_MS_MAX: Final = 3_600_000
 DYNAMIC_KRAFT_VERSION: Final = 1
 
 
 class Refusal(NamedTuple):
-    """Why a request changes nothing."""
+    """The error for a rejected request."""
 
     error: ErrorCode
     message: str
@@ -50,7 +52,7 @@ class Refusal(NamedTuple):
 
 
 def on_add_requested(replica: Replica, ticket: int, request: AddVoterRequest, now_ms: int) -> None:
-    """Somebody wants a node to vote. First the node is asked which levels of kraft.version it knows."""
+    """Handle AddRaftVoter. The first step queries the new voter's supported kraft.version range."""
     leader = replica.role
     refusal = _refusal_to_add(replica, request)
     if refusal is not None or not isinstance(leader, Leader):
@@ -68,7 +70,7 @@ def on_add_requested(replica: Replica, ticket: int, request: AddVoterRequest, no
 
 
 def on_versions(replica: Replica, leader: Leader, node_id: int, response: VersionsResponse | None, now_ms: int) -> None:
-    """The node that is to vote has said what it knows; None if it could not be reached."""
+    """Continue AddRaftVoter with the new voter's kraft.version range. `response` is None if it was unreachable."""
     change = leader.change
     if change is None or change.added is None or change.offset is not None or change.added.key.node_id != node_id:
         return
@@ -90,7 +92,7 @@ def on_versions(replica: Replica, leader: Leader, node_id: int, response: Versio
 
 
 def on_remove_requested(replica: Replica, ticket: int, request: RemoveVoterRequest, now_ms: int) -> None:
-    """Somebody wants a node to vote no longer."""
+    """Handle RemoveRaftVoter."""
     leader = replica.role
     refusal = _refusal_to_remove(replica, request)
     if refusal is not None or not isinstance(leader, Leader):
@@ -101,7 +103,7 @@ def on_remove_requested(replica: Replica, ticket: int, request: RemoveVoterReque
 
 
 def on_update_requested(replica: Replica, ticket: int, request: UpdateVoterRequest, now_ms: int) -> None:
-    """A voter says where it listens and what it knows. The response does not wait for the commit."""
+    """Handle UpdateRaftVoter, which reports a voter's endpoints and versions. The response does not wait for the commit."""
     leader = replica.role
     error = log_serving.leader_error(replica, request.epoch)
     if error is ErrorCode.NONE and isinstance(leader, Leader):
@@ -112,7 +114,7 @@ def on_update_requested(replica: Replica, ticket: int, request: UpdateVoterReque
 
 
 def settle(replica: Replica, now_ms: int) -> None:
-    """Respond when a change is committed or has taken too long; a leader that is not a voter any more goes then."""
+    """Complete a voter change that is committed or has timed out. The leader resigns once its own removal is committed."""
     leader = replica.role
     if not isinstance(leader, Leader) or leader.high_watermark is None:
         return
@@ -130,7 +132,7 @@ def settle(replica: Replica, now_ms: int) -> None:
 
 
 def obstacle_to_upgrade(replica: Replica) -> str | None:
-    """Why this replica cannot raise kraft.version to 1 now; None if it can, or need not."""
+    """Return the reason why kraft.version cannot be raised to 1 now, or None if it can be or already is."""
     leader = replica.role
     if replica.history.kraft_version >= DYNAMIC_KRAFT_VERSION:
         return None
@@ -145,7 +147,7 @@ def obstacle_to_upgrade(replica: Replica) -> str | None:
 
 
 def upgrade(replica: Replica) -> None:
-    """Have the log name the voters from now on, each with its directory."""
+    """Raise kraft.version to 1 and write the voters, with their directory ids, to the log."""
     leader = replica.role
     if obstacle_to_upgrade(replica) is None and replica.history.kraft_version < DYNAMIC_KRAFT_VERSION and isinstance(leader, Leader):
         voters = VoterSet.of(leader.described[node_id] for node_id in replica.voters.by_node_id)
@@ -157,32 +159,32 @@ def upgrade(replica: Replica) -> None:
 
 
 def own_change(replica: Replica, follower: Follower) -> PeerRequest | None:
-    """What this replica has to tell the leader about itself as a voter."""
+    """Return the request that this replica must send to update, add or remove its own voter entry, if any."""
     voters = replica.history.voters
     if voters is None:
         return None
     is_dynamic = replica.history.kraft_version >= DYNAMIC_KRAFT_VERSION
     if replica.is_voter:
-        # A static quorum has no record for it, so every new leader has to hear it.
+        # A static quorum does not store this in the log, so every new leader needs the update.
         is_due = voters.needs_update(replica.local) if is_dynamic else not follower.is_described
         return UpdateVoterRequest(epoch=follower.epoch, voter=replica.local) if is_due else None
     if not is_dynamic or not replica.joins_by_itself:
         return None
     former = voters.by_node_id.get(replica.key.node_id)
     if former is not None:
-        # This node had another disk when it became a voter.
+        # This node's voter entry has the directory id of a previous disk.
         return RemoveVoterRequest(voter=former.key)
     return AddVoterRequest(voter=replica.local, waits_for_commit=False)
 
 
 def on_updated(replica: Replica, follower: Follower, response: UpdateVoterResponse, now_ms: int) -> None:
-    """The leader has heard this voter's description, or is of a release that does not want it."""
+    """Handle an UpdateRaftVoter response. A leader that does not support the request needs no update."""
     if response.error in (ErrorCode.NONE, ErrorCode.UNSUPPORTED_VERSION):
         follower.is_described = True
         follower.fetch_deadline_ms = now_ms + replica.timeouts.fetch_timeout_ms
 
 
-# Rules
+# Validation
 
 
 def _refusal_to_add(replica: Replica, request: AddVoterRequest) -> Refusal | None:
@@ -219,7 +221,7 @@ def _refusal_to_remove(replica: Replica, request: RemoveVoterRequest) -> Refusal
 
 
 def _obstacle(replica: Replica, leader: Leader) -> Refusal | None:
-    """Why no voter can be added or removed now."""
+    """Return the reason why no voter can be added or removed now, or None."""
     if leader.change is not None:
         return Refusal(ErrorCode.REQUEST_TIMED_OUT, "Request timed out waiting for leader to handle previous voter change request")
     if leader.high_watermark is None:
@@ -255,7 +257,7 @@ def _update(replica: Replica, leader: Leader, voter: Voter) -> ErrorCode:
 
 
 def _write(replica: Replica, leader: Leader, voters: VoterSet) -> int:
-    """Have `voters` vote from now on; the offset of the record that says so."""
+    """Append a new voter set, which takes effect immediately. Return the offset of its record."""
     offset = replica.log.end_offset
     replica.write_control(leader, [voters_record(voters)])
     log_serving.respond_to_parked(replica, leader)

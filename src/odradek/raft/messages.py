@@ -1,7 +1,7 @@
-"""What replicas of the metadata log say to each other, as values (KIP-595, KIP-630, KIP-853, KIP-996).
+"""The messages between metadata log replicas, independent of their wire format (KIP-595, KIP-630, KIP-853, KIP-996).
 
-The wire has these as requests about topics and partitions, in several versions. Here is what they mean: the translation stands at the edge.
-Every response names the leader that its sender knows, because that is how a replica finds out that it is behind.
+`raft.wire` converts them to and from the versioned protocol messages. Every response includes the leader known to its sender, which is how
+a replica discovers that its epoch is stale.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ UNKNOWN_OFFSET = -1
 
 @dataclass(frozen=True, slots=True)
 class KnownLeader:
-    """The epoch a replica is in, and who leads it: -1 for nobody that it knows. `endpoints` may be empty though the leader is known."""
+    """A replica's epoch and that epoch's leader (-1 if unknown). `endpoints` may be empty even if the leader is known."""
 
     epoch: int
     leader_id: int = NO_LEADER
@@ -26,9 +26,9 @@ class KnownLeader:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class VoteRequest:
-    """`candidate` asks `voter` for its vote. With `is_pre_vote` it only asks whether it would get one, and `epoch` is the one it is in.
+    """`candidate` requests the vote of `voter`. A pre-vote is non-binding and carries the candidate's current epoch.
 
-    A node of an old release does not say whom it asks.
+    `voter` is None in requests from old releases.
     """
 
     candidate: VoterKey
@@ -61,7 +61,7 @@ class BeginQuorumEpochResponse:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class EndQuorumEpochRequest:
-    """A leader that goes says who should stand for election first."""
+    """A resigning leader names its preferred successors."""
 
     leader: KnownLeader
     preferred_candidates: tuple[VoterKey, ...]
@@ -75,7 +75,7 @@ class EndQuorumEpochResponse:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FetchRequest:
-    """`log_end` is where the log of `replica` ends, on disk. `high_watermark` is -1 where the replica knows none."""
+    """`log_end` is the end of the flushed log of `replica`. `high_watermark` is -1 if the replica knows none."""
 
     replica: VoterKey
     epoch: int
@@ -86,7 +86,7 @@ class FetchRequest:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FetchResponse:
-    """At most one of `diverging`, `snapshot` and `records` says something. `records` are whole batches, committed or not."""
+    """At most one of `diverging`, `snapshot` and `records` is set. `records` holds whole batches, committed or not."""
 
     leader: KnownLeader
     high_watermark: int = UNKNOWN_OFFSET
@@ -99,7 +99,7 @@ class FetchResponse:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FetchSnapshotRequest:
-    """The bytes of a snapshot from `position` on."""
+    """Requests the bytes of a snapshot starting at `position`."""
 
     replica: VoterKey
     epoch: int
@@ -109,7 +109,7 @@ class FetchSnapshotRequest:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FetchSnapshotResponse:
-    """`size` is that of the whole snapshot."""
+    """`size` is the total size of the snapshot."""
 
     leader: KnownLeader
     snapshot: OffsetAndEpoch
@@ -121,7 +121,7 @@ class FetchSnapshotResponse:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AddVoterRequest:
-    """`voter` shall vote. With `waits_for_commit` the response comes when that is committed, else when it is written."""
+    """Adds `voter`. The response is sent when the change is committed if `waits_for_commit`, otherwise when it is appended."""
 
     voter: Voter
     waits_for_commit: bool = True
@@ -129,14 +129,12 @@ class AddVoterRequest:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RemoveVoterRequest:
-    """`voter` shall vote no longer."""
-
     voter: VoterKey
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class VoterChangeResponse:
-    """What became of a request to add or to remove a voter. On the wire it does not name the leader."""
+    """The result of adding or removing a voter. The wire format does not include the leader."""
 
     leader: KnownLeader
     error: ErrorCode = ErrorCode.NONE
@@ -145,7 +143,7 @@ class VoterChangeResponse:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class UpdateVoterRequest:
-    """A voter says where it listens now, and which levels of kraft.version it knows."""
+    """A voter reports its current endpoints and its supported kraft.version range."""
 
     epoch: int
     voter: Voter
@@ -159,12 +157,12 @@ class UpdateVoterResponse:
 
 @dataclass(frozen=True, slots=True)
 class VersionsRequest:
-    """Which levels of kraft.version does a node know?"""
+    """Queries a node's supported kraft.version range."""
 
 
 @dataclass(frozen=True, slots=True)
 class VersionsResponse:
-    """From the lowest to the highest."""
+    """The supported kraft.version range, inclusive."""
 
     minimum: int
     maximum: int

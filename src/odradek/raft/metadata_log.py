@@ -1,7 +1,7 @@
-"""The replica's log and its snapshots, as raft sees them: one partition of `storage`, with what only this partition has.
+"""The metadata log on disk: a `storage` partition plus its snapshots.
 
-The directory is `__cluster_metadata-0`. The log begins at offset 0 or where the oldest kept snapshot ends, and what it no longer holds
-the newest snapshot does.
+The directory is `__cluster_metadata-0`. The log starts at offset 0 or at the end of the oldest retained snapshot. The latest snapshot
+covers all records that the log no longer has.
 """
 
 from __future__ import annotations
@@ -37,12 +37,12 @@ READ_BYTES_MAX = 8 << 20
 
 
 def metadata_log_directory(log_directory: str) -> str:
-    """Where the metadata log lies in a log directory."""
+    """Return the path of the metadata log within a log directory."""
     return f"{log_directory}/{METADATA_PARTITION}"
 
 
 class MetadataLog:
-    """The log of one replica, opened."""
+    """A replica's open metadata log."""
 
     __slots__ = ("_clock", "_directory", "_filesystem", "_log")
 
@@ -54,9 +54,9 @@ class MetadataLog:
 
     @classmethod
     def open(cls, filesystem: FileSystem, directory: str, configuration: LogConfiguration, clock: Clock, *, was_clean: bool) -> MetadataLog:
-        """The log in `directory`, which is made when it is not there. After an unclean stop its tail is checked and cut."""
+        """Open or create the log in `directory`. After an unclean shutdown, its tail is validated and truncated if needed."""
         filesystem.make_directories(directory)
-        # The election state is written into it before anything of the log is durable, and a power cut must not take both away.
+        # The election state is written to the directory before any log data is durable, so the directory must survive power loss.
         filesystem.fsync_directory(directory.rpartition("/")[0])
         snapshots = list_snapshots(filesystem, directory)
         log = Log.open(
@@ -71,7 +71,7 @@ class MetadataLog:
             was_clean=was_clean,
         )
         if snapshots and snapshots[-1].end_offset > log.log_end_offset:
-            # The last run died while a snapshot took the place of the log (`install_snapshot`). It holds all that the log has.
+            # The previous run crashed during `install_snapshot`. The snapshot covers the whole log.
             log.truncate_fully_and_start_at(snapshots[-1].end_offset)
         return cls(filesystem, directory, log, clock)
 
@@ -88,7 +88,7 @@ class MetadataLog:
         return self._log.log_end_offset
 
     def outline(self) -> LogOutline:
-        """The log as the replica has to know it."""
+        """Build the replica's in-memory view of the log."""
         snapshots = list_snapshots(self._filesystem, self._directory)
         start = next((it for it in snapshots if it.end_offset == self.start_offset), BOOTSTRAP_SNAPSHOT)
         entries = self._log.leader_epochs.entries
@@ -96,7 +96,7 @@ class MetadataLog:
         return LogOutline(
             start=OffsetAndEpoch(self.start_offset, start.epoch),
             end_offset=self.end_offset,
-            # The file of the epochs may still have some that ended before the log begins, or of records that are gone.
+            # The leader epoch checkpoint may still list epochs that end before the log start or whose records are gone.
             epochs=[
                 OffsetAndEpoch(max(entry.start_offset, self.start_offset), entry.epoch)
                 for entry, end in zip(entries, bounds[1:], strict=True)
@@ -106,58 +106,58 @@ class MetadataLog:
         )
 
     def append(self, batches: Iterable[ProposedBatch], leader_epoch: int) -> None:
-        """Put batches at the end, stamped with their offsets and epoch; not yet on disk.
+        """Append batches, assigning their offsets and epoch. This does not flush.
 
         Raises:
-            NoRoom: nothing of it is in the log.
+            NoRoom: the disk is full. Nothing was appended.
             StorageFailure: the disk failed.
         """
         parts = [batch.data for batch in batches]
         data = b"".join(parts)
         tail = self._log.tail
-        # A new segment in between would be two writes, of which only the second might fail.
+        # Roll first. A roll between the batches would split the append into two writes, and the second could fail alone.
         if tail.is_ready and not tail.end.has_room_for(len(data), len(parts), tail.segment_bytes):
             self._log.roll()
         self._log.append(data, leader_epoch, self._clock.now_ms())
 
     def append_fetched(self, data: bytes) -> None:
-        """Put batches of the leader at the end, as they are.
+        """Append the leader's batches unchanged.
 
         Raises:
-            NoRoom: nothing of it, or a beginning, is in the log.
+            NoRoom: the disk is full. A prefix of the data may have been appended.
             StorageFailure: the disk failed.
         """
         self._log.append_as_follower(data)
 
     def truncate(self, end_offset: int) -> None:
-        """Remove every record from `end_offset` on."""
+        """Remove all records at and after `end_offset`."""
         self._log.truncate_to(end_offset)
 
     def read_bytes(self, offset: int, bytes_max: int) -> bytes:
-        """Whole batches from `offset` on, at least one; none at the end of the log."""
+        """Return at least one whole batch starting at `offset`, or no bytes at the end of the log."""
         if offset >= self._log.log_end_offset:
             return b""
         piece = self._log.read(offset, bytes_max, upper_bound=self._log.log_end_offset)
         return piece.file.pread(piece.size, piece.position)
 
     def begin_flush(self) -> FlushWork | None:
-        """What has to be waited for so that all appended so far is on disk; None if it is. `run` may wait in another thread."""
+        """Return the work that flushes all appended data, or None if it is flushed. Its `run` may be called in another thread."""
         try:
-            # One wait for the disk instead of three: `open` knows no recovery point.
+            # One fsync instead of three: `open` does not use a recovery point.
             return self._log.begin_flush(spares_last_indexes=True)
         except NoRoom:
-            # Indexes can wait: whatever is behind the recovery point is read anew after a crash.
+            # The indexes can wait: everything after the recovery point is read again after a crash.
             return self._log.begin_flush_of_batches()
 
     def end_flush(self, work: FlushWork) -> None:
-        """The work has run."""
+        """Complete a flush whose work has run."""
         self._log.end_flush(work)
 
     def advance_high_watermark(self, offset: int) -> None:
         self._log.advance_high_watermark(offset)
 
     def read(self, from_offset: int) -> Iterator[ReadBatch]:
-        """The batches from the one that begins at `from_offset` to the end of the log."""
+        """Yield the batches from `from_offset` to the end of the log."""
         offset = max(from_offset, self._log.log_start_offset)
         while offset < self._log.log_end_offset:
             piece = self._log.read(offset, READ_BYTES_MAX, upper_bound=self._log.log_end_offset)
@@ -167,7 +167,7 @@ class MetadataLog:
                     offset = batch.next_offset
 
     def read_control(self, from_offset: int) -> Iterator[ReadBatch]:
-        """As `read`, only the batches of the quorum itself: the others, which are nearly all, are not decoded."""
+        """Like `read`, but yield only control batches, without decoding the far more numerous data batches."""
         offset = max(from_offset, self._log.log_start_offset)
         while offset < self._log.log_end_offset:
             piece = self._log.read(offset, READ_BYTES_MAX, upper_bound=self._log.log_end_offset)
@@ -189,19 +189,19 @@ class MetadataLog:
         return snapshots[-1] if snapshots else None
 
     def read_snapshot(self, snapshot_id: SnapshotId) -> Snapshot:
-        """The content of one snapshot.
+        """Read and decode a snapshot.
 
         Raises:
-            CorruptRecords: it is damaged.
+            CorruptRecords: the snapshot is corrupt.
         """
         return read_snapshot(self._filesystem.read_bytes(f"{self._directory}/{snapshot_name(snapshot_id)}"))
 
     def write_snapshot(self, snapshot_id: SnapshotId, batches: Iterable[bytes]) -> int:
-        """Write and keep a snapshot; its size. Meant for another thread than the one that appends."""
+        """Write a snapshot durably and return its size. Intended to run outside the appending thread."""
         return write_snapshot(self._filesystem, self._directory, snapshot_id, batches)
 
     def read_snapshot_part(self, snapshot_id: SnapshotId, position: int, bytes_max: int) -> tuple[int, bytes] | None:
-        """The size of a snapshot and its bytes from `position` on; None if it is not there any more."""
+        """Return a snapshot's total size and a chunk starting at `position`, or None if it has been deleted."""
         path = f"{self._directory}/{snapshot_name(snapshot_id)}"
         if not self._filesystem.exists(path):
             return None
@@ -210,17 +210,17 @@ class MetadataLog:
         return size, file.pread(min(bytes_max, max(size - position, 0)), position)
 
     def write_snapshot_part(self, snapshot_id: SnapshotId, position: int, data: bytes) -> None:
-        """Go on with a snapshot of the leader; `position` 0 begins it anew."""
+        """Append a chunk of the leader's snapshot. Position 0 restarts the file."""
         path = f"{self._directory}/{partial_name(snapshot_id)}"
         if position == 0:
             self._filesystem.unlink(path)
         self._filesystem.open(path, create=position == 0).append(data)
 
     def install_snapshot(self, snapshot_id: SnapshotId) -> Snapshot:
-        """Make a snapshot that was fetched durable and let it take the place of the whole log.
+        """Make a fetched snapshot durable and replace the whole log with it.
 
         Raises:
-            CorruptRecords: it is damaged, and gone.
+            CorruptRecords: the snapshot is corrupt and has been deleted.
         """
         partial = f"{self._directory}/{partial_name(snapshot_id)}"
         try:
@@ -235,13 +235,13 @@ class MetadataLog:
         return snapshot
 
     def delete_snapshots(self, doomed: Iterable[SnapshotId]) -> None:
-        """Drop old snapshots, and the part of the log that only the oldest of them needed, waiting for the disk."""
+        """Delete old snapshots and the log segments before the oldest remaining one. This blocks on disk I/O."""
         self.unlink_snapshots(doomed)
         for path in self.drop_what_snapshots_hold():
             self._filesystem.unlink(path)
 
     def unlink_snapshots(self, doomed: Iterable[SnapshotId]) -> int:
-        """Remove the files of old snapshots; how many. May be called in another thread; `drop_what_snapshots_hold` is due then."""
+        """Delete snapshot files and return their count. May run in another thread; call `drop_what_snapshots_hold` afterwards."""
         count = 0
         for snapshot_id in doomed:
             self._filesystem.unlink(f"{self._directory}/{snapshot_name(snapshot_id)}")
@@ -249,10 +249,10 @@ class MetadataLog:
         return count
 
     def drop_what_snapshots_hold(self) -> list[str]:
-        """Let the log begin where the oldest snapshot ends; the paths of files that can be removed now, in another thread if one likes.
+        """Advance the log start to the end of the oldest snapshot. Return the paths that can now be passed to `unlink`.
 
         Raises:
-            StorageFailure: the disk failed, or the log waits for room.
+            StorageFailure: the disk failed, or the log is waiting for disk space.
         """
         kept = list_snapshots(self._filesystem, self._directory)
         if kept and kept[0].end_offset > self._log.log_start_offset:
@@ -261,7 +261,7 @@ class MetadataLog:
         return [path for path, _ in self._log.location.deletions.take_due(self._clock.monotonic_ms())]
 
     def unlink(self, paths: Iterable[str]) -> int:
-        """Remove files that `drop_what_snapshots_hold` has named; how many. May be called in another thread."""
+        """Delete the files that `drop_what_snapshots_hold` returned, and return their count. May run in another thread."""
         count = 0
         for path in paths:
             self._filesystem.unlink(path)
@@ -270,13 +270,13 @@ class MetadataLog:
 
     def _remove_obsolete_segments(self) -> None:
         segments = list(self._log.segments)
-        # A segment is obsolete when the next one begins at or below the start of the log; the active one never is.
+        # A segment is obsolete if the next one starts at or below the log start offset. The active segment never is.
         obsolete = [before for before, after in pairwise(segments) if after.base_offset <= self._log.log_start_offset]
         self._log.remove_segments(obsolete)
 
     @property
     def size(self) -> int:
-        """The bytes of the log, snapshots aside."""
+        """The size of the log in bytes, excluding snapshots."""
         return self._log.size
 
     def close(self) -> None:

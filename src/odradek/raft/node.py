@@ -1,7 +1,7 @@
-"""One replica of the metadata log: it takes events, decides, and returns effects. No socket, no disk, no clock (KIP-595, KIP-853).
+"""The KRaft state machine of one replica: takes events and returns effects, without sockets, disks or clocks (KIP-595, KIP-853).
 
-`replica` holds the state and changes the role, `elections` decides on votes and epochs, `log_serving` and `log_following` are the two ends
-of replication, and `asking` knows whom a role has to ask. This module hands each event to one of them.
+This module dispatches the events. `replica` holds the state and changes roles, `elections` handles votes and epochs, `log_serving` and
+`log_following` are the two sides of replication, and `outgoing_requests` decides which requests each role sends.
 """
 
 from __future__ import annotations
@@ -64,14 +64,14 @@ from odradek.raft.roles.role import Role
 from odradek.raft.roles.unattached import Unattached
 from odradek.raft.voters import Voter, VoterEndpoint, VoterSet
 
-# Who is woken later than it asked for by more than this part of `controller.quorum.fetch.timeout.ms` stood still: the machine was
-# suspended, or has too much to do. What others have said meanwhile is not read yet, and where all stood still together nobody has said
-# anything. A node that did not listen first would find itself without its leader whenever the lid of a laptop is opened.
+# A timer that fires later than 1/LATE_PART of `controller.quorum.fetch.timeout.ms` means that the process was stalled by suspension or
+# overload. Messages from peers are then still unread, or the peers were stalled too. The node grants them a grace period; otherwise it
+# would lose its leader whenever a laptop resumes from sleep.
 LATE_PART: Final = 8
 
 
 class RaftNode:
-    """The replica on this node. `bootstrap` are controllers to ask while no voter is known."""
+    """The local replica. `bootstrap` lists the controllers to query while no voter is known."""
 
     def __init__(
         self,
@@ -108,7 +108,7 @@ class RaftNode:
 
     @property
     def leader(self) -> KnownLeader:
-        """Who leads as far as this node knows, and where it listens."""
+        """The leader known to this node, with its endpoints."""
         return self._replica.role.leader
 
     @property
@@ -121,29 +121,29 @@ class RaftNode:
 
     @property
     def has_to_tell(self) -> bool:
-        """Whether this node has resigned and some voter has not heard of it."""
+        """Whether this node has resigned and some voter has not acknowledged it yet."""
         role = self._replica.role
         return isinstance(role, Resigned) and bool(role.unaware)
 
     @property
     def is_whole_quorum(self) -> bool:
-        """Whether this node votes and nobody else does."""
+        """Whether this node is the only voter."""
         replica = self._replica
         return replica.is_voter and replica.voters.is_only_voter(replica.key)
 
     def is_followed(self, now_ms: int) -> bool:
-        """Whether another replica reads the log of this leader, or is meant to."""
+        """Whether other replicas fetch from this node or are expected to: other voters, or this leader's observers."""
         role = self._replica.role
         return not self.is_whole_quorum or (isinstance(role, Leader) and bool(role.observers(self._replica.voters, now_ms)))
 
     @property
     def has_committed_epoch(self) -> bool:
-        """Whether this node leads and has committed a record of its epoch, and with it everything before."""
+        """Whether this node is the leader and has committed a record of its epoch, and thereby all earlier records."""
         return self.high_watermark is not None
 
     @property
     def knows_committed_end(self) -> bool:
-        """Whether somebody who leads has said what is committed in this epoch."""
+        """Whether this node knows the high watermark of the current epoch, as its leader or as a caught-up follower."""
         role = self._replica.role
         return self.has_committed_epoch or (isinstance(role, Follower) and role.has_committed_end)
 
@@ -153,13 +153,13 @@ class RaftNode:
 
     @property
     def high_watermark(self) -> int | None:
-        """The committed end of the log as its leader knows it; None until its epoch has committed something, and on any other node."""
+        """The leader's high watermark. None on other nodes, and until a record of the leader's epoch is committed."""
         role = self._replica.role
         return role.high_watermark if isinstance(role, Leader) else None
 
     @property
     def committed_offset(self) -> int:
-        """Everything below is known to be committed."""
+        """All records below this offset are known to be committed."""
         return self._replica.committed_offset
 
     @property
@@ -168,31 +168,31 @@ class RaftNode:
 
     @property
     def committed_quorum(self) -> QuorumHistory:
-        """Protocol level and voters as of the committed end of the log."""
+        """The committed kraft.version and voter set."""
         return self._replica.history.committed
 
     @property
     def obstacle_to_upgrade(self) -> str | None:
-        """Why this node cannot raise kraft.version now; None if it can, or need not."""
+        """The reason why kraft.version cannot be raised now, or None if it can be or already is."""
         return membership.obstacle_to_upgrade(self._replica)
 
     @property
     def voter_ids(self) -> list[int]:
-        """The ids of the voters; none where nobody has named them yet."""
+        """The ids of the voters. Empty if the voters are not known yet."""
         voters = self._replica.history.voters
         return [] if voters is None else sorted(voters.by_node_id)
 
     @property
     def voters(self) -> VoterSet:
-        """The voters that count now.
+        """The current voter set.
 
         Raises:
-            Misuse: neither the log nor a snapshot names any.
+            Misuse: neither the log nor a snapshot contains one.
         """
         return self._replica.voters
 
     def deadline_ms(self) -> int | None:
-        """When to report `DeadlineReached`; None for never."""
+        """Return when to report `DeadlineReached`, or None if no timer is needed."""
         role = self._replica.role
         deadlines = [role.deadline_ms(), asking.next_due_ms(self._replica)]
         if isinstance(role, Leader):
@@ -200,10 +200,10 @@ class RaftNode:
         return min((deadline for deadline in deadlines if deadline is not None), default=None)
 
     def step(self, event: Event, now_ms: int) -> list[Effect]:
-        """Take one event; what is to be done about it, in order.
+        """Handle one event and return its effects in order.
 
         Raises:
-            CorruptRecords: the leader sent what contradicts this log; nothing was changed.
+            CorruptRecords: the leader's response contradicts this log. Nothing was changed.
         """
         self._take(event, now_ms)
         membership.settle(self._replica, now_ms)
@@ -252,7 +252,7 @@ class RaftNode:
         replica = self._replica
         replica.log.truncate(end_offset)
         replica.history.truncate(end_offset)
-        # What the leader called committed is, but not here.
+        # The records are committed in the quorum, but this replica does not have them.
         replica.committed_offset = min(replica.committed_offset, end_offset)
         if isinstance(replica.role, Follower):
             replica.role.has_committed_end = False
@@ -291,7 +291,7 @@ class RaftNode:
                 assert_never(request)
 
     def _on_response(self, event: ResponseReceived, now_ms: int) -> None:
-        """A response to what an earlier role has asked says who leads, and no more."""
+        """Handle a response. A response to a previous role's request only updates the known leader."""
         replica, node_id, response = self._replica, event.node_id, event.response
         is_awaited = replica.peers.on_done(node_id, event.request)
         role = replica.role
@@ -303,7 +303,7 @@ class RaftNode:
         if not is_awaited or replica.role is not role:
             return
         if response.leader.epoch < replica.epoch:
-            # It knows less than this replica, or is not of those that tell; asking again at once would tell no more.
+            # The peer has an older epoch, or this response type carries no leader. An immediate retry would not help.
             replica.peers.pause(node_id, now_ms)
             return
         match response:
@@ -318,7 +318,7 @@ class RaftNode:
                 if isinstance(role, Follower):
                     log_following.on_fetched(replica, role, response, now_ms)
                 else:
-                    # It was asked who leads, and does not know.
+                    # This fetch was for leader discovery, and the peer does not know the leader.
                     replica.peers.pause(node_id, now_ms)
             case FetchSnapshotResponse():
                 if isinstance(role, Follower):
@@ -369,10 +369,10 @@ class RaftNode:
         if stood_still and not _knows_loss(role) and role.listen(listens_until_ms):
             return
         if isinstance(role, Resigned):
-            # In a new epoch, so that nobody takes this node for its leader any more.
+            # Move to a new epoch, so that no peer still treats this node as its leader.
             replica.detach(KnownLeader(role.epoch + 1), now_ms)
         elif not replica.may_stand or replica.is_installing:
-            # An observer cannot be elected; it looks for somebody who knows the leader.
+            # An observer cannot be elected, so it returns to leader discovery.
             replica.detach(role.leader, now_ms)
         elif isinstance(role, Follower) and role.is_orphaned:
             replica.stand(now_ms)
@@ -382,19 +382,19 @@ class RaftNode:
             replica.canvass(now_ms)
 
     def _give_up(self, role: Prospective, now_ms: int) -> None:
-        """Too few would elect this node: whoever led before may still lead."""
+        """Abandon a failed pre-vote. The previous leader may still be active."""
         if role.leader_id != NO_LEADER and role.leader.endpoints:
             self._replica.follow(role.leader, now_ms)
         else:
             self._replica.detach(role.leader, now_ms)
 
     def _quorum_deadline_ms(self, leader: Leader) -> int | None:
-        # Half as long again as a follower takes to miss its leader (`LeaderState.CHECK_QUORUM_TIMEOUT_FACTOR`).
+        # 1.5 times the followers' fetch timeout (`LeaderState.CHECK_QUORUM_TIMEOUT_FACTOR`).
         return leader.quorum_deadline_ms(self._replica.voters, self._replica.timeouts.fetch_timeout_ms * 3 // 2)
 
 
 def _knows_loss(role: Role) -> bool:
-    """Whether a follower has heard that its leader is gone, which is no silence."""
+    """Whether a follower has evidence that its leader is gone, rather than just a timeout."""
     return isinstance(role, Follower) and (role.is_orphaned or not role.has_fetched)
 
 

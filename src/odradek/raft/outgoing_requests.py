@@ -1,4 +1,4 @@
-"""Whom a replica asks what, by its role: the requests that are due, and when the next ones will be."""
+"""Decides which requests a replica sends in each role, and when."""
 
 from __future__ import annotations
 
@@ -24,19 +24,19 @@ from odradek.raft.roles.prospective import Prospective
 from odradek.raft.roles.resigned import Resigned
 from odradek.raft.voters import Voter, VoterEndpoint, VoterKey
 
-# An address that nobody has a node id for yet is named by a negative one; -1 is taken.
+# Bootstrap addresses have no node id and get negative ids. -1 already means no leader.
 FIRST_BOOTSTRAP_ID = -2
 
 
 class Peer(NamedTuple):
-    """Somebody to ask of whom less is known than of a voter."""
+    """A request destination for which only a key and endpoints are known."""
 
     key: VoterKey
     endpoints: tuple[VoterEndpoint, ...]
 
 
 def send_due(replica: Replica, now_ms: int) -> None:
-    """Ask everybody who is to be asked now."""
+    """Send all requests that are due."""
     for peer in _peers(replica):
         due_ms = _due_ms(replica, peer.key)
         if due_ms is None or due_ms > now_ms:
@@ -47,13 +47,13 @@ def send_due(replica: Replica, now_ms: int) -> None:
 
 
 def next_due_ms(replica: Replica) -> int | None:
-    """When `send_due` has something to do without any other event; None for never."""
+    """Return when `send_due` next has work if no other event occurs, or None."""
     all_due_ms = [_due_ms(replica, peer.key) for peer in _peers(replica)]
     return min((due_ms for due_ms in all_due_ms if due_ms is not None), default=None)
 
 
 def _due_ms(replica: Replica, peer: VoterKey) -> int | None:
-    """When to ask one of `_peers`; None while the response to another request is waited for."""
+    """Return when a request to `peer` is due, or None while another request to it is in flight."""
     free_at_ms = replica.peers.free_at_ms(peer.node_id)
     role = replica.role
     if free_at_ms is None or not isinstance(role, Leader):
@@ -61,7 +61,7 @@ def _due_ms(replica: Replica, peer: VoterKey) -> int | None:
     return max(free_at_ms, role.announce_at_ms(peer, replica.timeouts.fetch_timeout_ms // 2))
 
 
-# This is asked twice at every event, and a node has one for each request between replicas: nothing is made here that is there already.
+# Called twice per event, and every request between replicas is an event, so it reuses existing objects.
 def _peers(replica: Replica) -> Sequence[Voter | Peer]:
     role = replica.role
     if isinstance(role, Leader):
@@ -75,7 +75,8 @@ def _peers(replica: Replica) -> Sequence[Voter | Peer]:
         return []
     if isinstance(role, Follower):
         return [Peer(VoterKey(role.leader_id), role.leader.endpoints)]
-    # Nobody to follow: any voter can say who leads. While this node was away, all that its log names may have moved or been replaced.
+    # Leader discovery: query the voters and the bootstrap servers. The voters in the log may have moved or been replaced while this node
+    # was down.
     return [*_voters(replica), *(Peer(VoterKey(FIRST_BOOTSTRAP_ID - index), (end,)) for index, end in enumerate(replica.bootstrap))]
 
 

@@ -1,15 +1,15 @@
-"""Which peers have been asked something and have not replied: one request to a peer at a time, and pauses."""
+"""Tracks in-flight requests (at most one per peer) and retry backoff."""
 
 from __future__ import annotations
 
 from odradek.raft.messages import PeerRequest
 
-# A peer that fails again and again is asked more and more seldom, up to this many times the first pause.
+# The backoff doubles with each failure, up to this multiple of its initial value.
 PAUSE_FACTOR_MAX = 16
 
 
 class PeerRequests:
-    """Requests under way, by node id. A change of role forgets them all; what comes back after that is late."""
+    """In-flight requests by node id. A role change forgets them all, so their responses count as stale."""
 
     __slots__ = ("_backoff_ms", "_failures", "_in_flight", "_paused_until_ms")
 
@@ -20,14 +20,14 @@ class PeerRequests:
         self._failures: dict[int, int] = {}
 
     def free_at_ms(self, node_id: int) -> int | None:
-        """From when on a request may go to `node_id`; None while the response to another is waited for."""
+        """Return the earliest time for a request to `node_id`, or None while one is in flight."""
         return None if node_id in self._in_flight else self._paused_until_ms.get(node_id, 0)
 
     def on_sent(self, node_id: int, request: PeerRequest) -> None:
         self._in_flight[node_id] = request
 
     def on_done(self, node_id: int, request: PeerRequest) -> bool:
-        """`request` has its response, or will have none; whether anybody still waits for it."""
+        """Mark `request` as answered or failed. Return whether it was still awaited."""
         if self._in_flight.get(node_id) is not request:
             return False
         del self._in_flight[node_id]
@@ -37,7 +37,7 @@ class PeerRequests:
         self._failures.pop(node_id, None)
 
     def pause(self, node_id: int, now_ms: int) -> None:
-        """Asking `node_id` had no use: wait, longer each time."""
+        """Back off exponentially after an unsuccessful request to `node_id`."""
         failures = self._failures.get(node_id, 0)
         self._failures[node_id] = failures + 1
         self._paused_until_ms[node_id] = now_ms + self._backoff_ms * min(1 << min(failures, 30), PAUSE_FACTOR_MAX)

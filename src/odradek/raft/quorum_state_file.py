@@ -1,4 +1,4 @@
-"""`quorum-state` beside the metadata log: the one file that must be on disk before an epoch or a vote is spoken of."""
+"""The `quorum-state` file in the metadata log directory. It must be on disk before an epoch or a vote is announced."""
 
 from __future__ import annotations
 
@@ -20,16 +20,16 @@ class QuorumStateFile:
         self._path = f"{directory}/{QUORUM_STATE}"
 
     def read(self) -> ElectionState:
-        """What was written last; the state of a replica that never took part when there is no file.
+        """Return the stored state, or the initial state if the file does not exist.
 
         Raises:
-            CorruptRecords: the file is not what a Kafka node writes.
+            CorruptRecords: the file is not in Kafka's format.
         """
         if not self._filesystem.exists(self._path):
             return ElectionState()
         return ElectionState.from_json(self._filesystem.read_bytes(self._path).decode("utf-8", errors="replace"))
 
     def write(self, state: ElectionState, kraft_version: int, voter_ids: Sequence[int]) -> None:
-        """Write `state` so that either it or the one before is found, also after a power cut."""
+        """Replace the stored state atomically and durably, even across power loss."""
         text = state.to_json(kraft_version, voter_ids)
         self._filesystem.replace(self._path, text.encode(), sync=True)

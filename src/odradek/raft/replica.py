@@ -1,8 +1,8 @@
-"""What a replica of the metadata log is at the moment, and every change of its role (KIP-595, KIP-853, KIP-996).
+"""The state of a metadata log replica, and its role transitions (KIP-595, KIP-853, KIP-996).
 
-All changes pass through `become`, which makes the election state durable before anything else of the new role is done. The roles hold what
-belongs to one epoch; the replica holds what outlives it. Who hears what, and when a role changes, is decided in `elections`, `replication`
-and `node`.
+Every transition goes through `become`, which persists the election state before any other effect of the new role. Roles hold the state of
+one epoch, and the replica holds the state that outlives it. `elections`, `log_serving`, `log_following` and `node` decide when transitions
+happen.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from odradek.raft.roles.unattached import Unattached
 from odradek.raft.voters import Voter, VoterEndpoint, VoterKey, VoterSet
 from odradek.records.control import ControlRecord, encode_control_batch
 
-# Followers of a leader that has ended spread their elections over this part of the election timeout.
+# When the leader is known to be gone, followers spread their elections over 1/MISSED_LEADER_PART of the election timeout.
 MISSED_LEADER_PART = 5
 
 
@@ -47,11 +47,10 @@ class RaftTimeouts:
 
 
 class Replica:
-    """State of one replica. `local` is this node as a voter would be described now, listeners included.
+    """The state of one replica. `local` describes this node as a voter, with its current listeners.
 
-    One that `joins_by_itself` asks the leader to let it vote.
-
-    Times are those of a clock that never jumps; `append_time_ms` gives the time that records bear.
+    With `joins_by_itself`, the replica requests to be added as a voter (auto-join). Times are monotonic; `append_time_ms` supplies record
+    timestamps.
     """
 
     def __init__(
@@ -76,16 +75,16 @@ class Replica:
         self.timeouts = timeouts
         self.rng = rng
         self.peers = PeerRequests(timeouts.retry_backoff_ms)
-        # Everything below is on this node's disk.
+        # All records below this offset are flushed to the local disk.
         self.flushed_offset = log.end_offset
         # A snapshot holds committed records only.
         self.committed_offset = log.start.offset if log.snapshot is None else max(log.start.offset, log.snapshot.offset)
-        # While a fetched snapshot takes the place of the log, nobody knows what this replica holds.
+        # While a fetched snapshot replaces the log, the contents of the log are undefined.
         self.is_installing = False
         self._effects: list[Effect] = []
         self._persisted = election
         self._reported = LeadershipChanged(NO_LEADER, -1)
-        # A log may know a later epoch than the election file when the file was lost; never go below what is written.
+        # If the quorum-state file was lost, the log may have a later epoch. Never start below the log's epoch.
         leader = KnownLeader(election.epoch) if election.epoch >= log.end.epoch else KnownLeader(log.end.epoch)
         self.role: Role = Unattached(leader=leader, voted=self._voted_in(leader.epoch), election_deadline_ms=None)
 
@@ -99,10 +98,10 @@ class Replica:
 
     @property
     def voters(self) -> VoterSet:
-        """The voters that count now: the last ones in the log, committed or not.
+        """The current voter set: the last one in the log, committed or not.
 
         Raises:
-            Misuse: neither the log nor a snapshot names any.
+            Misuse: neither the log nor a snapshot contains one.
         """
         if self.history.voters is None:
             raise Misuse("the quorum has no voters")
@@ -114,25 +113,25 @@ class Replica:
 
     @property
     def may_stand(self) -> bool:
-        """Whether this replica can be elected: it votes, or the record that removes it may not be committed.
+        """Whether this replica may become a candidate: it is a voter, or its removal may be uncommitted.
 
-        The others may not have that record. None of them can win then against the longer log, and without this replica nobody ever would
-        (Raft, section 4.2.2 of the dissertation).
+        The other voters may not have the removal record. They cannot win against this replica's longer log, so without it no leader could
+        be elected (Raft dissertation, section 4.2.2).
         """
         return self.history.may_hold(self.key)
 
     def do(self, *effects: Effect) -> None:
-        """Have these done after all that was decided before."""
+        """Queue effects after those already queued."""
         self._effects += effects
 
     def take_effects(self) -> list[Effect]:
         effects, self._effects = self._effects, []
         return effects
 
-    # Changes of role
+    # Role transitions
 
     def start(self, now_ms: int) -> None:
-        """Take up the role that the last run of this node leaves."""
+        """Choose the initial role from the persisted election state."""
         election = self._persisted
         if self.is_voter and self.voters.is_only_voter(self.key):
             self.stand(now_ms)
@@ -146,12 +145,12 @@ class Replica:
             self.learn(leader, now_ms)
 
     def learn(self, leader: KnownLeader, now_ms: int, *, is_from_leader: bool = False) -> None:
-        """A peer has said in which epoch it is and who leads there."""
+        """Handle the epoch and leader that a peer has reported."""
         if leader.epoch < self.epoch:
             return
         is_newer = leader.epoch > self.epoch
         if leader.leader_id in (NO_LEADER, self.key.node_id):
-            # The peers may remember a leadership that this node has lost with its disk; it must not lead or vote in that epoch again.
+            # Peers may remember a leadership that this node lost with its disk. It must not lead or vote in that epoch again.
             if is_newer:
                 self.detach(leader, now_ms)
             return
@@ -167,26 +166,26 @@ class Replica:
             self.detach(leader, now_ms)
 
     def learn_epoch(self, epoch: int, now_ms: int) -> None:
-        """Somebody is in a newer epoch, and nobody is known to lead it."""
+        """Move to a newer epoch whose leader is unknown."""
         self.detach(KnownLeader(epoch), now_ms)
 
     def follow(self, leader: KnownLeader, now_ms: int) -> None:
-        """Fetch from `leader` from now on."""
-        # A few fetches come first: they may bring the record that says what the leader would be told.
+        """Become a follower of `leader`."""
+        # Fetch for a while before checking the voter entry, because the fetched records may already contain the update.
         later_ms = now_ms + self.timeouts.fetch_timeout_ms
         self.become(Follower(leader=leader, voted=self._voted_in(leader.epoch), fetch_deadline_ms=later_ms, voter_check_ms=later_ms))
 
     def miss_leader(self, follower: Follower, now_ms: int) -> None:
-        """The leader has ended: do not wait out its silence. All followers see that together, and one of them shall be first."""
+        """Shorten the fetch timeout because the leader is gone. It is randomized, because all followers notice together."""
         follower.has_fetched = False
         early_ms = now_ms + self.rng.randrange(max(self.timeouts.election_timeout_ms // MISSED_LEADER_PART, 1))
         follower.fetch_deadline_ms = min(follower.fetch_deadline_ms, early_ms)
 
     def detach(self, leader: KnownLeader, now_ms: int) -> None:
-        """Enter an epoch without anybody to follow."""
+        """Become Unattached in the given epoch."""
         deadline_ms = None
         if self.may_stand:
-            # Who waits for an election goes on waiting: candidates that come again and again must not keep it from standing itself.
+            # Keep a running election timer, so that repeated vote requests cannot keep this replica from starting its own election.
             deadline_ms = self.role.deadline_ms() if isinstance(self.role, Candidate | Unattached) else None
             if deadline_ms is None or deadline_ms <= now_ms:
                 deadline_ms = self._election_deadline_ms(now_ms)
@@ -197,11 +196,11 @@ class Replica:
         )
 
     def vote_for(self, candidate: VoterKey, now_ms: int) -> None:
-        """Give this epoch's vote away. The election timeout begins anew: the candidate is at least as good as this node."""
+        """Cast this epoch's vote. The election timeout restarts, because the candidate's log is at least as up to date."""
         self.become(Unattached(leader=KnownLeader(self.epoch), voted=candidate, election_deadline_ms=self._election_deadline_ms(now_ms)))
 
     def canvass(self, now_ms: int) -> None:
-        """Ask the other voters whether they would elect this node."""
+        """Become Prospective and start a pre-vote."""
         ballots = Ballots(self.voters, self.key.node_id)
         if ballots.is_won:
             self.stand(now_ms)
@@ -216,14 +215,14 @@ class Replica:
         )
 
     def stand(self, now_ms: int) -> None:
-        """Ask for votes in a new epoch; a voter without others leads it at once."""
+        """Become a candidate in a new epoch. A single voter becomes leader immediately."""
         ballots = Ballots(self.voters, self.key.node_id)
         self.become(Candidate(epoch=self.epoch + 1, key=self.key, ballots=ballots, election_deadline_ms=self._election_deadline_ms(now_ms)))
         if ballots.is_won:
             self.lead(ballots, now_ms)
 
     def lead(self, ballots: Ballots, now_ms: int) -> None:
-        """The votes are enough: begin the epoch with the record that lets it commit."""
+        """Become leader and append the epoch's first record, which allows the high watermark to advance."""
         leader = Leader(
             epoch=self.epoch,
             key=self.key,
@@ -238,7 +237,7 @@ class Replica:
         self.write_control(leader, self._epoch_start_records(leader))
 
     def resign(self, leader: Leader, now_ms: int) -> None:
-        """Give the leadership up, and say who should take it."""
+        """Resign and notify the voters of the preferred successors."""
         successors = leader.successors(self.voters)
         self.become(
             Resigned(
@@ -250,7 +249,7 @@ class Replica:
         )
 
     def give_way(self, now_ms: int) -> None:
-        """Somebody else shall lead. Votes for this node that are still on their way count no more."""
+        """Resign, or abandon an election in progress. Votes that are still in flight are ignored."""
         if isinstance(self.role, Leader):
             self.resign(self.role, now_ms)
         elif isinstance(self.role, Prospective | Candidate):
@@ -276,13 +275,13 @@ class Replica:
     # The log
 
     def append(self, batches: tuple[ProposedBatch, ...], leader: Leader) -> None:
-        """Put batches at the end of the log."""
+        """Append batches and flush them."""
         base_offset = self.log.end_offset
         self.log.append(leader.epoch, sum(batch.record_count for batch in batches))
         self.do(AppendToLog(base_offset, leader.epoch, batches), FlushLog(self.log.end_offset))
 
     def write_control(self, leader: Leader, records: Sequence[ControlRecord]) -> None:
-        """Put records about the quorum at the end of the log, in a batch of their own. They count from now on."""
+        """Append control records in a separate batch. They take effect immediately."""
         base_offset = self.log.end_offset
         batch = encode_control_batch(records, timestamp=self._append_time_ms(), leader_epoch=leader.epoch)
         for index, record in enumerate(records):
@@ -290,7 +289,7 @@ class Replica:
         self.append((ProposedBatch(batch, len(records)),), leader)
 
     def commit(self, end_offset: int) -> None:
-        """Everything below `end_offset` is on a majority of disks."""
+        """Mark all records below `end_offset` as committed."""
         if end_offset > self.committed_offset:
             self.committed_offset = end_offset
             self.history.commit(end_offset)
@@ -298,8 +297,8 @@ class Replica:
 
     def _epoch_start_records(self, leader: Leader) -> list[ControlRecord]:
         records = [leader_change(leader.leader_id, self.voters, leader.granted_by)]
-        # Voters that stand only in the bootstrap snapshot must come into the log, where followers can read them; and a leader that listens
-        # elsewhere than the log says is the one who can correct it (KIP-853).
+        # Voters from the bootstrap snapshot must be written to the log so that followers can read them. A leader whose endpoints differ
+        # from those in the log must also update them itself (KIP-853).
         must_write_voters = self.history.voters_offset == VOTERS_NOT_IN_LOG or self.voters.needs_update(self.local)
         if self.history.kraft_version >= 1 and must_write_voters:
             voters = self.voters.with_updated(self.local) if self.is_voter else self.voters
@@ -314,6 +313,6 @@ class Replica:
         return () if voter is None else voter.endpoints
 
     def _election_deadline_ms(self, now_ms: int) -> int:
-        # Up to twice the timeout, at random, so that voters that lost their leader together do not stand together.
+        # Randomize up to twice the timeout, so that voters that lost their leader together do not start elections together.
         timeout_ms = self.timeouts.election_timeout_ms
         return now_ms + timeout_ms + (self.rng.randrange(timeout_ms) if timeout_ms > 0 else 0)

@@ -1,9 +1,8 @@
-"""Snapshots of the metadata log as files: `<end offset>-<epoch>.checkpoint` beside the segments (KIP-630; `Snapshots.java`).
+"""Metadata snapshot files: `<end offset>-<epoch>.checkpoint`, next to the log segments (KIP-630; `Snapshots.java`).
 
-A snapshot stands for every record below its end offset. It is a run of batches with offsets of their own, from 0: a control batch
-that begins it and names the voters, batches of values, and a control batch that ends it. It is written under another name and renamed
-when it is whole and on disk, so that a file with the final name is always complete. `bootstrap.checkpoint` of a log directory has the
-same form.
+A snapshot covers all records below its end offset. Its batches have their own offsets, starting at 0: a control batch with the header and
+the voters, batches of values, and a control batch with the footer. It is written under a temporary name and renamed once it is flushed, so
+a file with the final name is always complete. A log directory's `bootstrap.checkpoint` has the same format.
 """
 
 from __future__ import annotations
@@ -25,13 +24,13 @@ from odradek.storage.files.filesystem import File, FileSystem
 
 CHECKPOINT_SUFFIX = ".checkpoint"
 PARTIAL_SUFFIX = ".checkpoint.part"
-# How many values go into one batch of a snapshot: enough to make headers cheap, few enough to be decoded in one go.
+# Enough values per batch to amortize the header, and few enough to decode in one step.
 VALUES_PER_BATCH = 1024
 _NAME = re.compile(r"(\d{20})-(\d{10})\.checkpoint", re.ASCII)
 
 
 class SnapshotId(NamedTuple):
-    """Which records a snapshot stands for: all below `end_offset`, the last of them written in `epoch`."""
+    """Identifies a snapshot of all records below `end_offset`. `epoch` is the epoch of the last record."""
 
     end_offset: int
     epoch: int
@@ -42,7 +41,7 @@ BOOTSTRAP_SNAPSHOT = SnapshotId(0, 0)
 
 @dataclass(frozen=True, slots=True)
 class Snapshot:
-    """A snapshot that was read. `quorum` is None when it names neither a protocol level nor voters."""
+    """A decoded snapshot. `quorum` is None if it contains neither a kraft.version nor voters."""
 
     last_contained_log_timestamp_ms: int
     quorum: QuorumHistory | None
@@ -54,12 +53,12 @@ def snapshot_name(snapshot_id: SnapshotId) -> str:
 
 
 def partial_name(snapshot_id: SnapshotId) -> str:
-    """The name of a snapshot that is not whole yet."""
+    """Return the file name of an incomplete snapshot."""
     return snapshot_name(snapshot_id).removesuffix(CHECKPOINT_SUFFIX) + PARTIAL_SUFFIX
 
 
 def list_snapshots(filesystem: FileSystem, directory: str) -> list[SnapshotId]:
-    """The whole snapshots of a metadata log, oldest first."""
+    """Return the complete snapshots of a metadata log, oldest first."""
     matches = (_NAME.fullmatch(name) for name in filesystem.list_names(directory))
     return sorted(SnapshotId(int(match[1]), int(match[2])) for match in matches if match is not None)
 
@@ -72,7 +71,7 @@ def encode_snapshot(
     now_ms: int,
     quorum: QuorumHistory | None = None,
 ) -> Iterator[bytes]:
-    """The batches of a snapshot, one after the other."""
+    """Yield the encoded batches of a snapshot."""
     opening: list[ControlRecord] = [snapshot_header(last_contained_log_timestamp_ms)]
     if quorum is not None and quorum.kraft_version >= 1 and quorum.voters is not None:
         opening += quorum_records(quorum.kraft_version, quorum.voters)
@@ -86,10 +85,10 @@ def encode_snapshot(
 
 
 def write_snapshot(filesystem: FileSystem, directory: str, snapshot_id: SnapshotId, batches: Iterable[bytes]) -> int:
-    """Write a whole snapshot and make it durable; its size in bytes.
+    """Write a snapshot durably and return its size in bytes.
 
     Raises:
-        OSError: there is no snapshot, and what was begun takes no room any more.
+        OSError: the write failed, and the partial file has been removed.
     """
     final_path = f"{directory}/{snapshot_name(snapshot_id)}"
     partial_path = f"{directory}/{partial_name(snapshot_id)}"
@@ -115,10 +114,10 @@ def _write_batches(file: File, batches: Iterable[bytes]) -> int:
 
 
 def read_snapshot(data: bytes) -> Snapshot:
-    """What a snapshot file holds.
+    """Decode a snapshot file.
 
     Raises:
-        CorruptRecords: it is damaged, does not begin with a header, or is not whole.
+        CorruptRecords: the file is corrupt, has no header, or is incomplete.
     """
     timestamp_ms: int | None = None
     is_ended = False
@@ -134,7 +133,7 @@ def read_snapshot(data: bytes) -> Snapshot:
                 is_ended = True
             else:
                 quorum = quorum or QuorumHistory()
-                # In a snapshot the voters have no offset of their own; who reads it says where the log takes up.
+                # Voters in a snapshot have no log offset. The caller sets the offset at which the log continues.
                 quorum.replay(record, quorum.voters_offset)
         values.extend(batch.values)
     if timestamp_ms is None or not is_ended:

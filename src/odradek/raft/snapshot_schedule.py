@@ -1,9 +1,10 @@
-"""When a new snapshot is due, and which old ones may go (`SnapshotGenerator.java`, `KafkaRaftLog#maybeClean`).
+"""Decides when to write a snapshot and which old ones to delete (`SnapshotGenerator.java`, `KafkaRaftLog#maybeClean`).
 
-A snapshot is due when enough bytes of records came since the last, or enough time passed and anything came at all; and soon after a start
-that had to read much of the log, which Kafka's generator leaves until the next start reads it again. Old snapshots go,
-oldest first, when they are over age or when snapshots and log together take too much room; the newest stays always, for the log alone no
-longer holds what it holds.
+A snapshot is due after enough new record bytes, or after enough time if there are any new records. It is also due soon after a startup that
+replayed much of the log; Kafka would replay the same records at the next startup.
+
+Snapshots are deleted oldest first when they are too old, or when the snapshots and the log together are too large. The latest is always
+kept, because it holds records that the log no longer has.
 """
 
 from __future__ import annotations
@@ -13,17 +14,17 @@ from collections.abc import Sequence
 from odradek.base.quick_dataclass import dataclass
 from odradek.raft.snapshot_files import SnapshotId
 
-# A snapshot that could not be written is tried again after this time.
+# The delay before retrying a failed snapshot.
 RETRY_MS = 60_000
-# So many bytes that a start had to replay are some ten thousand records: a snapshot spares the next start most of them. It waits until
-# the node has begun to serve.
+# Replaying this many bytes at startup means about ten thousand records, most of which a snapshot saves the next startup. The snapshot is
+# delayed until the node is serving.
 REPLAYED_BYTES_MAX = 1 << 20
 AFTER_START_MS = 5_000
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SnapshotSettings:
-    """The settings `metadata.log.max.*` and `metadata.max.retention.*`; sizes in bytes, 0 or less switches a limit off."""
+    """The settings `metadata.log.max.*` and `metadata.max.retention.*`. Sizes are in bytes; 0 or less disables a limit."""
 
     record_bytes_between_snapshots_max: int = 20 << 20
     interval_ms_max: int = 3_600_000
@@ -43,26 +44,25 @@ class SnapshotSchedule:
         self._next_ms: int | None = None
 
     def on_records(self, size: int) -> None:
-        """`size` bytes were committed."""
+        """Count `size` committed bytes."""
         self._bytes += size
 
     def on_snapshot(self, now_ms: int) -> None:
-        """A snapshot was begun or read."""
+        """Reset the counters after a snapshot was started or loaded."""
         self._bytes = 0
         self._last_ms = now_ms
         self._next_ms = None
 
     def on_start(self, now_ms: int) -> None:
-        """What was counted until now came from the log: the node has only begun."""
+        """Schedule an early snapshot if startup replayed many bytes."""
         if self._bytes >= REPLAYED_BYTES_MAX:
             self._next_ms = now_ms + AFTER_START_MS
 
     def on_failure(self, now_ms: int) -> None:
-        """The snapshot that was begun last could not be written."""
+        """Schedule a retry after the last snapshot failed."""
         self._next_ms = now_ms + RETRY_MS
 
     def is_due(self, now_ms: int) -> bool:
-        """Whether the metadata of now should be written down."""
         if self._next_ms is not None:
             return now_ms >= self._next_ms
         if self._bytes == 0:
@@ -82,7 +82,7 @@ class KeptSnapshot:
 
 
 def snapshots_to_delete(snapshots: Sequence[KeptSnapshot], log_size: int, settings: SnapshotSettings, now_ms: int) -> list[SnapshotId]:
-    """The snapshots that may go, given all of them oldest first."""
+    """Return the snapshots to delete. `snapshots` must list all of them, oldest first."""
     doomed: list[SnapshotId] = []
     total = log_size + sum(snapshot.size for snapshot in snapshots)
     for snapshot in snapshots[:-1]:

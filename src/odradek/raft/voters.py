@@ -1,7 +1,7 @@
-"""Who votes: the voters of the quorum, by id and directory id, and the arithmetic of majorities (KIP-853).
+"""The voter set of the quorum, and majority calculation (KIP-853).
 
-A voter is known by its node id together with the id of the directory that holds its log: a node that comes back with an empty disk is
-another voter. In a static quorum (kraft.version 0) nobody knows directory ids; they are all zero there.
+A voter is identified by its node id and the id of its log directory, so a node that returns with an empty disk is a different voter. In a
+static quorum (kraft.version 0) all directory ids are zero.
 """
 
 from __future__ import annotations
@@ -22,13 +22,13 @@ class VoterKey(NamedTuple):
     directory_id: Uuid = ZERO_UUID
 
     def matches(self, other: VoterKey) -> bool:
-        """Whether `other` is the same replica, as far as this key says it: without a directory id it matches every directory."""
+        """Whether `other` is the same replica. If this key has no directory id, it matches any directory."""
         return self.node_id == other.node_id and self.directory_id in (ZERO_UUID, other.directory_id)
 
 
 @dataclass(frozen=True, slots=True)
 class VoterEndpoint:
-    """Where one controller listener of a voter is reached."""
+    """The address of one of a voter's controller listeners."""
 
     name: str
     host: str
@@ -84,33 +84,29 @@ class VoterSet:
         )
 
     def contains(self, key: VoterKey) -> bool:
-        """Whether `key` votes. A voter without a directory id (static quorum) matches every directory."""
+        """Whether `key` is a voter. A voter without a directory id (static quorum) matches any directory."""
         voter = self.by_node_id.get(key.node_id)
         return voter is not None and voter.key.matches(key)
 
     def is_only_voter(self, key: VoterKey) -> bool:
-        """Whether `key` is the whole quorum."""
         return len(self.by_node_id) == 1 and self.contains(key)
 
     @property
     def majority(self) -> int:
-        """How many voters decide."""
         return len(self.by_node_id) // 2 + 1
 
     def with_added(self, voter: Voter) -> VoterSet:
-        """The set with one voter more."""
         assert voter.key.node_id not in self.by_node_id, f"node {voter.key.node_id} votes already"
         return VoterSet({**self.by_node_id, voter.key.node_id: voter})
 
     def without(self, node_id: int) -> VoterSet:
-        """The set with one voter less."""
         return VoterSet({other_id: voter for other_id, voter in self.by_node_id.items() if other_id != node_id})
 
     def with_updated(self, voter: Voter) -> VoterSet:
-        """The set in which `voter`, already a member, has its present listeners and levels."""
+        """Return the set with the listeners and kraft.version range of the existing `voter` updated."""
         assert self.contains(voter.key), f"node {voter.key.node_id} is no voter"
         return VoterSet({**self.by_node_id, voter.key.node_id: replace(voter, key=self.by_node_id[voter.key.node_id].key)})
 
     def needs_update(self, voter: Voter) -> bool:
-        """Whether the set holds other listeners or levels for this member than it has now."""
+        """Whether the set has outdated listeners or an outdated kraft.version range for `voter`."""
         return self.contains(voter.key) and self.with_updated(voter) != self

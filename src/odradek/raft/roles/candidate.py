@@ -1,4 +1,4 @@
-"""A voter that stands for election in a new epoch. It votes for itself first; the vote is on disk before anybody is asked for theirs."""
+"""The Candidate role: a voter that runs for election in a new epoch. It persists its own vote before requesting others."""
 
 from __future__ import annotations
 

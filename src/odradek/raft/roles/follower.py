@@ -12,7 +12,7 @@ from odradek.raft.voters import VoterKey
 
 @dataclass(frozen=True, slots=True)
 class SnapshotDownload:
-    """A snapshot of the leader of which `position` bytes are here. `is_whole` while it is being installed."""
+    """A snapshot download with `position` bytes received. `is_whole` is true while it is being installed."""
 
     snapshot: OffsetAndEpoch
     position: int = 0
@@ -20,7 +20,7 @@ class SnapshotDownload:
 
 
 class Follower(Role):
-    """`fetch_deadline_ms` is when a leader that has said nothing counts as lost; `is_orphaned` once it is known to lead no more."""
+    """A silent leader counts as lost at `fetch_deadline_ms`. `is_orphaned` is set once the leader is known to have resigned."""
 
     __slots__ = (
         "_voted",
@@ -38,11 +38,11 @@ class Follower(Role):
         super().__init__(leader)
         self._voted = voted
         self.fetch_deadline_ms = fetch_deadline_ms
-        # When to look next whether the leader has to hear something about this replica as a voter, and whether it knows it.
+        # When to next check whether this replica's voter entry needs an update, and whether the leader has acknowledged one.
         self.voter_check_ms = voter_check_ms
         self.is_described = False
         self.has_fetched = False
-        # Whether the log holds all that the leader called committed at the last fetch.
+        # Whether the log had reached the leader's high watermark at the last fetch.
         self.has_committed_end = False
         self.is_orphaned = False
         self.download: SnapshotDownload | None = None
@@ -61,7 +61,7 @@ class Follower(Role):
         self.fetch_deadline_ms = until_ms
 
     def grants_pre_vote(self) -> bool:
-        # A follower that has reached its leader sees no reason for another; one that never could is as good as without.
+        # Reject pre-votes while the leader is reachable. A follower that has never reached it effectively has no leader.
         return self.is_orphaned or not self.has_fetched
 
     def grants_vote(self, candidate: VoterKey) -> bool:

@@ -1,10 +1,10 @@
-"""The replica that leads one epoch: it alone appends, and it knows how far every other replica has come.
+"""The Leader role: the only replica that appends in its epoch. It tracks the progress of all other replicas.
 
-The high watermark is the largest offset that a majority of voters holds on disk, but it moves only past records of the leader's own epoch
-(Raft, section 5.4.2: an older record on a majority can still be overwritten by a leader that has not seen it). The record that makes this
-possible at once is the LeaderChange at `epoch_start_offset`.
+The high watermark is the largest offset that a majority of voters has flushed. It advances only past a record of the leader's own epoch,
+because an older record can be overwritten even if a majority has it (Raft, section 5.4.2). The LeaderChange record at `epoch_start_offset`
+makes this possible immediately.
 
-A leader that a majority has not fetched from for a while has been replaced, or cannot commit anything: it resigns.
+A leader resigns if a majority has not fetched for too long (check quorum), because it has been replaced or cannot commit.
 """
 
 from __future__ import annotations
@@ -15,26 +15,26 @@ from odradek.raft.messages import FetchRequest, KnownLeader
 from odradek.raft.roles.role import Role
 from odradek.raft.voters import Voter, VoterEndpoint, VoterKey, VoterSet
 
-# Observers that have not fetched for so long are forgotten (`LeaderState.OBSERVER_SESSION_TIMEOUT_MS`).
+# Observers that have not fetched for this long are dropped (`LeaderState.OBSERVER_SESSION_TIMEOUT_MS`).
 OBSERVER_SESSION_MS = 300_000
 NEVER_MS = -1
 
 
 @dataclass(slots=True)
 class Progress:
-    """How far the log of `key` has come; `end_offset` is on its disk. Times are -1 for never."""
+    """The replication progress of `key`. `end_offset` is flushed on that replica. A time of -1 means never."""
 
     key: VoterKey
     end_offset: int = 0
     fetched_at_ms: int = NEVER_MS
     caught_up_at_ms: int = NEVER_MS
-    # Where the leader's log ended at the fetch before: who has reached that now was caught up then.
+    # The leader's log end offset at the previous fetch. A replica that has reached it was caught up as of that fetch.
     leader_end_at_fetch: int = 0
 
 
 @dataclass(frozen=True, slots=True)
 class ParkedFetch:
-    """A fetch that waits for something to say."""
+    """A fetch that is waiting for new records or a new high watermark."""
 
     request: FetchRequest
     deadline_ms: int
@@ -42,9 +42,9 @@ class ParkedFetch:
 
 @dataclass(slots=True, kw_only=True)
 class VoterChange:
-    """A voter is being `added`, or removed if that is None. `ticket` is that of the request, None once it has its response.
+    """A pending voter change: an addition of `added`, or a removal if that is None.
 
-    `offset` is where the record stands that says so; None before it is written.
+    `ticket` identifies the request and is None once it is answered. `offset` is the voters record's offset, or None until it is written.
     """
 
     ticket: int | None
@@ -54,14 +54,14 @@ class VoterChange:
     offset: int | None = None
 
     def take_ticket(self) -> int:
-        """The ticket, for the only response."""
+        """Remove and return the ticket, so that the request is answered only once."""
         ticket, self.ticket = self.ticket, None
         assert ticket is not None, "the request has its response"
         return ticket
 
 
 class Leader(Role):
-    """`granted_by` elected it. Offsets are ends: the next offset a replica would write."""
+    """`granted_by` holds the voters that elected this leader. Offsets are end offsets: the next offset to be written."""
 
     __slots__ = (
         "_announced_at_ms",
@@ -97,20 +97,20 @@ class Leader(Role):
         self.parked: dict[int, ParkedFetch] = {}
         self._progress: dict[int, Progress] = {key.node_id: Progress(key)}
         self._announced_at_ms: dict[int, int] = {}
-        # The change of the voters that is under way.
+        # The voter change in progress.
         self.change: VoterChange | None = None
-        # Voters of a static quorum as they have described themselves, which no record holds.
+        # The voters of a static quorum as reported by UpdateRaftVoter. They are not stored in the log.
         self.described: dict[int, Voter] = {}
 
     def progress_of(self, key: VoterKey) -> Progress:
-        """What is known of a replica. One that comes back with another directory has lost what the old one had."""
+        """Return a replica's progress. A replica that returns with a different directory id has lost its data and starts over."""
         progress = self._progress.get(key.node_id)
         if progress is None or not key.matches(progress.key):
             return Progress(key)
         return progress
 
     def observers(self, voters: VoterSet, now_ms: int) -> list[Progress]:
-        """Those that fetch and do not vote."""
+        """Return the non-voting replicas that have fetched recently."""
         return [
             progress
             for progress in self._progress.values()
@@ -120,13 +120,13 @@ class Leader(Role):
         ]
 
     def on_own_flush(self, end_offset: int, voters: VoterSet) -> bool:
-        """The leader's own disk has come to `end_offset`; whether the high watermark has moved."""
+        """Record that the leader has flushed up to `end_offset`. Return whether the high watermark advanced."""
         own = self._progress[self.leader_id]
         own.end_offset = max(own.end_offset, end_offset)
         return self.advance_high_watermark(voters)
 
     def on_fetch(self, key: VoterKey, end_offset: int, voters: VoterSet, log_end_offset: int, now_ms: int) -> bool:
-        """A replica fetches from `end_offset`, so all before it is on its disk; whether the high watermark has moved."""
+        """Record a fetch, which acknowledges all records below `end_offset`. Return whether the high watermark advanced."""
         progress = self._progress[key.node_id] = self.progress_of(key)
         if end_offset >= log_end_offset:
             progress.caught_up_at_ms = now_ms
@@ -141,12 +141,12 @@ class Leader(Role):
         return self.advance_high_watermark(voters)
 
     def on_contact(self, key: VoterKey, now_ms: int) -> None:
-        """A replica is there, though its log has not moved: it fetches a snapshot."""
+        """Record that a replica is alive without advancing its log, as when it fetches a snapshot."""
         progress = self._progress[key.node_id] = self.progress_of(key)
         progress.fetched_at_ms = now_ms
 
     def advance_high_watermark(self, voters: VoterSet) -> bool:
-        """Count again; whether the high watermark has moved."""
+        """Recompute the high watermark. Return whether it advanced."""
         ends = [self.progress_of(voter.key).end_offset for voter in voters.by_node_id.values()]
         held_by_majority = sorted(ends, reverse=True)[voters.majority - 1]
         if held_by_majority <= self.epoch_start_offset:
@@ -157,22 +157,22 @@ class Leader(Role):
         return True
 
     def quorum_deadline_ms(self, voters: VoterSet, quorum_timeout_ms: int) -> int | None:
-        """When this leader has to resign unless more voters fetch; None when it needs no other."""
+        """Return when this leader must resign unless more voters fetch, or None if it is a majority by itself."""
         others = [self._last_contact_ms(voter.key) for voter in voters.by_node_id.values() if voter.key.node_id != self.leader_id]
         needed = voters.majority - (1 if voters.contains(self._key) else 0)
         return None if needed == 0 else max(sorted(others, reverse=True)[needed - 1] + quorum_timeout_ms, self._listens_until_ms)
 
     def announce_at_ms(self, key: VoterKey, interval_ms: int) -> int:
-        """When a voter that does not fetch has to be reminded who leads."""
+        """Return when to send BeginQuorumEpoch to a voter that is not fetching."""
         last = max(self._announced_at_ms.get(key.node_id, NEVER_MS), self.progress_of(key).fetched_at_ms)
         return self._started_at_ms if last == NEVER_MS else last + interval_ms
 
     def on_announced(self, node_id: int, now_ms: int) -> None:
-        """A voter knows who leads."""
+        """Record that a voter has acknowledged BeginQuorumEpoch."""
         self._announced_at_ms[node_id] = now_ms
 
     def successors(self, voters: VoterSet) -> list[VoterKey]:
-        """The other voters, the one that has come furthest first."""
+        """Return the other voters, most up-to-date first."""
         others = [voter.key for voter in voters.by_node_id.values() if voter.key.node_id != self.leader_id]
         return sorted(others, key=lambda key: (-self.progress_of(key).end_offset, key.node_id))
 

@@ -1,6 +1,6 @@
-"""A voter that misses its leader and asks whether it would be elected, before it disturbs anybody with a new epoch (KIP-996).
+"""The Prospective role: a voter that has lost its leader runs a pre-vote before it starts a new epoch (KIP-996).
 
-A voter that was cut off for a while would otherwise come back with a higher epoch and depose a leader that everybody else follows.
+Without pre-votes, a voter that was partitioned would return with a higher epoch and depose a healthy leader.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from odradek.raft.voters import VoterKey
 
 
 class Prospective(Unattached):
-    """Holds what the role before it knew of the epoch. Without a majority until `election_deadline_ms` it goes back to that."""
+    """Keeps the previous role's leader and vote, and reverts to them if it has no majority by `election_deadline_ms`."""
 
     __slots__ = ("ballots",)
 

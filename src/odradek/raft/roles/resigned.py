@@ -1,7 +1,7 @@
-"""A replica that led an epoch and no longer does: how a leader starts again, and how one leaves.
+"""The Resigned role: a former leader that has stepped down or restarted.
 
-It must not lead the same epoch a second time. Its log may have ended, before the crash, with records that the new process would append
-differently under the same epoch, and two logs with the same (epoch, offset) but other records could never be told apart.
+It must not lead the same epoch again. A crash may have lost the end of its log, and it would then write different records at the same
+(epoch, offset), a divergence that no replica could detect.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from odradek.raft.voters import VoterKey
 
 
 class Resigned(Role):
-    """Knows itself as the former leader. `unaware` are voters that have not heard of it; the first of `successors` should stand first."""
+    """`unaware` holds the voters that have not acknowledged the resignation. `successors` is in order of preference."""
 
     __slots__ = ("_election_deadline_ms", "successors", "unaware")
 

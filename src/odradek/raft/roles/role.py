@@ -1,4 +1,4 @@
-"""What every role of a replica can say. A role is a class with the data and rules of one epoch; `replica.Replica` alone changes roles."""
+"""The base class of the replica roles. A role holds the state and rules of one epoch; only `replica.Replica` changes roles."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ from odradek.raft.voters import VoterKey
 
 
 class Role:
-    """One role in one epoch. `leader` has the epoch, and who leads it as far as this role knows.
+    """A role in one epoch. `leader` holds the epoch and its leader, if known.
 
-    Not an `ABC`, whose `isinstance` is ten times as slow; mypy sees to the abstract methods all the same.
+    This is not an `ABC`, which would make `isinstance` ten times slower. mypy still checks the abstract methods.
     """
 
     __slots__ = ("_has_listened", "leader")
@@ -31,9 +31,9 @@ class Role:
         return self.leader.leader_id
 
     def listen(self, until_ms: int) -> bool:
-        """Put off what would follow now from the silence of others; whether that is done.
+        """Extend the role's timeout to `until_ms` after a stall. Return whether it was extended.
 
-        Only once until `on_heard`: a node that is always late has to come to a decision too.
+        This is allowed only once until `on_heard`, so that a node that is always late still times out eventually.
         """
         if self._has_listened:
             return False
@@ -42,25 +42,25 @@ class Role:
         return True
 
     def on_heard(self) -> None:
-        """Whoever this role waits for is there."""
+        """Record contact from the peer that this role is waiting for."""
         self._has_listened = False
 
     @abstractmethod
     def election(self) -> ElectionState:
-        """What must be on disk while in this role."""
+        """Return the election state to persist for this role."""
 
     @abstractmethod
     def deadline_ms(self) -> int | None:
-        """When this role wants `DeadlineReached`; None for never."""
+        """Return when this role needs `DeadlineReached`, or None."""
 
     @abstractmethod
     def _put_off(self, until_ms: int) -> None:
-        """Wait for others until then."""
+        """Move the role's timeout to `until_ms`."""
 
     @abstractmethod
     def grants_pre_vote(self) -> bool:
-        """Whether a replica with a log as good as this one's may try to replace the leader (KIP-996)."""
+        """Whether this role grants a pre-vote to a replica with an up-to-date log (KIP-996)."""
 
     @abstractmethod
     def grants_vote(self, candidate: VoterKey) -> bool:
-        """Whether this role may still vote for `candidate` in its epoch, if the log of `candidate` is as good as this one's."""
+        """Whether this role can still vote for `candidate` in this epoch, provided that its log is up to date."""

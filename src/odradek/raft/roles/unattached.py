@@ -1,6 +1,6 @@
-"""A replica that follows nobody: how a fresh node starts, and where a voter goes when it hears of a newer epoch.
+"""The Unattached role: a replica without a leader to follow, such as a new node or a voter that has learned of a newer epoch.
 
-It may know who leads and not where: it then looks for somebody who can say.
+It may know the leader's id but not its endpoints, and then queries its peers for them.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from odradek.raft.voters import VoterKey
 
 
 class Unattached(Role):
-    """Waits to hear of a leader; asks for votes when `election_deadline_ms` passes. An observer has no deadline."""
+    """Waits for a leader, and starts a pre-vote at `election_deadline_ms`. An observer has no deadline."""
 
     __slots__ = ("_election_deadline_ms", "_voted")
 

@@ -1,4 +1,4 @@
-"""BeginQuorumEpoch on the wire. Version 1 says where the leader listens and which voter is meant (KIP-853)."""
+"""The wire format of BeginQuorumEpoch. Version 1 adds the leader's endpoints and the target voter (KIP-853)."""
 
 from __future__ import annotations
 
@@ -58,9 +58,7 @@ def encode_response(response: BeginQuorumEpochResponse, version: int, dialect: D
 
 
 def decode_response(message: wire.BeginQuorumEpochResponse, dialect: Dialect) -> BeginQuorumEpochResponse:
-    """Raises:
-    ProtocolViolation: it is no response about the metadata log.
-    """
+    """Raises ProtocolViolation if the response is not for the metadata log."""
     topics = [(topic.topic_name, topic.partitions) for topic in message.topics]
     partition = responded(only_partition(topics, lambda it: it.partition_index), message.error_code)
     return BeginQuorumEpochResponse(

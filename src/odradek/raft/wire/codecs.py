@@ -1,4 +1,4 @@
-"""The APIs between replicas in one table. A node that is its whole quorum never loads it, nor the messages that it names."""
+"""The table of Raft API codecs. A single-node quorum never imports this module or the messages that it uses."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from odradek.raft.wire.common import Dialect
 
 
 class Codec(NamedTuple):
-    """One API between replicas: its classes on the wire, and the way from and to them. The functions agree on the type of their message."""
+    """The wire classes and converters of one Raft API. All functions of a codec use the same message types."""
 
     request_type: type[Message]
     response_type: type[Message]

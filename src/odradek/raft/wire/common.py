@@ -1,4 +1,4 @@
-"""What the requests between replicas have in common on the wire: one topic, one partition, and where the leader listens."""
+"""Helpers shared by the Raft wire formats: the single metadata partition, and the leader's endpoints."""
 
 from __future__ import annotations
 
@@ -13,21 +13,21 @@ from odradek.raft.messages import NO_LEADER, KnownLeader
 from odradek.raft.voters import VoterEndpoint
 
 LEADER_ENDPOINTS_VERSION_MIN = 1
-# `controller.quorum.fetch.max.bytes`; a batch that is larger comes whole.
+# `controller.quorum.fetch.max.bytes`. A larger batch is still returned whole.
 RESPONSE_BYTES_MAX = 1 << 20
 # `controller.quorum.fetch.snapshot.max.bytes`
 PART_BYTES_MAX = 1 << 20
 
 
 class Dialect(NamedTuple):
-    """What both ends of a connection between controllers know. Leaders are named by their listener `listener_name`."""
+    """The context of a connection between controllers. Leader endpoints refer to the listener `listener_name`."""
 
     cluster_id: str
     listener_name: str
 
 
 class WireEndpoint(Protocol):
-    """An endpoint of a leader in a response; each API has a class of its own."""
+    """A leader endpoint in a response. Each API has a separate class for it."""
 
     node_id: int
     host: str
@@ -47,7 +47,7 @@ def check_cluster(dialect: Dialect, cluster_id: str | None) -> None:
 
 
 def only_partition(topics: Sequence[tuple[str, Sequence[Partition]]], index_of: Callable[[Partition], int]) -> Partition | None:
-    """The partition of the metadata log, if the message speaks of it and of nothing else."""
+    """Return the metadata partition if it is the only partition in the message, otherwise None."""
     if len(topics) != 1 or topics[0][0] != METADATA_TOPIC_NAME or len(topics[0][1]) != 1:
         return None
     partition = topics[0][1][0]
@@ -55,18 +55,14 @@ def only_partition(topics: Sequence[tuple[str, Sequence[Partition]]], index_of: 
 
 
 def requested(partition: Partition | None) -> Partition:
-    """Raises:
-    RequestRefused: the request speaks of something else than the metadata log.
-    """
+    """Return `partition`. Raises RequestRefused if the request is not for the metadata log."""
     if partition is None:
         raise RequestRefused(ErrorCode.INVALID_REQUEST)
     return partition
 
 
 def responded(partition: Partition | None, error_code: int) -> Partition:
-    """Raises:
-    ProtocolViolation: the response as a whole is an error, or speaks of something else than the metadata log.
-    """
+    """Return `partition`. Raises ProtocolViolation on a top-level error, or if the response is not for the metadata log."""
     if error_code != ErrorCode.NONE:
         raise ProtocolViolation(f"the controller refuses: {ErrorCode(error_code).name}")
     if partition is None:
@@ -75,7 +71,7 @@ def responded(partition: Partition | None, error_code: int) -> Partition:
 
 
 def leader_endpoint(leader: KnownLeader, dialect: Dialect, make: Callable[[int, str, int], Endpoint]) -> list[Endpoint]:
-    """Where the leader listens, as the responses say it."""
+    """Return the leader's endpoints in the form that responses use."""
     if leader.leader_id == NO_LEADER:
         return []
     return [make(leader.leader_id, end.host, end.port) for end in leader.endpoints if end.name == dialect.listener_name]

@@ -60,9 +60,7 @@ def encode_response(response: EndQuorumEpochResponse, version: int, dialect: Dia
 
 
 def decode_response(message: wire.EndQuorumEpochResponse, dialect: Dialect) -> EndQuorumEpochResponse:
-    """Raises:
-    ProtocolViolation: it is no response about the metadata log.
-    """
+    """Raises ProtocolViolation if the response is not for the metadata log."""
     topics = [(topic.topic_name, topic.partitions) for topic in message.topics]
     partition = responded(only_partition(topics, lambda it: it.partition_index), message.error_code)
     return EndQuorumEpochResponse(

@@ -1,6 +1,6 @@
-"""Fetch on the wire, as replicas of the metadata log use it.
+"""The wire format of Fetch for the metadata log.
 
-Version 17 has the directory id of the replica and says where the leader listens (KIP-853), version 18 its high watermark (KIP-1166).
+Version 17 adds the replica's directory id and the leader's endpoints (KIP-853). Version 18 adds the replica's high watermark (KIP-1166).
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from odradek.raft.messages import FetchRequest, FetchResponse
 from odradek.raft.voters import VoterKey
 from odradek.raft.wire.common import RESPONSE_BYTES_MAX, Dialect, check_cluster, known_leader, leader_endpoint, requested, responded
 
-# Before it topics have names, and no node of a supported release asks that way.
+# Earlier versions use topic names, and no supported release sends them.
 VERSION_MIN = 13
 LEADER_ENDPOINTS_VERSION_MIN = 17
 REPLICA_STATE_VERSION_MIN = 15
@@ -78,9 +78,7 @@ def encode_response(response: FetchResponse, version: int, dialect: Dialect) -> 
 
 
 def decode_response(message: wire.FetchResponse, dialect: Dialect) -> FetchResponse:
-    """Raises:
-    ProtocolViolation: it is no response about the metadata log.
-    """
+    """Raises ProtocolViolation if the response is not for the metadata log."""
     partitions = [partition for topic in message.responses for partition in topic.partitions if topic.topic_id == METADATA_TOPIC_ID]
     partition = responded(partitions[0] if len(partitions) == 1 else None, message.error_code)
     diverging, snapshot, leader = partition.diverging_epoch, partition.snapshot_id, partition.current_leader

@@ -1,4 +1,4 @@
-"""FetchSnapshot on the wire (KIP-630). Version 1 has the directory id of the replica and says where the leader listens (KIP-853)."""
+"""The wire format of FetchSnapshot (KIP-630). Version 1 adds the replica's directory id and the leader's endpoints (KIP-853)."""
 
 from __future__ import annotations
 
@@ -66,9 +66,7 @@ def encode_response(response: FetchSnapshotResponse, version: int, dialect: Dial
 
 
 def decode_response(message: wire.FetchSnapshotResponse, dialect: Dialect) -> FetchSnapshotResponse:
-    """Raises:
-    ProtocolViolation: it is no response about the metadata log.
-    """
+    """Raises ProtocolViolation if the response is not for the metadata log."""
     topics = [(topic.name, topic.partitions) for topic in message.topics]
     partition = responded(only_partition(topics, lambda it: it.index), message.error_code)
     return FetchSnapshotResponse(

@@ -1,4 +1,4 @@
-"""Vote on the wire. Version 1 names the voter that is asked, version 2 has pre-votes (KIP-853, KIP-996)."""
+"""The wire format of Vote. Version 1 adds the target voter, and version 2 adds pre-votes (KIP-853, KIP-996)."""
 
 from __future__ import annotations
 
@@ -70,9 +70,7 @@ def encode_response(response: VoteResponse, version: int, dialect: Dialect) -> w
 
 
 def decode_response(message: wire.VoteResponse, dialect: Dialect) -> VoteResponse:
-    """Raises:
-    ProtocolViolation: it is no response about the metadata log.
-    """
+    """Raises ProtocolViolation if the response is not for the metadata log."""
     topics = [(topic.topic_name, topic.partitions) for topic in message.topics]
     partition = responded(only_partition(topics, lambda it: it.partition_index), message.error_code)
     return VoteResponse(

@@ -1,6 +1,6 @@
-"""AddRaftVoter, RemoveRaftVoter and UpdateRaftVoter on the wire (KIP-853), and what ApiVersions says about kraft.version.
+"""The wire formats of AddRaftVoter, RemoveRaftVoter and UpdateRaftVoter (KIP-853), and the kraft.version range in ApiVersions.
 
-The first two come from operators too, and their responses name no leader.
+Admin clients also send the first two, and their responses do not include the leader.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from odradek.raft.voters import Voter, VoterEndpoint, VoterKey
 from odradek.raft.wire.common import Dialect, check_cluster, leader_endpoint
 
 KRAFT_VERSION: Final = "kraft.version"
-# How long the leader may take; it has a limit of its own, which is shorter.
+# The request timeout. The leader applies its own, shorter limit.
 TIMEOUT_MS: Final = 30_000
 SOFTWARE_NAME: Final = "odradek-node"
 UNKNOWN_LEADER: Final = KnownLeader(-1)
@@ -127,6 +127,6 @@ def encode_versions_request() -> wire_versions.ApiVersionsRequest:
 
 
 def decode_versions_response(message: wire_versions.ApiVersionsResponse) -> VersionsResponse:
-    """A node that does not speak of kraft.version knows level 0 alone."""
+    """Return the kraft.version range. A node that does not list the feature supports only level 0."""
     found = next((feature for feature in message.supported_features if feature.name == KRAFT_VERSION), None)
     return VersionsResponse(0, 0) if found is None else VersionsResponse(found.min_version, found.max_version)
