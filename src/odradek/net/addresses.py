@@ -1,4 +1,4 @@
-"""Names of machines as numbers. A name may have several addresses, of both families; where one is wanted, Java takes IPv4 first."""
+"""Host name resolution. A name may have IPv4 and IPv6 addresses; as in Java, IPv4 is preferred."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from ipaddress import ip_address
 
 
 def number_of(host: str) -> str | None:
-    """`host` as the system writes it, where it is an address already; None for a name, which somebody has to be asked for."""
+    """Return the normalized address if `host` is an IP literal, or None if it is a name that needs resolving."""
     try:
         return str(ip_address(host))
     except ValueError:
@@ -15,10 +15,10 @@ def number_of(host: str) -> str | None:
 
 
 def addresses_of(host: str) -> list[str]:
-    """Every address of `host`, IPv4 first.
+    """Resolve `host` to all its addresses, IPv4 first.
 
     Raises:
-        OSError: nobody knows the name.
+        OSError: the name cannot be resolved.
     """
     number = number_of(host)
     if number is not None:
@@ -29,5 +29,5 @@ def addresses_of(host: str) -> list[str]:
 
 
 def family_of(address: str) -> socket.AddressFamily:
-    """The family of an address that is a number."""
+    """Return the address family of an IP literal."""
     return socket.AF_INET6 if ":" in address else socket.AF_INET

@@ -1,25 +1,25 @@
-"""Whether the node looks for a request that is about to come, instead of going to sleep and being woken for it.
+"""Decides whether to busy-poll for an expected request instead of sleeping.
 
-The requests of a transaction come one by one, each upon the response to the last. Where the producer is near, falling asleep and waking
-between two of them takes a third of a commit's time, and on a virtual machine most of that of the slowest. Where it is far, or needs this
-very processor, looking is in vain; so each miss doubles the number of times that it is not tried.
+A transactional producer sends each request after the previous response. With a nearby producer, sleeping and waking between requests takes
+a third of the commit latency, and most of the tail latency on a virtual machine. Polling is wasted if the producer is far away or needs the
+same CPU, so each miss doubles the number of skipped attempts.
 
-mypyc compiles this module; it also runs as it stands.
+Compiled by mypyc; the module also runs interpreted.
 """
 
 from __future__ import annotations
 
 from typing import Final, final
 
-# Enough for a producer on the same machine, which has to wake first.
+# Long enough for a producer on the same machine to wake up and send.
 AWAKE_S_MAX: Final = 150e-6
-# With producers that never come in time, looking then costs less than a microsecond a request.
+# With producers that are never in time, polling then costs less than a microsecond per request.
 SKIPPED_MAX: Final = 255
 
 
 @final
 class StayingAwake:
-    """What became of the last times that a request was expected."""
+    """Exponential backoff for busy-polling."""
 
     __slots__ = ("_skipped_count", "_skips_left")
 
@@ -28,13 +28,13 @@ class StayingAwake:
         self._skips_left = 0
 
     def decide(self) -> bool:
-        """A request is expected: whether to look for it. If so, `note` follows."""
+        """Return whether to poll for an expected request. If so, the caller must then call `note`."""
         if self._skips_left == 0:
             return True
         self._skips_left -= 1
         return False
 
     def note(self, *, has_come: bool) -> None:
-        """Whether anything came within `AWAKE_S_MAX`."""
+        """Record whether anything arrived within `AWAKE_S_MAX`."""
         self._skipped_count = 0 if has_come else min(2 * self._skipped_count + 1, SKIPPED_MAX)
         self._skips_left = self._skipped_count

@@ -15,7 +15,7 @@ from odradek.base.errors import SettingError
 
 log = logging.getLogger("odradek.broker.tls")
 
-# The names of newer suites do not say how keys are exchanged.
+# TLS 1.3 suite names have no key exchange part.
 _EXCHANGE_END: Final = "_WITH_"
 _VERSIONS: Final = {"TLSv1.2": ssl.TLSVersion.TLSv1_2, "TLSv1.3": ssl.TLSVersion.TLSv1_3}
 
@@ -30,15 +30,15 @@ def limit_versions(context: ssl.SSLContext, names: Sequence[str]) -> None:
 
 
 def limit_suites(context: ssl.SSLContext, names: Sequence[str]) -> None:
-    """Leave `context` the suites of `names`, and the versions of TLS that have any of them; all if there are no names.
+    """Enable only the suites in `names` and the TLS versions that have one of them. An empty list changes nothing.
 
     Raises:
-        SettingError: there is none of them here, or none for the versions that are allowed.
+        SettingError: none of the suites is available for an enabled TLS version.
     """
     if not names:
         return
     wanted = [openssl_name(name) for name in names if _EXCHANGE_END in name]
-    # It leaves out what it does not know, and refuses a list of which it knows nothing.
+    # OpenSSL ignores unknown suites, and raises only if it knows none of them.
     with suppress(ssl.SSLError):
         context.set_ciphers(":".join(wanted))
     known = {suite["name"] for suite in context.get_ciphers()}
@@ -57,7 +57,7 @@ def limit_suites(context: ssl.SSLContext, names: Sequence[str]) -> None:
 
 
 def openssl_name(name: str) -> str:
-    """What OpenSSL calls a suite of TLS 1.2."""
+    """Return OpenSSL's name for a TLS 1.2 suite."""
     exchange, _, cipher = name.removeprefix("TLS_").partition(_EXCHANGE_END)
     cipher = cipher.replace("AES_", "AES").replace("_CBC", "").replace("POLY1305_SHA256", "POLY1305")
     return (cipher if exchange == "RSA" else f"{exchange}_{cipher}").replace("_", "-")

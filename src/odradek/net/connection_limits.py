@@ -1,10 +1,10 @@
-"""How many connections may be open, in all, per listener and per address, and how fast they may come (`ConnectionQuotas.scala`).
+"""Connection count and creation rate limits per broker, listener and IP address (`ConnectionQuotas.scala`).
 
-Pure book-keeping for listeners that share their limits; each asks before it accepts and says when a connection is gone. Who finds no room
-waits: the peer's connection stays with the operating system until another is closed. Only an address that has too many is refused.
+This is pure bookkeeping shared by the listeners, which check it before accepting and report closed connections. At a broker or listener
+limit, new connections wait in the kernel's backlog until another one closes. Only the per-IP limit rejects connections.
 
-The listener over which brokers speak to each other stays reachable when clients have taken all connections: `max.connections` does not hold
-it up, and one of the others' connections is closed instead (KIP-402).
+The inter-broker listener is exempt from `max.connections`, so that it stays reachable when clients use all connections. A connection on
+another listener is closed instead (KIP-402).
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ UNLIMITED = 2**31 - 1
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ListenerLimits:
-    """What `max.connections` and `max.connection.creation.rate` are for one listener alone."""
+    """A listener's own `max.connections` and `max.connection.creation.rate`."""
 
     connections_max: int = UNLIMITED
     creations_per_second_max: int = UNLIMITED
@@ -38,12 +38,12 @@ class ConnectionLimits:
     address_overrides: Mapping[str, int] = field(default_factory=dict)
     creations_per_second_max: int = UNLIMITED
     listeners: Mapping[str, ListenerLimits] = field(default_factory=dict)
-    # The one that other listeners make room for; None where there are no others.
+    # The listener that is exempt from the broker-wide limits. None if it is the only listener.
     protected_listener: str | None = None
 
 
 class ConnectionCounter:
-    """Counts what is open against limits that may change while running."""
+    """Counts open connections against limits that can change at run time."""
 
     __slots__ = (
         "_address_rates",
@@ -60,7 +60,7 @@ class ConnectionCounter:
     )
 
     def __init__(self, limits: ConnectionLimits, on_excess: Callable[[], None] = lambda: None) -> None:
-        """`on_excess` is called when more connections are open than may be: somebody has to close one or more of them."""
+        """`on_excess` is called when too many connections are open. It must close at least one."""
         self._limits = limits
         self.on_excess = on_excess
         self.count = 0
@@ -74,7 +74,7 @@ class ConnectionCounter:
         self._address_rates = AddressRates()
 
     def limit_addresses(self, rates: AddressRates) -> None:
-        """From now on `rates` say how fast connections may come from one address."""
+        """Set the per-IP connection creation rates."""
         self._address_rates = rates
 
     def when_open(self, count: int, then: Callable[[], None]) -> None:
@@ -85,16 +85,15 @@ class ConnectionCounter:
             self._awaited[count] = then
 
     def early_ms(self, address: str, now_ms: int) -> int:
-        """How much too early a connection has come from `address`; 0 if it has not."""
+        """Return how many milliseconds too early a connection from `address` is for its rate limit, or 0."""
         return self._address_rates.wait_ms(address, now_ms)
 
     @property
     def limits(self) -> ConnectionLimits:
-        """What holds now."""
         return self._limits
 
     def change_limits(self, limits: ConnectionLimits) -> None:
-        """From now on `limits` hold, also for what is open."""
+        """Apply new limits, also to the connections that are already open."""
         self._limits = limits
         if self.is_exceeded:
             self.on_excess()
@@ -108,19 +107,19 @@ class ConnectionCounter:
         return listener == limits.protected_listener or self.count < limits.connections_max
 
     def wait_for_room(self, try_again: Callable[[], None]) -> None:
-        """Call `try_again` once, when a connection was closed or the limits changed."""
+        """Call `try_again` once, when a connection closes or the limits change."""
         self._waiting[try_again] = None
 
     @property
     def is_exceeded(self) -> bool:
-        """Whether a connection has to be closed, on another listener than the protected one."""
+        """Whether a connection on an unprotected listener must be closed."""
         protected = self._limits.protected_listener
         return self.count > self._limits.connections_max and any(
             count for listener, count in self._by_listener.items() if listener != protected
         )
 
     def refusal(self, address: str) -> str | None:
-        """Why one more connection from `address` is too many, or None."""
+        """Return the reason to reject another connection from `address`, or None."""
         limits = self._limits
         address_max = limits.address_overrides.get(address, limits.connections_per_address_max)
         if self._by_address.get(address, 0) >= address_max:
@@ -128,7 +127,7 @@ class ConnectionCounter:
         return None
 
     def wait_ms(self, listener: str, now_ms: int) -> int:
-        """How long `listener` has to wait before it accepts, so that the creation rates are kept; 0 for not at all."""
+        """Return how long `listener` must wait before accepting to respect the creation rates, or 0."""
         second = now_ms // 1000
         if second != self._second:
             self._second = second
@@ -142,7 +141,6 @@ class ConnectionCounter:
         return 0
 
     def opened(self, listener: str, address: str) -> None:
-        """`listener` has accepted a connection from `address`."""
         self.count += 1
         self._by_address[address] = self._by_address.get(address, 0) + 1
         self._by_listener[listener] = self._by_listener.get(listener, 0) + 1
@@ -155,7 +153,6 @@ class ConnectionCounter:
             self.on_excess()
 
     def closed(self, listener: str, address: str) -> None:
-        """A connection from `address` to `listener` is gone."""
         self.count -= 1
         self._by_listener[listener] -= 1
         remaining = self._by_address[address] - 1
@@ -167,7 +164,6 @@ class ConnectionCounter:
         self._wake()
 
     def count_of(self, address: str) -> int:
-        """Connections open from `address`."""
         return self._by_address.get(address, 0)
 
     def _wake(self) -> None:

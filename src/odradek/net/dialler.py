@@ -1,6 +1,7 @@
-"""Connections that this node opens itself and that live in its turns: what comes is decided with all else, what it sends leaves at the end.
+"""Outgoing connections that take part in the node's turns: responses are handled with all other input, and requests are sent when the turn
+ends.
 
-For exchanges that never end, such as copying a leader. Whoever asks something now and then has `peer_client`.
+Use this for continuous exchanges such as replica fetching, and `peer_client` for occasional requests.
 """
 
 from __future__ import annotations
@@ -35,18 +36,18 @@ class Dialler:
         self._receive_buffer = memoryview(bytearray(RECEIVE_BYTES))
 
     async def dial(self, host: str, port: int, handler: FrameHandler, on_closed: Callable[[], None]) -> SocketTransport:
-        """A connection whose frames go to `handler`; `on_closed` is called once, whoever ends it.
+        """Open a connection that passes its frames to `handler`. `on_closed` is called once, whichever side closes it.
 
         The caller keeps at most one request in flight, so that the connection can re-authenticate between requests.
 
         Raises:
-            ConnectionRefusedError: nobody listens there.
-            OSError: there is no way to the machine, or nobody knows its name.
+            ConnectionRefusedError: nothing is listening at the address.
+            OSError: the host is unreachable or cannot be resolved.
         """
         connected, session = await connect_with_session(self._network, host, port)
         if session is not None:
             handler = _Reauthentication(session, handler).on_frame
-        # Behind TLS, plaintext may wait that only the stream knows of.
+        # With TLS, the stream may buffer plaintext that epoll cannot see.
         readiness = connected if isinstance(connected, TlsStream) else self._readiness
         transport = SocketTransport(readiness, connected, self._turn, self._receive_buffer, lambda _: on_closed())
         connection = FrameConnection(

@@ -1,13 +1,13 @@
-"""One connection without a socket: bytes in, whole frames out to a handler, responses gathered in the order of the requests.
+"""The socket-independent part of a connection: splits bytes into frames for a handler, and queues responses in request order.
 
-A frame is a 32-bit size and that many bytes. Small frames are handed over as a slice of what was received, without a copy; a frame
-that is larger than one receive gets a buffer of its own, into which the transport reads directly. As in Kafka, one request
-of a connection is in process at a time (`SocketServer.scala` mutes the channel): while `is_blocked`, received frames wait unparsed.
+A frame is an int32 size followed by that many bytes. Small frames are passed as a range of the received data, without a copy. A frame that
+spans several reads gets a dedicated buffer, which the transport reads into directly. As in Kafka, a connection has one request in progress
+at a time (`SocketServer.scala` mutes the channel): while `is_blocked`, received frames stay unparsed.
 
-Limits: a frame of more than `frame_size_max` closes the connection; more than `OUTGOING_SIZE_MAX` bytes of responses that the peer has
-not taken stop the parsing of further requests, and after `FRAMES_PER_TURN_MAX` it is the turn of others.
+Limits: a frame larger than `frame_size_max` closes the connection. Parsing pauses while more than `OUTGOING_SIZE_MAX` bytes of responses
+are unsent, and yields to other connections after `FRAMES_PER_TURN_MAX` frames.
 
-mypyc compiles this module; it also runs as it stands.
+Compiled by mypyc; the module also runs interpreted.
 """
 
 from __future__ import annotations
@@ -23,18 +23,18 @@ from odradek.net.receive_budget import ReceiveBudget
 from odradek.security.client_identity import ClientIdentity, anonymous_client
 
 FRAME_HEADER_SIZE: Final = 4
-# Requests of one receive that are served before the responses must leave; metadata of a large cluster is half a megabyte.
+# Unsent response bytes above which no more requests are parsed. A large cluster's Metadata response is half a megabyte.
 OUTGOING_SIZE_MAX: Final = 4 << 20
-# Requests of one connection that are decided in one turn. One read can take in six thousand small ones; all others would wait for them.
+# Maximum requests per connection and turn. One read can contain six thousand small requests, which would delay all other connections.
 FRAMES_PER_TURN_MAX: Final = 64
-# A frame of this size or more is read into a buffer of its own: gathering it from pieces would copy it once per piece.
+# An incomplete frame of at least this size gets a dedicated buffer, because concatenation would copy it once per read.
 OWN_BUFFER_SIZE_MIN: Final = 4 << 10
-# That buffer has so many times the size of what has come of the frame, or twice that of the largest frame before: whoever only announces a
-# hundred megabytes takes no memory. A frame of a megabyte has the whole of its buffer with the first receive, as a rule.
+# The buffer is this many times the bytes received so far, or twice the largest earlier frame, so that merely announcing 100 MB allocates
+# almost nothing. A 1 MB frame usually gets its full buffer on the first read.
 BUFFER_GROWTH: Final = 16
-# Behind a frame of this size the next one is large too, as a rule.
+# A frame of this size is usually followed by another large frame.
 LARGE_FRAME_SIZE_MIN: Final = 256 << 10
-# Bytes that look like the start of another protocol, so that the log can say what was meant.
+# The first bytes of other protocols, so that the log can name the protocol that a client used by mistake.
 FOREIGN_GREETINGS: Final = (
     (b"\x16\x03", "TLS on a plaintext port"),
     (b"GET ", "HTTP"),
@@ -43,27 +43,27 @@ FOREIGN_GREETINGS: Final = (
     (b"HEAD", "HTTP"),
     (b"SSH-", "SSH"),
 )
-# A view takes 300 bytes, and most connections never need one. This one is never released.
+# A shared placeholder that is never released. A view takes 300 bytes, and most connections never need one.
 _NO_ROOM: Final = memoryview(b"")
 
 FrameHandler = Callable[["FrameConnection", bytes, int, int], None]
 
 
 class WaitingRequest(Protocol):
-    """A request that waits for more than there is."""
+    """A parked request, such as a fetch that is waiting for data."""
 
     def cancel(self) -> None:
-        """The connection is gone: nobody waits for the response any more."""
+        """Abandon the request, because the connection has closed."""
         ...
 
     def hurry(self) -> None:
-        """Respond with what there is: the peer has ended its side, and may be gone."""
+        """Respond with the available data, because the peer has half-closed the connection and may be gone."""
         ...
 
 
 @final
 class FrameConnection:
-    """Parses frames, keeps responses in order, and knows when to stop doing either."""
+    """Parses frames and keeps responses in order, with backpressure."""
 
     __slots__ = (
         "_budget",
@@ -113,39 +113,39 @@ class FrameConnection:
         self.listener_name = listener_name
         self.client_host, self.client_port = client
         self.dialled_host, self.dialled_port = dialled
-        # Who the peer is, by all that is known now; each request has what was known when it came.
+        # The peer's current identity. Each request uses the identity at the time of its arrival.
         self.identity = identity or anonymous_client(self.client_host, listener_name)
         self.outgoing: list[OutputPiece] = []
         self.outgoing_size = 0
-        # Whether `on_output` was called since the transport flushed last: the responses of one turn announce themselves once.
+        # Whether `on_output` was called since the last flush, so that it is called only once per turn.
         self.is_flush_due = False
         self.is_blocked = False
         self.is_paused = False
-        # Whether frames wait only because it is the turn of others.
+        # Whether frames are waiting only because of `FRAMES_PER_TURN_MAX`.
         self.is_over_for_this_turn = False
         self.close_reason: str | None = None
         self.frames_count = 0
         self.on_output = on_output
         self.waiting_request: WaitingRequest | None = None
-        # Both change when a client that had to log in has done so.
+        # Both change when the client has authenticated.
         self.handler = handler
         self.frame_size_max = frame_size_max
         self._budget = budget or ReceiveBudget()
         self._data = b""
         self._position = 0
-        # The frame of `_own_size` bytes that is being received by itself, and the memory of its buffer, which may still have to grow.
+        # The dedicated buffer for the frame of `_own_size` bytes that is being received, and a view of it. It may have to grow.
         self._own_buffer: BytesIO | None = None
         self._own_room = _NO_ROOM
         self._own_size = 0
         self._own_filled = 0
         self._largest_size = 0
-        # Whether nothing has come since a large frame. What is fed of the next one is copied twice, so the transport takes little of it.
+        # Whether the last input ended a large frame. Data passed to `feed` is copied twice, so the transport then reads little.
         self.is_behind_large = False
 
     # Receiving
 
     def feed(self, data: bytes) -> None:
-        """Take what was received; may call the handler any number of times."""
+        """Process received bytes. This may call the handler any number of times."""
         self.is_behind_large = False
         if self._own_buffer is not None:
             data = self._feed_own_buffer(data)
@@ -156,9 +156,9 @@ class FrameConnection:
         self.process()
 
     def receive_view(self) -> memoryview | None:
-        """Room for more of the large frame that is being received, for the transport to read into; None where there is none.
+        """Return the free part of the current large frame's buffer for the transport to read into, or None.
 
-        Let go of it before the next call of this connection: the memory becomes the frame.
+        Release the view before the next call on this connection, because its memory becomes the frame.
         """
         buffer = self._own_buffer
         if buffer is None:
@@ -168,13 +168,13 @@ class FrameConnection:
         return self._own_room[self._own_filled :]
 
     def received_into_view(self, size: int) -> None:
-        """`size` bytes were read into `receive_view()`."""
+        """Report that `size` bytes were read into `receive_view()`."""
         assert self._own_buffer is not None
         self._own_filled += size
         self._finish_own_buffer()
 
     def process(self) -> None:
-        """Hand over whole frames until there is none, the handler blocks, too much waits to be sent, or others have their turn."""
+        """Pass complete frames to the handler until none is left, the handler blocks, or an output or per-turn limit is hit."""
         data = self._data
         end = len(data)
         frames_end = self.frames_count + FRAMES_PER_TURN_MAX
@@ -199,18 +199,18 @@ class FrameConnection:
                 self.request_flush()
 
     def process_further(self) -> None:
-        """A new turn: take up what the last one left."""
+        """Resume with the frames that the previous turn left."""
         self.is_over_for_this_turn = False
         self.process()
 
     @property
     def has_frames_waiting(self) -> bool:
-        """Whether bytes were received that nobody has looked at."""
+        """Whether any received bytes are unparsed."""
         return self._position < len(self._data)
 
     @property
     def wants_more(self) -> bool:
-        """Whether it makes sense to read from the peer."""
+        """Whether the transport should read from the peer."""
         is_held_up = self.is_blocked or self.is_paused or self.is_over_for_this_turn or self.outgoing_size > OUTGOING_SIZE_MAX
         return self.close_reason is None and not is_held_up
 
@@ -230,7 +230,7 @@ class FrameConnection:
         self._position = 0
 
     def _grow(self, buffer: BytesIO) -> None:
-        """Have more room behind what has come of the frame."""
+        """Enlarge the buffer of the frame that is being received."""
         larger = self._budget.buffer_of(min(self._own_size, BUFFER_GROWTH * len(self._own_room)))
         room = larger.getbuffer()
         room[: self._own_filled] = self._own_room[: self._own_filled]
@@ -241,15 +241,15 @@ class FrameConnection:
 
     @property
     def is_amid_frame(self) -> bool:
-        """Whether the peer has sent the beginning of a request, and nothing but the rest is missing."""
+        """Whether the connection is only waiting for the rest of a partly received request."""
         return self._own_buffer is not None or (self.has_frames_waiting and self.wants_more)
 
     def pause(self) -> None:
-        """Take no further request until `go_on`: the client has to wait, or there is no room for what it sends."""
+        """Stop processing requests until `go_on`, because the client is throttled or the receive budget is exhausted."""
         self.is_paused = True
 
     def go_on(self) -> None:
-        """Take requests again."""
+        """Resume processing requests."""
         self.is_paused = False
         if self.close_reason is None:
             self.request_flush()
@@ -291,61 +291,61 @@ class FrameConnection:
     # Responses
 
     def request_flush(self) -> None:
-        """There is something for the transport to do: to send, to go on reading, to close."""
+        """Schedule a flush, in which the transport sends, resumes reading or closes."""
         if not self.is_flush_due:
             self.is_flush_due = True
             self.on_output()
 
     def send(self, response: bytes) -> None:
-        """Respond to the request in process."""
+        """Queue the response to the current request."""
         self.outgoing.append(response)
         self.outgoing_size += len(response)
         self.request_flush()
 
     def send_pieces(self, pieces: Sequence[bytes | FileRange]) -> None:
-        """Respond to the request in process with bytes and ranges of files."""
+        """Queue a response that consists of bytes and file ranges."""
         for piece in pieces:
             self.outgoing.append(piece)
             self.outgoing_size += piece.size if isinstance(piece, FileRange) else len(piece)
         self.request_flush()
 
     def when_sent(self, on_sent: Callable[[], None]) -> None:
-        """Call `on_sent` when all responses that are queued until now have left."""
+        """Call `on_sent` when all currently queued responses have been sent."""
         self.outgoing.append(SentMark(on_sent))
         self.request_flush()
 
     def hold(self) -> HeldResponse:
-        """Keep the slot of a response that comes later. Does not block: set `is_blocked` where the next request must wait."""
+        """Reserve the slot of a later response. This does not block: set `is_blocked` if the next request must wait."""
         held = HeldResponse(self.request_flush)
         self.outgoing.append(held)
         return held
 
     def unblock(self) -> None:
-        """The request in process is done; the frames that wait are taken up when the connection flushes."""
+        """Mark the current request as done. Waiting frames are processed at the next flush."""
         self.is_blocked = False
         self.request_flush()
 
     def close(self, reason: str) -> None:
-        """End the connection after what can be sent has been sent. The first reason counts."""
+        """Close the connection after sending the queued responses. The first reason is kept."""
         if self.close_reason is None:
             self.close_reason = reason
             self.request_flush()
 
     def hurry(self) -> None:
-        """The peer has ended its side: what waits for more than there is has waited long enough."""
+        """Complete the parked request early, because the peer has half-closed the connection."""
         if self.waiting_request is not None:
             self.waiting_request.hurry()
 
     def closed(self) -> None:
-        """The transport is gone: whoever waits for this connection is notified.
+        """Clean up after the transport has closed, and cancel the parked request.
 
-        It lets go of all that refers back to it, so that its memory, and the files that it was to send, need not wait for a collection.
+        This breaks all reference cycles, so that memory and unsent files are freed without a garbage collection.
         """
         if self.close_reason is None:
             self.close_reason = ""
         self.on_output = _nothing_to_send
         self.handler = _nothing_to_decide
-        # A response of this turn may still be looked for by its bytes (`broker.produce.queued_response`).
+        # `broker.produce.queued_response` may still look up a response of this turn by its bytes.
         self.outgoing = [piece for piece in self.outgoing if isinstance(piece, bytes)]
         if self._own_buffer is not None:
             self._budget.give_back(self._own_size)

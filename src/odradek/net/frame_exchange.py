@@ -1,4 +1,4 @@
-"""The near end of a connection to another node: a frame goes out, the frame that responds comes back. One at a time."""
+"""The client side of a connection to another node, with one request in flight at a time."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from odradek.base.errors import ProtocolViolation
 from odradek.net.network import Socket, until_ready
 from odradek.net.sasl_session import SaslSession
 
-# `socket.request.max.bytes`: no node sends more to another.
+# `socket.request.max.bytes`: nodes never send larger frames to each other.
 FRAME_BYTES_MAX: Final = 100 << 20
 RECEIVE_BYTES: Final = 64 << 10
 _SIZE_BYTES: Final = 4
@@ -19,7 +19,7 @@ _SIZE_BYTES: Final = 4
 
 @final
 class FrameExchange:
-    """Owns a connected socket. Whoever gives up on an exchange closes it: the response would come to the next one."""
+    """Owns a connected socket. Close it after abandoning an exchange, or the next exchange would receive the stale response."""
 
     __slots__ = ("_buffer", "_received", "_resting_in", "_socket")
 
@@ -27,15 +27,15 @@ class FrameExchange:
         self._socket = connected
         self._buffer = bytearray(RECEIVE_BYTES)
         self._received = bytearray()
-        # The loop that watches the connection while nothing is asked for.
+        # The event loop that watches the connection while it is idle.
         self._resting_in: asyncio.AbstractEventLoop | None = None
 
     async def exchange(self, frame: bytes) -> bytes:
-        """Send `frame`, which begins with its size; the response without its size.
+        """Send the size-prefixed `frame`, and return the response without its size.
 
         Raises:
-            OSError: the connection is gone.
-            ProtocolViolation: what comes back is no frame.
+            OSError: the connection was lost.
+            ProtocolViolation: the response is not a valid frame.
         """
         view = memoryview(frame)
         while view:
@@ -57,15 +57,15 @@ class FrameExchange:
                 frame = frames.send(await self.exchange(frame))
 
     def rest(self, on_end: Callable[[], None]) -> None:
-        """Nothing is asked for until `resume`. What comes now can only be the end of the connection, and `on_end` should close this end.
+        """Mark the connection as idle until `resume`. Any input now means that the peer closed it, and `on_end` should close this side.
 
-        A node that stops waits for that: it cannot know that nobody is about to ask.
+        A node that is shutting down waits for that, because it cannot know whether another request is coming.
         """
         self._resting_in = asyncio.get_running_loop()
         self._resting_in.add_reader(self._socket.fileno(), on_end)
 
     def resume(self) -> None:
-        """Somebody asks for something again."""
+        """Stop watching the idle connection."""
         if self._resting_in is not None:
             self._resting_in.remove_reader(self._socket.fileno())
             self._resting_in = None

@@ -1,6 +1,6 @@
-"""Tickets of Kerberos, from the library `gssapi` and with it the system's own: a keytab, or what `kinit` has left.
+"""Kerberos through the `gssapi` package and the system library, with credentials from a keytab or the `kinit` ticket cache.
 
-Whoever logs in may have to ask the server of the tickets, which takes time; whoever lets others in reads its keytab only.
+A client may have to contact the KDC, which blocks. A server only reads its keytab.
 """
 
 from __future__ import annotations
@@ -24,20 +24,20 @@ SERVICE_DEFAULT: Final = "kafka"
 @final
 @dataclass(frozen=True, slots=True)
 class Keytab:
-    """Keys in a file, and whose; None stands for what the environment names (KRB5_KTNAME, KRB5_CLIENT_KTNAME), and anybody's."""
+    """A keytab and a principal. None means the default keytab (KRB5_KTNAME, KRB5_CLIENT_KTNAME) and any principal."""
 
     path: str | None = None
     principal: str | None = None
 
     @classmethod
     def named_in(cls, options: Mapping[str, str]) -> Keytab:
-        """That of the options of Java's Krb5LoginModule."""
+        """Read the keytab and principal from the options of Java's Krb5LoginModule."""
         return cls(options.get(KEYTAB_OPTION), options.get(PRINCIPAL_OPTION))
 
 
 @final
 class KerberosContext:
-    """One side of one exchange (`security.sasl.kerberos.TicketContext`)."""
+    """One side of a GSSAPI exchange (`security.sasl.kerberos.TicketContext`)."""
 
     __slots__ = ("_context",)
 
@@ -74,26 +74,26 @@ class KerberosContext:
 
 @final
 class KerberosService:
-    """Who lets others in, with its keys."""
+    """The server side, with the service's credentials."""
 
     __slots__ = ("_credentials",)
 
     def __init__(self, keytab: Keytab) -> None:
-        """Raises Misuse where the library is missing, or the keys cannot be used."""
+        """Raises Misuse if the library is missing or the keytab is unusable."""
         self._credentials = _credentials("accept", keytab)
 
     def begin(self) -> KerberosContext:
-        """The exchange with one client."""
+        """Start the exchange with one client."""
         from gssapi import SecurityContext
 
         return KerberosContext(SecurityContext(creds=self._credentials, usage="accept"))
 
 
 def ask_in(service: str, host: str, keytab: Keytab | None = None) -> KerberosContext:
-    """The exchange with `service/host`; without `keytab` as whoever has called `kinit`.
+    """Start a client exchange with `service/host`. Without `keytab`, use the `kinit` ticket cache.
 
     Raises:
-        Misuse: the library is missing, or the keys cannot be used.
+        Misuse: the library is missing or the keytab is unusable.
     """
     _require_library()
     credentials = None if keytab is None else _credentials("initiate", keytab)
@@ -104,7 +104,7 @@ def ask_in(service: str, host: str, keytab: Keytab | None = None) -> KerberosCon
 
 
 def default_realm() -> str:
-    """That of this machine's krb5.conf; nothing where it has none. Raises Misuse where the library is missing."""
+    """Return the default realm from krb5.conf, or an empty string. Raises Misuse if the library is missing."""
     _require_library()
     from gssapi import MechType, Name, NameType
     from gssapi.exceptions import GSSError
@@ -132,7 +132,7 @@ def _credentials(usage: str, keytab: Keytab) -> Credentials:
     if keytab.path is not None and usage == "accept":
         store = {"keytab": keytab.path}
     elif keytab.path is not None:
-        # Tickets are for this process alone, and the library renews them from the keys.
+        # Keep tickets in a cache private to this process. The library renews them from the keytab.
         store = {"client_keytab": keytab.path, "ccache": f"MEMORY:odradek-{keytab.principal or 'first'}-{keytab.path}"}
     try:
         return Credentials(name=name, usage=usage, store=store or None)
@@ -142,5 +142,5 @@ def _credentials(usage: str, keytab: Keytab) -> Credentials:
 
 
 def _sentence(error: Exception) -> str:
-    """What the library says, in one line."""
+    """Return the library's error message on one line."""
     return " ".join(str(error).split())

@@ -1,7 +1,7 @@
-"""A listening socket: accepts within the limits, makes connections, closes those that are idle too long.
+"""A listening socket: accepts connections within the limits and closes idle ones.
 
-Kafka names its listeners; a connection knows which it came in on, because that decides which APIs it may use and which addresses
-it is given. Wildcard binds (`PLAINTEXT://:9092`) listen on every interface, IPv6 included where the machine has it.
+Each connection knows its listener's name, which determines the APIs that it may use and the addresses advertised to it. A wildcard bind
+(`PLAINTEXT://:9092`) listens on all interfaces, including IPv6 if available.
 """
 
 from __future__ import annotations
@@ -34,14 +34,14 @@ from odradek.security.client_identity import ClientIdentity, anonymous_client
 
 log = logging.getLogger("odradek.net")
 
-# Accepts in one go, so that a burst of connections does not starve those that are open.
+# Limits the accepts per turn, so that a burst of new connections does not starve the open ones.
 ACCEPTS_PER_TURN_MAX = 64
-# Out of descriptors: the next accept would fail at once again.
+# The pause after running out of file descriptors, when the next accept would fail too.
 ACCEPT_RETRY_DELAY_S = 0.1
-# At the limit, each connection that ends lets one more in; that newcomers wait is not logged at each of them.
+# Rate limit of the warning. At the connection limit, every closed connection would trigger it again.
 FULL_LOGGED_INTERVAL_MS = 60_000
 SWEEPS_PER_PERIOD = 10
-# Connections of addresses that open too many are held open for a while, but only so many, and no longer than Kafka holds them.
+# Connections that exceed the per-IP rate are held open briefly: at most this many, and no longer than in Kafka.
 TURNED_AWAY_MAX = 100
 TURNED_AWAY_S_MAX = 1.0
 SHARED_HOSTS_MAX = 256
@@ -51,7 +51,7 @@ SWEEP_INTERVAL_MS_MAX = 30_000
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ListenerOptions:
-    """One listener's socket options; sizes in bytes, -1 leaves the system's default."""
+    """A listener's socket options. Sizes are in bytes, and -1 keeps the system default."""
 
     name: str
     host: str
@@ -61,7 +61,7 @@ class ListenerOptions:
     receive_buffer_size: int = -1
     frame_size_max: int = 100 << 20
     idle_ms_max: int = 600_000
-    # How long TLS and a login may take together, and how long a request may be on its way.
+    # Time limits for the TLS handshake plus authentication, and for receiving one request.
     login_ms_max: int = 60_000
     request_ms_max: int = 300_000
     security_protocol: SecurityProtocol = SecurityProtocol.PLAINTEXT
@@ -69,9 +69,9 @@ class ListenerOptions:
 
 @dataclass(frozen=True, slots=True)
 class TlsTerms:
-    """How a listener speaks TLS: the context of the next connection, and the principal of who shows a certificate.
+    """A listener's TLS configuration: the context for the next connection, and the mapping from certificate to principal.
 
-    `principal_of` raises OSError for a certificate that stands for nobody.
+    `principal_of` raises OSError if a certificate maps to no principal.
     """
 
     context: Callable[[], ssl.SSLContext]
@@ -79,7 +79,7 @@ class TlsTerms:
 
 
 class _Observed:
-    """What the last look at a connection has found; times are monotonic."""
+    """A connection's state at the last sweep. Times are monotonic."""
 
     __slots__ = ("active_turn", "frames_count", "identity", "idle_since_ms", "opened_ms", "request_since_ms", "secured")
 
@@ -87,19 +87,19 @@ class _Observed:
         self.opened_ms = self.idle_since_ms = self.request_since_ms = now_ms
         self.active_turn = active_turn
         self.frames_count = 0
-        # Who the client was before it had said anything: somebody else is there once it has logged in.
+        # The identity before authentication. The connection has a different one once the client has authenticated.
         self.identity = identity
         self.secured = secured
 
 
 class FrameDispatcher(Protocol):
-    """Who knows what becomes of the frames of each listener."""
+    """Provides the frame handler for each listener."""
 
     def handler_for(self, listener_name: str) -> FrameHandler: ...
 
 
 class Listener:
-    """One bound address and the connections that came in on it."""
+    """A bound address and the connections accepted on it."""
 
     def __init__(
         self,
@@ -190,7 +190,7 @@ class Listener:
             self._socket = None
 
     def close(self) -> None:
-        """Stop accepting and end every connection."""
+        """Stop accepting and close every connection."""
         self.stop_accepting()
         if self._sweep_timer is not None:
             self._sweep_timer.cancel()
@@ -199,19 +199,19 @@ class Listener:
             transport.abort("")
 
     def prepare_goodbye(self) -> None:
-        """The node begins to stop."""
+        """Start a graceful shutdown."""
         self.stop_accepting()
         for transport in self._transports:
             transport.prepare_goodbye()
 
     def say_goodbye(self) -> None:
-        """Take no request any more; each connection ends when it has its responses and its peer has taken that in, or with `close`."""
+        """Stop taking requests. Each connection closes once its responses are sent and the peer has closed, or on `close`."""
         for transport in list(self._transports):
             transport.say_goodbye()
 
     @property
     def is_parting(self) -> bool:
-        """Whether some connection needs a while for that."""
+        """Whether any connection needs more time to close gracefully."""
         return any(transport.is_parting for transport in self._transports)
 
     @property
@@ -221,12 +221,10 @@ class Listener:
 
     @property
     def transports(self) -> Iterable[SocketTransport]:
-        """The connections that are open."""
         return self._transports
 
     @property
     def connections_count(self) -> int:
-        """Connections open on this listener."""
         return len(self._transports)
 
     def _on_acceptable(self) -> None:
@@ -251,7 +249,7 @@ class Listener:
             self._accept(accepted, address)
 
     def _await_room(self) -> None:
-        """Leave newcomers to the operating system until a connection ends or the limit is raised."""
+        """Leave new connections in the backlog until a connection closes or the limit is raised."""
         assert self._socket is not None
         self._loop.remove_reader(self._socket.fileno())
         self.counter.wait_for_room(self._resume_accepting)
@@ -324,7 +322,7 @@ class Listener:
         self.counter.opened(self.options.name, client_host)
 
     def _turn_away(self, accepted: Socket, wait_ms: int) -> None:
-        """Close a connection that came too early, but not at once: its client would only come again."""
+        """Close a connection that exceeds the per-IP rate after a delay, so that the client does not reconnect immediately."""
         self.refused_count += 1
         if self._turned_away_count >= TURNED_AWAY_MAX:
             accepted.close()
@@ -341,7 +339,7 @@ class Listener:
         del self._transports[transport]
         self.counter.closed(self.options.name, transport.connection.client_host)
 
-    # Connections that nobody needs
+    # Timeouts
 
     def _arm_sweep(self) -> None:
         limits = [limit for limit in (self.idle_ms_max, self.options.login_ms_max, self.options.request_ms_max) if limit >= 0]
@@ -351,8 +349,8 @@ class Listener:
         self._sweep_timer = self._loop.call_later(interval_ms / 1000, self._sweep)
 
     def _sweep(self) -> None:
-        """Close what goes on for too long. Reading and sending only note the turn, the time is looked at here."""
-        # First of all, so that there is a next time whatever happens in this one.
+        """Close connections that have timed out. Reads and writes only record the turn number; the clock is read here."""
+        # Schedule the next sweep first, in case this one raises.
         self._arm_sweep()
         now_ms = self._clock.monotonic_ms()
         for transport, observed in list(self._transports.items()):
@@ -370,7 +368,7 @@ class Listener:
         return ""
 
     def _unknown(self, transport: SocketTransport, observed: _Observed, now_ms: int) -> str:
-        """Why a client that has not got in has to go."""
+        """Return the reason to close a connection that has not authenticated in time, or an empty string."""
         limit_ms = self.options.login_ms_max
         if not 0 <= limit_ms < now_ms - observed.opened_ms:
             return ""
@@ -381,7 +379,7 @@ class Listener:
         return ""
 
     def _sending_slowly(self, transport: SocketTransport, observed: _Observed, now_ms: int) -> str:
-        """Why a client has to go that does not get to the end of a request."""
+        """Return the reason to close a connection that has not completed its request in time, or an empty string."""
         connection = transport.connection
         if not connection.is_amid_frame or connection.frames_count != observed.frames_count:
             observed.frames_count = connection.frames_count
@@ -392,7 +390,7 @@ class Listener:
 
 
 def _identify(connection: FrameConnection, principal_of: Callable[[bytes], str], tls: ssl.SSLObject) -> None:
-    """Who shows a certificate is known by it."""
+    """Set the connection's principal from the client certificate, if there is one."""
     certificate = tls.getpeercert(binary_form=True)
     if certificate:
         connection.identity = connection.identity.authenticated_as(principal_of(certificate))
@@ -400,12 +398,12 @@ def _identify(connection: FrameConnection, principal_of: Callable[[bytes], str],
 
 @lru_cache(maxsize=SHARED_HOSTS_MAX)
 def _plain_host(host: str) -> str:
-    """An IPv4 address that came in on a dual-stack socket, as IPv4. Connections from one address share its text."""
+    """Convert an IPv4-mapped address to plain IPv4. The cache makes connections from one address share the string."""
     return host.removeprefix("::ffff:") if "." in host else host
 
 
 def forget_hosts() -> None:
-    """Let go of the addresses that connections have shared: each was made among their objects, and holds on to a mebibyte around it."""
+    """Clear the address cache. Each string was allocated among its connection's objects and pins their 1 MiB arena."""
     _plain_host.cache_clear()
 
 

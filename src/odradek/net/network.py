@@ -1,7 +1,7 @@
-"""Where sockets come from: `SystemNetwork` asks the operating system; the simulator gives sockets that are queues in this process.
+"""The source of sockets: `SystemNetwork` uses the operating system, and the simulator provides in-process queues.
 
-`Socket` is the part of `socket.socket` that listener and transport use, so that the same code runs on both. The number that `fileno`
-gives is one that the running loop's `add_reader` knows.
+`Socket` is the subset of `socket.socket` that the listener and the transport use, so the same code runs on both. `fileno` returns a number
+that the running loop's `add_reader` accepts.
 """
 
 from __future__ import annotations
@@ -40,35 +40,35 @@ class Socket(Protocol):
 
 
 class Network(Protocol):
-    """The addresses that a node can be reached at."""
+    """Creates listening and connected sockets."""
 
     def listen(self, host: str, port: int, *, backlog: int) -> Socket:
-        """A socket bound to `host` (empty: every interface) and `port` (0: any free one), listening.
+        """Return a socket listening on `host` (empty: all interfaces) and `port` (0: any free port).
 
         Raises:
-            OSError: the address is in use or is not one of this machine's.
+            OSError: the address is in use or does not belong to this machine.
         """
         ...
 
     def addresses_of(self, host: str) -> list[str]:
-        """Every address of the machine called `host`. May take as long as a name server does.
+        """Resolve `host` to all its addresses. This may block on DNS.
 
         Raises:
-            OSError: nobody knows the name.
+            OSError: the name cannot be resolved.
         """
         ...
 
     async def connect(self, host: str, port: int) -> Socket:
-        """A connection to who listens at `host` and `port`.
+        """Connect to `host` and `port`.
 
         Raises:
-            ConnectionRefusedError: the machine is there, and nobody listens.
-            OSError: there is no way to the machine, or nobody knows its name.
+            ConnectionRefusedError: the host is reachable, but nothing is listening.
+            OSError: the host is unreachable or cannot be resolved.
         """
         ...
 
     def readiness(self, loop: asyncio.AbstractEventLoop, turn: Turn) -> Readiness:
-        """What says, in `loop`, which of this network's sockets are ready."""
+        """Return the readiness notifier for this network's sockets in `loop`."""
         ...
 
 
@@ -88,7 +88,7 @@ class SystemNetwork:
 
     async def connect(self, host: str, port: int) -> socket.socket:
         loop = asyncio.get_running_loop()
-        # A number is no question to a name server.
+        # An IP literal needs no DNS lookup.
         number = number_of(host)
         address = number if number is not None else (await loop.run_in_executor(None, addresses_of, host))[0]
         connected = socket.socket(family_of(address), socket.SOCK_STREAM)
@@ -106,10 +106,10 @@ class SystemNetwork:
 
 
 async def _connect(connecting: socket.socket, address: tuple[str, int]) -> None:
-    """As `loop.sock_connect`, which loads all of OpenSSL in order to refuse sockets with TLS.
+    """Like `loop.sock_connect`, which imports all of OpenSSL just to reject TLS sockets.
 
     Raises:
-        OSError: the connection did not come about.
+        OSError: the connection failed.
     """
     error = connecting.connect_ex(address)
     if error in (errno.EINPROGRESS, errno.EINTR):
@@ -120,7 +120,7 @@ async def _connect(connecting: socket.socket, address: tuple[str, int]) -> None:
 
 
 async def until_ready(connected: Socket, *, is_for_reading: bool) -> None:
-    """Wait until the socket has something to read, or takes something."""
+    """Wait until the socket is readable or writable."""
     loop = asyncio.get_running_loop()
     ready: asyncio.Future[None] = loop.create_future()
     descriptor = connected.fileno()

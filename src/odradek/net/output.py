@@ -1,8 +1,7 @@
-"""What a connection sends: bytes, ranges of files, and slots for responses that are not there yet.
+"""The items of a connection's send queue: bytes, file ranges, and slots for pending responses.
 
-A fetch response is a header in bytes and the log itself as a `FileRange`, which the transport hands to `sendfile`; but for a few
-kilobytes, the records never become Python objects. A `HeldResponse` keeps the order of the responses: what stands behind it waits until
-it is fulfilled.
+A fetch response is a header in bytes plus the log data as a `FileRange`, which the transport passes to `sendfile`. Except for ranges of a
+few kilobytes, records never become Python objects. A `HeldResponse` preserves response order: later items wait until it is fulfilled.
 """
 
 from __future__ import annotations
@@ -19,13 +18,13 @@ class ReadableFile(Protocol):
     def pread(self, size: int, position: int) -> bytes: ...
 
 
-# Gives at most `size` bytes from a position on, and at least one: what lies there in one place.
+# Takes (size, position) and returns between 1 and `size` contiguous bytes at that position.
 View = Callable[[int, int], memoryview]
 
 
 @final
 class FileRange:
-    """`size` bytes of `file` from `position` on. A file that is in memory gives a `view`, which spares a copy."""
+    """`size` bytes of `file` starting at `position`. An in-memory file provides a `view` to avoid a copy."""
 
     __slots__ = ("file", "position", "size", "view")
 
@@ -41,7 +40,7 @@ class FileRange:
 
 @final
 class HeldResponse:
-    """The slot of a response among the responses of its connection. Fulfilled once; an empty sequence sends nothing."""
+    """The slot of a pending response in the send queue. It is fulfilled once; an empty sequence sends nothing."""
 
     __slots__ = ("_on_fulfilled", "pieces")
 
@@ -50,13 +49,13 @@ class HeldResponse:
         self._on_fulfilled = on_fulfilled
 
     def fulfil(self, pieces: Sequence[bytes | FileRange]) -> None:
-        """Give the response; it leaves when all that stand before it have left."""
+        """Provide the response. It is sent after all earlier responses."""
         assert self.pieces is None, "a response is given once"
         self.pieces = pieces
         self._on_fulfilled()
 
     def before_leaving(self, change: Callable[[Sequence[bytes | FileRange]], Sequence[bytes | FileRange]]) -> None:
-        """Have `change` see the response when it is given, and make what leaves of it."""
+        """Transform the response with `change` when it is fulfilled."""
         on_fulfilled = self._on_fulfilled
 
         def changed() -> None:
@@ -69,7 +68,7 @@ class HeldResponse:
 
 @final
 class SentMark:
-    """Sends nothing: `on_sent` is called when everything before it has left."""
+    """A marker without data: `on_sent` is called when everything before it has been sent."""
 
     __slots__ = ("on_sent",)
 

@@ -1,7 +1,6 @@
-"""Requests from one node of a cluster to another, in the greatest version that both know.
+"""Sends requests to other nodes of the cluster, in the highest API version that both support.
 
-Each request has a connection for itself while it lasts, so that one that waits at the other end (a fetch) holds up nobody. Connections are
-kept for the next request.
+Each request has exclusive use of a connection, so a parked request (a fetch) blocks no other. Connections are pooled for reuse.
 """
 
 from __future__ import annotations
@@ -25,7 +24,7 @@ from odradek.protocol.messages.api_versions import ApiVersionsRequest, ApiVersio
 
 ResponseType = TypeVar("ResponseType", bound=Message)
 
-# Idle connections to one address; more were needed at once, and will not be soon.
+# Maximum idle connections per address. More are needed only in rare bursts.
 IDLE_MAX: Final = 4
 CORRELATION_IDS: Final = 1 << 31
 
@@ -49,7 +48,7 @@ class _Connection:
 
 @final
 class PeerClient:
-    """`client_id` is how this node names itself in the logs of the others."""
+    """A client for other nodes. `client_id` identifies this node in their logs."""
 
     __slots__ = ("_client_id", "_correlation_ids", "_idle", "_is_closed", "_network")
 
@@ -70,18 +69,18 @@ class PeerClient:
         *,
         version_max: int | None = None,
     ) -> ResponseType:
-        """The response to what `make` gives for the version that is spoken with `address`, which is at most `version_max`.
+        """Send the request that `make` builds for the negotiated version (at most `version_max`), and return the response.
 
         Raises:
-            ConnectionRefusedError: nobody listens there.
-            OSError: the connection cannot be made or ended, or there was no response in time.
-            ProtocolViolation: what came back is no response, or the node does not know the API.
+            ConnectionRefusedError: nothing is listening at the address.
+            OSError: the connection failed or was closed, or the request timed out.
+            ProtocolViolation: the response is invalid, or the node does not support the API.
         """
         try:
             async with asyncio.timeout(timeout_s):
                 return await self._request(address, api, make, response_type, version_max)
         except (OSError, ProtocolViolation):
-            # The other connections to a node that has gone would fail the next requests.
+            # If the node is down, its other pooled connections would fail the next requests too.
             self._close_idle(address)
             raise
 
@@ -121,7 +120,7 @@ class PeerClient:
         return response
 
     def _on_ended(self, address: Address, connection: _Connection) -> None:
-        """The node has closed an idle connection."""
+        """Drop an idle connection that the peer has closed."""
         self._idle[address].remove(connection)
         connection.exchange.close()
 
@@ -164,5 +163,5 @@ class PeerClient:
         return response
 
 
-# Every node of a release that can be in one cluster with this one knows it.
+# Every release that can share a cluster with this one supports this version.
 API_VERSIONS_VERSION: Final = 3

@@ -1,12 +1,12 @@
-"""Which sockets are ready: asked of the system once a turn for all of them, instead of by the event loop for each.
+"""Socket readiness: one epoll call per turn for all sockets, instead of asyncio's dispatch for each socket.
 
-The loop of asyncio makes a selector key, a handle and a context for every socket that is ready, which costs as much as the rest of a small
-request. So the sockets of a node hang on an epoll of their own: when it is ready, everybody who is gets called in one go, and the turn
-ends right behind the last. In a process that is a node, that epoll is what the loop waits on
-(`turn_loop`); in any other the loop watches its descriptor among others.
+asyncio creates a selector key, a handle and a context for every ready socket, which costs as much as the rest of a small request. A node's
+sockets therefore use a dedicated epoll. All ready callbacks run together, and the turn ends right after the last one. In a dedicated node
+process the event loop waits on this epoll (`turn_loop`); otherwise the loop watches its descriptor like any other.
 
-`Readiness` is the part of an event loop that sockets need, so that a loop can stand in where there is no epoll, or no socket.
-mypyc compiles this module; it also runs as it stands.
+`Readiness` is the subset of an event loop that sockets need, so a plain loop can be used where there is no epoll or no real socket.
+
+Compiled by mypyc; the module also runs interpreted.
 """
 
 from __future__ import annotations
@@ -25,19 +25,19 @@ if sys.platform == "linux":
     from odradek.net.turn_loop import TurnLoop
 
 HAS_EPOLL: bool = hasattr(select, "epoll")
-# Linux' numbers: the names are not there where there is no epoll.
+# Linux's values. The `select` constants do not exist on systems without epoll.
 READABLE: Final = 0x001
 WRITABLE: Final = 0x004
-# Sockets read before any gets a response: above it a request would wait for strangers longer than for its own work.
+# Maximum sockets read before any gets a response. With more, a request would wait longer for others than for its own work.
 READY_MAX: Final = 256
-# Calls back in one go after which the event loop has its turn, for all that does not come from a socket.
+# The number of callbacks after which the event loop gets control, to run work that does not come from a socket.
 CALLS_MAX: Final = 32
 
 Callback = Callable[[], None]
 
 
 class Epoll(Protocol):
-    """What is used of the system's epoll. `poll` gives descriptors with what they are ready for."""
+    """The subset of `select.epoll` in use. `poll` returns (descriptor, events) pairs."""
 
     @property
     def closed(self) -> bool: ...
@@ -56,7 +56,7 @@ class Epoll(Protocol):
 
 
 class Readiness(Protocol):
-    """Calls back for descriptors that are ready, as often as they are (level-triggered)."""
+    """Runs callbacks for ready descriptors (level-triggered)."""
 
     def add_reader(self, descriptor: int, callback: Callback, /) -> object: ...
 
@@ -68,27 +68,27 @@ class Readiness(Protocol):
 
 
 def readiness_of(loop: asyncio.AbstractEventLoop, turn: Turn) -> Readiness:
-    """The best there is for real sockets."""
+    """Return the fastest available implementation for real sockets."""
     return EpollReadiness(loop, turn) if HAS_EPOLL else loop
 
 
 @final
 class EpollReadiness:
-    """The epoll of a node. A descriptor is removed before it is closed."""
+    """A node's epoll. Callers must remove a descriptor before closing it."""
 
     __slots__ = ("_awake", "_epoll", "_host", "_loop", "_loop_descriptor", "_readers", "_turn", "_writers", "is_wanted")
 
     def __init__(self, loop: asyncio.AbstractEventLoop, turn: Turn, epoll: Epoll | None = None) -> None:
-        """Without `epoll` it is one of the system's. One that is given hangs below the loop, which knows its descriptor."""
+        """`epoll` defaults to a new system epoll. One that is passed in is nested in the loop, which watches its descriptor."""
         self._loop = loop
         self._turn = turn
         self._awake = StayingAwake()
         self._epoll: Epoll = select.epoll() if epoll is None else epoll
         self._readers: dict[int, Callback] = {}
         self._writers: dict[int, Callback] = {}
-        # Whether the loop has something to do beside its descriptors.
+        # Whether the event loop has work other than its descriptors.
         self.is_wanted = False
-        # The loop that waits here, and the descriptor of its own selector; a second node in one loop hangs below it.
+        # The loop that waits on this epoll, and its selector's descriptor. A second node in the same loop is nested instead.
         self._host: TurnLoop | None = None
         self._loop_descriptor = -1
         if epoll is None and isinstance(loop, TurnLoop) and loop.waiter is None:
@@ -100,7 +100,6 @@ class EpollReadiness:
             loop.add_reader(self._epoll.fileno(), self.call_ready)
 
     def add_reader(self, descriptor: int, callback: Callback, /) -> None:
-        """Call `callback` whenever `descriptor` can be read."""
         mask_before = self._mask_of(descriptor)
         self._readers[descriptor] = callback
         self._apply(descriptor, mask_before)
@@ -111,7 +110,6 @@ class EpollReadiness:
         self._apply(descriptor, mask_before)
 
     def add_writer(self, descriptor: int, callback: Callback, /) -> None:
-        """Call `callback` whenever `descriptor` can be written."""
         mask_before = self._mask_of(descriptor)
         self._writers[descriptor] = callback
         self._apply(descriptor, mask_before)
@@ -136,12 +134,12 @@ class EpollReadiness:
             self._epoll.modify(descriptor, mask)
 
     def serve(self, timeout_s: float) -> bool:
-        """Wait and call from turn to turn, for at most `timeout_s` (negative: for ever), until the loop has something to do.
+        """Run turns until the event loop has work, or for at most `timeout_s` (negative: no limit).
 
-        Whether that is one of its descriptors.
+        Return whether one of the loop's own descriptors is ready.
         """
         self.is_wanted = False
-        # Not the loop's `time`, which is the same clock behind a call of Python: this is asked behind every turn.
+        # The same clock as `loop.time`, without the cost of a Python call after every turn.
         deadline_s = time.monotonic() + timeout_s
         while True:
             ready = self._wait(timeout_s)
@@ -157,7 +155,7 @@ class EpollReadiness:
                     return False
 
     def _wait(self, timeout_s: float) -> list[tuple[int, int]]:
-        """Those who are ready within `timeout_s`; that begins a moment later where a request was looked for in vain (`staying_awake`)."""
+        """Return the descriptors that become ready within `timeout_s`, which starts after any busy-polling (`busy_poll`)."""
         if self._turn.is_request_expected and timeout_s != 0:
             self._turn.is_request_expected = False
             if self._awake.decide():
@@ -171,9 +169,9 @@ class EpollReadiness:
         return self._epoll.poll(timeout_s, READY_MAX)
 
     def call_ready(self) -> None:
-        """Call everybody who is ready now, end the turn, and look again.
+        """Run the ready callbacks, end the turn, and poll again.
 
-        Looking again is a system call in vain where nobody has come meanwhile; where somebody has, it spares the way through the loop.
+        Polling again wastes a system call if nothing has arrived, but otherwise saves a trip through the event loop.
         """
         calls_count = 0
         while calls_count < CALLS_MAX and not self._epoll.closed:
@@ -184,14 +182,14 @@ class EpollReadiness:
             self._call_each(ready)
 
     def _call_each(self, ready: list[tuple[int, int]]) -> bool:
-        """One turn; whether a descriptor of the loop's is among those that are ready."""
+        """Run one turn. Return whether the loop's own descriptor is ready."""
         is_loop_ready = False
         self._turn.gather()
         for descriptor, events in ready:
             if descriptor == self._loop_descriptor:
                 is_loop_ready = True
                 continue
-            # An error or a hang-up is found out by whoever reads or writes next. A callback may have ended another one's socket.
+            # The next read or write detects an error or hang-up. An earlier callback may have closed this socket.
             if events != WRITABLE:
                 reader = self._readers.get(descriptor)
                 if reader is not None:
@@ -206,11 +204,11 @@ class EpollReadiness:
     def _call(self, callback: Callback) -> None:
         try:
             callback()
-        except Exception as error:  # what one socket brings down must not keep the others waiting
+        except Exception as error:  # one socket's failure must not stall the others
             self._loop.call_exception_handler({"message": "a socket's callback failed", "exception": error})
 
     def close(self) -> None:
-        """Watch nothing any more. The sockets themselves belong to others."""
+        """Stop watching all descriptors. This does not close the sockets."""
         if self._host is not None:
             self._host.waiter = None
         else:

@@ -1,15 +1,14 @@
-"""How many bytes of large requests the node takes in at once (`queued.max.request.bytes`).
+"""Limits the bytes of large requests that the node receives concurrently (`queued.max.request.bytes`).
 
-A large frame gets a buffer of its size as soon as its length is known; a thousand clients that announce 100 MB each would otherwise get
-100 GB. A connection that finds the budget spent waits unread, in turn, until another's request is done. A request that alone is more than
-the budget is let in when nothing else is, so that everybody gets on (`SimpleMemoryPool` hands out its last bytes the same way).
+A large frame reserves its full size as soon as its length is known; without a limit, a thousand clients that announce 100 MB each could
+take 100 GB. When the budget is exhausted, a connection is not read until another request completes. A request larger than the whole budget
+is admitted when no other is in progress, so that every client makes progress (as with `SimpleMemoryPool`).
 
-It also has the buffers. They are what `io.BytesIO` has inside: the socket writes into it (`getbuffer`), and the frame is that same memory
-(`getvalue`), not a copy. Those that were used are kept for the next frame, a few of them, because the kernel maps a new one page by page.
-Python copies such a buffer before it is written to again if anybody still holds its last frame; so the one that was used longest ago
-is taken first.
+This module also pools the receive buffers. They are `io.BytesIO` objects: the socket writes into `getbuffer`, and `getvalue` returns the
+same memory without a copy. A few are kept for reuse, because the kernel maps new memory page by page. Python copies a buffer on write while
+its last frame is still referenced, so the least recently used buffer is taken first.
 
-mypyc compiles this module; it also runs as it stands.
+Compiled by mypyc; the module also runs interpreted.
 """
 
 from __future__ import annotations
@@ -20,15 +19,15 @@ from io import SEEK_END, BytesIO
 from typing import Final, final
 
 UNLIMITED: Final = -1
-# Doubled, this gives sizes that hold a request of 16 KiB or 1 MiB, as clients make them by default, with what is around the records.
+# Doubling this gives sizes that hold the clients' default 16 KiB and 1 MiB requests, including their overhead.
 BUFFER_SIZE_MIN: Final = 17 << 10
-# What is kept for later, all sizes together: three producers in the midst of the largest requests that clients send by default.
+# The total size of pooled buffers: enough for three producers that send requests of the default maximum size.
 SPARE_BYTES_MAX: Final = 6 << 20
 
 
 @final
 class ReceiveBudget:
-    """Counts the bytes of the frames under way, and keeps their buffers. One per node."""
+    """Tracks the bytes of partly received frames and pools their buffers. One per node."""
 
     __slots__ = ("_spare", "_spare_bytes", "_used_classes", "_waiting", "size_max", "used")
 
@@ -38,18 +37,18 @@ class ReceiveBudget:
         self._waiting: deque[Callable[[], None]] = deque()
         self._spare: dict[int, deque[BytesIO]] = {}
         self._spare_bytes = 0
-        # The sizes that were given back since `drop_unused`.
+        # The size classes that were returned since the last `drop_unused`.
         self._used_classes: set[int] = set()
 
     def take(self, size: int) -> bool:
-        """Take `size` bytes; False when they are not to be had now."""
+        """Reserve `size` bytes. Return False if they are not available now."""
         if self.size_max > 0 and self.used > 0 and self.used + size > self.size_max:
             return False
         self.used += size
         return True
 
     def give_back(self, size: int) -> None:
-        """The buffer of `size` bytes is used no longer: who waits tries again."""
+        """Release `size` bytes and wake the waiting connections."""
         self.used -= size
         assert self.used >= 0
         waiting, self._waiting = self._waiting, deque()
@@ -57,7 +56,7 @@ class ReceiveBudget:
             try_again()
 
     def buffer_of(self, size: int) -> BytesIO:
-        """A buffer of `size` bytes; what is in it is anything. It may be given back with `take_back`."""
+        """Return a buffer of `size` bytes with arbitrary contents. `take_back` returns it to the pool."""
         spare = self._spare.get(_size_class(size))
         if not spare:
             return BytesIO(bytes(size))
@@ -72,7 +71,7 @@ class ReceiveBudget:
         return buffer
 
     def take_back(self, buffer: BytesIO) -> None:
-        """Keep a buffer that nobody looks into any more for the next frame, unless enough are kept."""
+        """Return an unused buffer to the pool, unless the pool is full."""
         length = buffer.seek(0, SEEK_END)
         size_class = _size_class(length)
         self._used_classes.add(size_class)
@@ -81,13 +80,13 @@ class ReceiveBudget:
         try:
             buffer.truncate(length)
         except BufferError:
-            # Somebody has a view of it after all, and would see the next frame in it.
+            # A view of the buffer still exists and would see the next frame.
             return
         self._spare_bytes += length
         self._spare.setdefault(size_class, deque()).append(buffer)
 
     def drop_unused(self) -> int:
-        """Let go of the buffers of sizes that no frame has had since the last call; how many bytes they were."""
+        """Free the buffers of size classes that were not used since the last call. Return the bytes freed."""
         dropped_bytes = 0
         for size_class in [size_class for size_class in self._spare if size_class not in self._used_classes]:
             dropped_bytes += sum([buffer.seek(0, SEEK_END) for buffer in self._spare.pop(size_class)])
@@ -96,12 +95,12 @@ class ReceiveBudget:
         return dropped_bytes
 
     def wait(self, try_again: Callable[[], None]) -> None:
-        """Call `try_again` once, when bytes were given back."""
+        """Call `try_again` once, when bytes are released."""
         self._waiting.append(try_again)
 
 
 def _size_class(size: int) -> int:
-    """Buffers of one class replace each other: the smallest size that holds `size`, of those that double."""
+    """Return the smallest doubling of `BUFFER_SIZE_MIN` that holds `size`. Buffers of one class are interchangeable."""
     largest = BUFFER_SIZE_MIN
     while largest < size:
         largest *= 2

@@ -1,7 +1,7 @@
-"""Larger buffers in the system for some sockets, so that they take a whole response from memory at once.
+"""Gives some sockets a larger kernel send buffer, so that they accept a whole in-memory response in one call.
 
-A socket that takes a quarter of a megabyte at a time has the loop come back to it again and again, and its peer wait each time: reading old
-records is a fifth slower then. What lies in such a buffer takes memory of the system, so only some sockets have one.
+A socket that accepts 256 KiB at a time needs many event loop iterations, and its peer waits for each, which makes reading old records a
+fifth slower. Large buffers use kernel memory, so only a limited number of sockets get one.
 """
 
 from __future__ import annotations
@@ -11,13 +11,13 @@ from functools import cache
 from typing import Final, final
 
 ROOM_BYTES: Final = 2 << 20
-# With more of them than this at a time, the others get what the system gives by itself.
+# Further sockets keep the system's default buffer size.
 SOCKETS_MAX: Final = 32
 
 
 @cache
 def is_granted() -> bool:
-    """Whether the system gives a socket so much when asked; less than that would keep it from giving more by itself."""
+    """Whether the system grants `ROOM_BYTES`. A smaller grant would only disable the kernel's automatic tuning."""
     with socket.socket() as probe:
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, ROOM_BYTES)
         return probe.getsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF) >= ROOM_BYTES
@@ -33,7 +33,7 @@ class SendRoom:
         self._count = 0
 
     def take(self) -> bool:
-        """Whether one more may have it; who gets it gives it back at its end."""
+        """Reserve a large buffer if one is available. The caller must `give_back` when its socket closes."""
         if self._count >= SOCKETS_MAX or not is_granted():
             return False
         self._count += 1

@@ -1,12 +1,12 @@
-"""A `FrameConnection` on a non-blocking socket: `recv_into` a shared buffer, `send` once per turn, `sendfile` for ranges of files.
+"""Runs a `FrameConnection` on a non-blocking socket: `recv_into` a shared buffer, one `send` per turn, `sendfile` for file ranges.
 
-Raw sockets on readiness callbacks, not asyncio transports: one receive takes in dozens of small requests, and `sendfile`
-can be called on the same socket at once. Only Linux has MSG_MORE and TCP_CORK; elsewhere each piece of a fetch is a packet of its own.
+It uses raw sockets with readiness callbacks instead of asyncio transports, so that one read yields dozens of small requests and `sendfile`
+can be called directly. Only Linux has MSG_MORE and TCP_CORK; elsewhere each piece of a fetch response is a separate packet.
 
-Everything is sent in `flush`, and that is called at the end of a turn (`turn`): what is queued before may not be true yet. A peer that ends
-its side is still given what it is owed; what would have waited for more gets what there is.
+Only `flush` sends, and it runs at the end of a turn (see `turn`), because a response queued earlier may not be valid yet. A peer that
+half-closes the connection still gets its pending responses; parked requests complete with the available data.
 
-mypyc compiles this module; it also runs as it stands.
+Compiled by mypyc; the module also runs interpreted.
 """
 
 from __future__ import annotations
@@ -32,33 +32,33 @@ from odradek.net.unsent_responses import UnsentResponses
 log = logging.getLogger("odradek.net")
 
 RECEIVE_SIZE: Final = 256 << 10
-# What is taken of a frame that is probably large, to learn its size: a whole record of TLS.
+# How much to read of a frame that is probably large, to learn its size: one full TLS record.
 FRONT_SIZE: Final = 17 << 10
-# What one `send` takes at the most; joining more would only copy what the socket does not take anyway.
+# The most bytes joined for one `send`. The socket would not accept more, so joining more would only copy.
 SEND_SIZE_MAX: Final = 1 << 20
-# From this size on a piece is sent alone, because joining copies it.
+# A piece of at least this size is sent separately, because joining copies it.
 ALONE_SIZE_MIN: Final = 64 << 10
-# What is copied at once where there is no `sendfile` or no descriptor: about what a socket takes, because the rest would be copied again,
-# and as little that the processor still has it when the socket copies it in its turn.
+# The chunk size without `sendfile` or a descriptor. It is about what a socket accepts, because the rest would be copied again, and small
+# enough to still be in the CPU cache when the kernel copies it.
 COPY_SIZE_MAX: Final = 256 << 10
-# A range of a file up to this size is read, and sent with the bytes around it: two system calls instead of five.
+# A file range up to this size is read and sent with the surrounding bytes: two system calls instead of five.
 READ_SIZE_MAX: Final = 8 << 10
 MSG_MORE: Final[int] = getattr(socket, "MSG_MORE", 0)
 TCP: Final[int] = socket.IPPROTO_TCP
 CORK: Final[int] = getattr(socket, "TCP_CORK", 0)
-# A larger range of a file is many packets anyway, and fills the socket: each time the cork would have to be taken out and put in again.
+# A larger file range takes many packets anyway and fills the socket, which would mean uncorking and corking each time.
 CORKED_SIZE_MAX: Final = 128 << 10
-# Whether a socket's buffers keep the size that was asked for (SO_BUF_LOCK of Linux, socket(7)); Python has no name for it.
+# Linux's SO_BUF_LOCK (see socket(7)), which fixes the buffers at their requested size. Python has no constant for it.
 BUFFER_LOCK: Final = 72
 HAS_BUFFER_LOCK: Final[bool] = sys.platform == "linux"
 HAS_SENDFILE: Final[bool] = hasattr(os, "sendfile")
-# What `sendfile` says where a file system does not support it.
+# The errors of `sendfile` on a file system that does not support it.
 SENDFILE_REFUSALS: Final = frozenset({errno.EINVAL, errno.ENOSYS, errno.EOPNOTSUPP, errno.ENOTSUP})
 
 
 @final
 class SocketTransport:
-    """Owns the socket. Ends by `abort`, by the peer, or by the connection; `say_goodbye` lets the peer have the last word."""
+    """Owns the socket. It is closed by `abort`, the peer or the connection; `say_goodbye` waits for the peer to close first."""
 
     __slots__ = (
         "_begun",
@@ -117,7 +117,7 @@ class SocketTransport:
         self._has_thrown_away = False
         self._has_fixed_buffers = HAS_BUFFER_LOCK
         self._frames_before_stop = 0
-        # The piece of which the socket has taken a part, and how much.
+        # The partly sent piece, and the number of its bytes already sent.
         self._begun: bytes | None = None
         self._begun_size = 0
         self._msg_more = msg_more
@@ -127,7 +127,7 @@ class SocketTransport:
         self.connection: FrameConnection
 
     def start(self, connection: FrameConnection) -> None:
-        """Begin to read on behalf of `connection`."""
+        """Start reading for `connection`."""
         self.connection = connection
         self._resume_reading()
 
@@ -139,8 +139,8 @@ class SocketTransport:
             self._throw_away()
             return
         if not connection.wants_more and (connection.has_frames_waiting or not connection.is_blocked):
-            # The kernel keeps what the peer sends until this connection's request has its response. One read beyond that request is
-            # allowed, because a peer that has gone is only heard of by reading.
+            # Leave further input in the kernel until the current request is answered. One more read is allowed, because only a read detects
+            # a disconnected peer.
             self._pause_reading()
             return
         view = connection.receive_view()
@@ -168,22 +168,22 @@ class SocketTransport:
             else:
                 del view
                 connection.received_into_view(size)
-        except Exception:  # a mistake of ours: it costs this connection, and nobody else anything
+        except Exception:  # an internal bug closes only this connection
             log.exception("a connection could not go on")
             self._end("its requests could not be decided")
 
     def _let_buffers_grow(self) -> None:
-        """Leave the size of the socket's buffers to the system from now on, which makes them as large as what the peer has under way.
+        """Let the kernel tune the socket's buffer sizes to the data that the peer has in flight.
 
-        Through a hundred kilobytes a large frame goes in ten pieces, and for each the loop, the kernel and the peer have to wake. Large
-        buffers for all connections would slow small requests down: more memory passes through the processor's caches.
+        With a 100 KB buffer a large frame takes ten pieces, and each wakes the loop, the kernel and the peer. Large buffers on all
+        connections would slow down small requests, because more memory would pass through the CPU caches.
         """
         self._has_fixed_buffers = False
         with suppress(OSError):  # Linux before 5.14
             self._socket.setsockopt(socket.SOL_SOCKET, BUFFER_LOCK, 0)
 
     def _on_peer_ended(self) -> None:
-        """The peer sends nothing more. It may still read, so it gets what it is owed."""
+        """Handle end of input. The peer may still be reading, so send its pending responses."""
         connection = self.connection
         if not connection.outgoing:
             self._end("")
@@ -206,11 +206,11 @@ class SocketTransport:
     # Writing
 
     def touch(self) -> None:
-        """The connection has something for `flush` to do at the end of the turn."""
+        """Schedule `flush` for the end of the turn."""
         self._turn.touch(self)
 
     def flush(self) -> None:
-        """Send what is ready; then take up what the connection had to leave, or end it."""
+        """Send what is ready, then resume processing the connection's requests or close it."""
         if self._is_closed or self._has_ended_sending:
             return
         connection = self.connection
@@ -238,7 +238,7 @@ class SocketTransport:
             self._resume_reading()
 
     def _send_ready(self, connection: FrameConnection) -> bool:
-        """Send until nothing is ready (True) or the socket takes no more (False)."""
+        """Send until nothing is ready (True) or the socket is full (False)."""
         outgoing = connection.outgoing
         while outgoing:
             first = outgoing[0]
@@ -262,10 +262,10 @@ class SocketTransport:
         return True
 
     def _cork(self, is_corked: bool) -> None:
-        """Have the socket send only full packets, or what it has kept.
+        """Set TCP_CORK so that the socket sends only full packets, or clear it to send the rest.
 
-        `sendfile` has no MSG_MORE: the records of each partition would end a packet, and the last bytes of a response be one of their own.
-        Each wakes the peer, which costs more than all else in a small fetch.
+        `sendfile` has no MSG_MORE, so each partition's records would end a packet, and the response's last bytes would need another. Every
+        packet wakes the peer, which is the dominant cost of a small fetch.
         """
         try:
             self._socket.setsockopt(TCP, CORK, int(is_corked))
@@ -277,7 +277,7 @@ class SocketTransport:
             self._is_corked = is_corked
 
     def _send_bytes(self, connection: FrameConnection) -> bool:
-        """Send the bytes at the front in one call; False when the socket is full."""
+        """Send the leading byte pieces in one call. Return False if the socket is full."""
         outgoing = connection.outgoing
         parts: list[bytes] = []
         size = 0
@@ -286,7 +286,7 @@ class SocketTransport:
             if isinstance(piece, FileRange) and size < ALONE_SIZE_MIN and parts[0] is not self._begun:
                 piece = outgoing[len(parts)] = _read_if_small(piece)
             if not isinstance(piece, bytes):
-                # The header and the first records of a fetch leave in one packet.
+                # Send a fetch response's header and first records in one packet.
                 more = self._msg_more if isinstance(piece, FileRange) and piece.size > 0 else 0
                 break
             if parts:
@@ -301,7 +301,7 @@ class SocketTransport:
         if len(parts) > 1:
             data = b"".join(parts)
         elif parts[0] is self._begun:
-            # A view: of a large response to a slow peer the rest would be copied again and again.
+            # Use a view, so that the rest of a large response to a slow peer is not copied repeatedly.
             data = memoryview(parts[0])[self._begun_size :]
             size -= self._begun_size
         else:
@@ -310,7 +310,7 @@ class SocketTransport:
             sent = self._socket.send(data, more)
         except (BlockingIOError, InterruptedError):
             return False
-        # A peer that takes a large response slowly is no idle one.
+        # A peer that reads a large response slowly is not idle.
         self.last_active_turn = self._turn.turns_count
         connection.outgoing_size -= sent
         if sent == size:
@@ -329,11 +329,11 @@ class SocketTransport:
         return False
 
     def _send_file_range(self, part: FileRange, more: int) -> bool:
-        """Send a range of a file as far as the socket takes it; False when the socket is full. `more` are the flags of its last piece."""
+        """Send as much of a file range as possible. Return False if the socket is full. `more` is the flags for the last piece."""
         descriptor = part.file.fileno()
         is_by_kernel = descriptor is not None and self.uses_sendfile
         if is_by_kernel and self._has_fixed_buffers and part.size >= RECEIVE_SIZE:
-            # What waits there then is pages of the file, and no copy.
+            # With `sendfile` the buffer references file pages and holds no copy.
             self._let_buffers_grow()
         view = part.view
         while part.size > 0:
@@ -356,7 +356,7 @@ class SocketTransport:
                     continue
                 raise
             if sent == 0:
-                # The file is shorter than it was when the response was decided: the peer must not wait for bytes that never come.
+                # The file has shrunk since the response was built. Fail, so that the peer does not wait for the missing bytes.
                 raise OSError(f"{part.file!r} ends before position {part.position + part.size}")
             self.last_active_turn = self._turn.turns_count
             part.position += sent
@@ -365,12 +365,12 @@ class SocketTransport:
             if sent < asked:
                 if view is not None and self._make_room():
                     continue
-                # Full. Asking again would only raise BlockingIOError, ten times for a megabyte.
+                # The socket is full. Another call would only raise BlockingIOError, ten times per megabyte.
                 return False
         return True
 
     def _make_room(self) -> bool:
-        """Have the socket take more of what lies in memory; False if it has been given that, or cannot be."""
+        """Enlarge the send buffer for in-memory data. Return False if it is already enlarged or cannot be."""
         if self._is_roomy or self.unsent is None or not self.unsent.room.take():
             return False
         self._is_roomy = True
@@ -379,11 +379,11 @@ class SocketTransport:
 
     def _wait_for_room(self) -> None:
         if not self._is_writing:
-            # Not `flush`: what was queued in this turn would leave with the rest, before it is written.
+            # Do not call `flush` directly: it would send this turn's responses before their data is written.
             self._readiness.add_writer(self._descriptor, self.touch)
             self._is_writing = True
         if self.unsent is not None:
-            # A piece stays in memory until all of it is gone.
+            # A piece stays in memory until all of it is sent.
             self.unsent.note(self, sum([_size_in_memory(piece) for piece in self.connection.outgoing]))
 
     def _stop_waiting_for_room(self) -> None:
@@ -393,17 +393,17 @@ class SocketTransport:
             if self.unsent is not None:
                 self.unsent.note(self, 0)
 
-    # Ending
+    # Closing
 
     def prepare_goodbye(self) -> None:
-        """The node begins to stop: who asks for something from now on is at work, and has more on its way when the goodbye is said."""
+        """Mark the start of shutdown. A peer that sends requests after this is active and may have more in flight at the close."""
         self._frames_before_stop = self.connection.frames_count
 
     def say_goodbye(self) -> None:
-        """Take no request any more and send the responses that are owed; end when the peer does, or with `abort`.
+        """Stop taking requests and send the pending responses. Close when the peer does, or on `abort`.
 
-        What the peer still sends is read and thrown away: a socket that is closed with bytes unread resets the connection, and then the
-        peer loses the responses that it has not read yet.
+        Further input is read and discarded. Closing a socket with unread bytes resets the connection, and the peer would lose the responses
+        that it has not read yet.
         """
         if self._is_closed or self._is_leaving:
             return
@@ -413,10 +413,10 @@ class SocketTransport:
 
     @property
     def is_parting(self) -> bool:
-        """Whether the goodbye needs a while: responses are owed, or the peer is at work and has not closed yet.
+        """Whether a graceful close needs more time: responses are pending, or the peer is active and has not closed yet.
 
-        On a busy machine the peer may come to it only later, and what it sends to a closed socket would cost it the responses that it has
-        not read. To a producer that is a write of which it does not know, and librdkafka may give up for good over one.
+        A peer on a busy machine may be slow to notice, and sending to a closed socket would cost it its unread responses. A producer would
+        then not know the outcome of a write, which librdkafka may treat as fatal.
         """
         is_at_work = self._has_thrown_away or self.connection.frames_count > self._frames_before_stop
         return self._is_leaving and (bool(self.connection.outgoing) or is_at_work)
@@ -440,7 +440,7 @@ class SocketTransport:
             self._end("")
 
     def abort(self, reason: str) -> None:
-        """Close now, whatever waits to be sent."""
+        """Close immediately, discarding unsent responses."""
         self._end(reason)
 
     def abort_over_limit(self, reason: str) -> None:
@@ -449,12 +449,12 @@ class SocketTransport:
 
     @property
     def is_waited_for(self) -> bool:
-        """Whether a request is in process whose peer is known to be there: its connection is not idle, however long that takes."""
+        """Whether a request is in progress and the peer is known to be connected. Such a connection is never idle."""
         return self.connection.is_blocked and self._is_reading
 
     @property
     def has_output(self) -> bool:
-        """Whether responses wait to be taken by the peer."""
+        """Whether any responses are unsent."""
         return bool(self.connection.outgoing)
 
     def _end(self, reason: str, *, level: int = logging.INFO) -> None:
@@ -482,7 +482,7 @@ class SocketTransport:
 
 
 def _take_place_of_first(connection: FrameConnection, pieces: Sequence[bytes | FileRange]) -> None:
-    """The response that was held at the front is there."""
+    """Replace the fulfilled `HeldResponse` at the front of the queue with its pieces."""
     if len(pieces) == 1:
         connection.outgoing[0] = pieces[0]
     else:
@@ -492,7 +492,7 @@ def _take_place_of_first(connection: FrameConnection, pieces: Sequence[bytes | F
 
 
 def _read_if_small(part: FileRange) -> bytes | FileRange:
-    """The bytes of a small range; any other as it is, and so one that the file does not have whole."""
+    """Return the bytes of a small range. Return other ranges, and those beyond the end of the file, unchanged."""
     if part.size > READ_SIZE_MAX or part.size == 0 or part.view is not None:
         return part
     data = part.file.pread(part.size, part.position)
@@ -500,7 +500,7 @@ def _read_if_small(part: FileRange) -> bytes | FileRange:
 
 
 def _size_in_memory(piece: OutputPiece) -> int:
-    """What of the piece waits in memory: a range of a file does where there is no descriptor to send it from."""
+    """Return the memory that a queued piece uses. A file range counts only if its file has no descriptor."""
     if isinstance(piece, bytes):
         return len(piece)
     return piece.size if isinstance(piece, FileRange) and piece.file.fileno() is None else 0

@@ -1,4 +1,4 @@
-"""What went wrong when two sides would not agree on TLS, in a sentence for whoever runs this one: OpenSSL speaks of its insides."""
+"""Translates OpenSSL's handshake errors into messages that an operator can act on."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ _NOT_ACCEPTED: Final = (
     "the peer does not accept our certificate: it may name another host, be signed by somebody else, "
     "or not be valid yet by the peer's clock"
 )
-# What OpenSSL calls a certificate that is not valid yet, or any more (X509_V_ERR_CERT_NOT_YET_VALID, ..._HAS_EXPIRED).
+# X509_V_ERR_CERT_NOT_YET_VALID and X509_V_ERR_CERT_HAS_EXPIRED.
 _NOT_NOW: Final = frozenset({9, 10})
 _SENTENCES: Final[Mapping[str, str]] = {
     "HTTP_REQUEST": "the peer speaks HTTP, not TLS",
@@ -37,12 +37,12 @@ class TlsFailure(ConnectionError):
 
 
 def clock_hint(error: ssl.SSLCertVerificationError) -> str:
-    """What else may be wrong where a certificate is not valid now."""
+    """Return a hint about clock skew if the certificate is expired or not yet valid."""
     return "; if it should be, compare the clocks of both machines" if error.verify_code in _NOT_NOW else ""
 
 
 def refusal_of(error: ssl.SSLError) -> ConnectionError:
-    """The error that a transport logs."""
+    """Convert an OpenSSL error to the error that the transport logs."""
     if isinstance(error, ssl.SSLCertVerificationError):
         return TlsFailure(f"the certificate of the peer is not accepted: {error.verify_message}{clock_hint(error)}")
     if isinstance(error, ssl.SSLEOFError):

@@ -1,13 +1,13 @@
-"""TLS between a socket and its transport: to the transport this is the socket, and also what says when that can be read.
+"""A TLS layer between a socket and its transport. The transport uses it as both its `Socket` and its `Readiness`.
 
-Ciphertext comes and goes by the socket, and OpenSSL turns it into plaintext in memory. So plaintext can wait here that no epoll knows of,
-and the transport is called for it as for any other. Transports of plain connections know nothing of all this.
+OpenSSL encrypts and decrypts through memory BIOs. Plaintext can therefore be buffered here without epoll knowing, so this class calls the
+transport's read callback for it. Plaintext connections do not use this module.
 
-What `send` has encrypted cannot be taken back: while the socket is full it raises as a socket does, and the next call, which begins with
-the same bytes, only says how many of them are gone. Where it is told that more follows at once (MSG_MORE), a little waits for that: the
-header of a response, its records and what is behind them leave together.
+Encryption cannot be undone. When the socket is full, `send` raises like a socket does; the next call must start with the same bytes and
+only reports how many of them were sent. With MSG_MORE, small writes are buffered, so that a response's header, records and trailer are sent
+together.
 
-mypyc compiles this module; it also runs as it stands.
+Compiled by mypyc; the module also runs interpreted.
 """
 
 from __future__ import annotations
@@ -21,14 +21,15 @@ from odradek.net.network import Socket
 from odradek.net.readiness import Callback, Readiness
 from odradek.net.tls_refusal import refusal_of
 
-# What is encrypted and sent at once: it stays in the processor's cache on its way. Twice as much costs a quarter more, eight times twice.
+# The chunk size for encrypting and sending, chosen to stay in the CPU cache. Twice the size costs 25% more, and eight times the size costs
+# twice as much.
 PIECE_SIZE: Final = 128 << 10
 HANDSHAKE_SIZE: Final = 16 << 10
 
 
 @final
 class TlsStream:
-    """One connection. `on_secured` is called once, when both sides are sure of each other and before anything else is read."""
+    """A TLS connection. `on_secured` is called once, after the handshake and before any data is read."""
 
     def __init__(
         self,
@@ -46,11 +47,11 @@ class TlsStream:
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=is_server, server_hostname=server_host)
         self._ciphertext = b""
-        # Plaintext whose ciphertext is on its way, and of which the caller does not know yet.
+        # Plaintext bytes that are encrypted and being sent, but not yet reported to the caller.
         self._encrypted_size = 0
         self.is_secured = False
         self._has_ended = False
-        # Whether plaintext may wait that the socket does not tell of.
+        # Whether plaintext may be buffered even though the socket is not readable.
         self._has_more = False
         self._reader: Callback | None = None
         self._writer: Callback | None = None
@@ -58,10 +59,10 @@ class TlsStream:
         self.on_secured: Callable[[ssl.SSLObject], None] = lambda _: None
 
     def shake_hands(self) -> bool:
-        """What comes first on a connection that this side has made; whether it is over. If not, again when the socket can be read.
+        """Advance the client handshake and return whether it is complete. If not, call again when the socket is readable.
 
         Raises:
-            OSError: the connection is gone, or one side does not accept the other.
+            OSError: the connection was lost, or one side rejected the other.
         """
         with suppress(BlockingIOError):
             self._receive(memoryview(bytearray(HANDSHAKE_SIZE)))
@@ -76,14 +77,14 @@ class TlsStream:
         self._flush()
         return self.is_secured
 
-    # The socket
+    # Socket interface
 
     def recv_into(self, buffer: bytearray | memoryview, /) -> int:
-        """Plaintext; 0 at the end.
+        """Read plaintext. Return 0 at the end of the stream.
 
         Raises:
-            BlockingIOError: there is none yet.
-            OSError: the connection is gone, or one side does not accept the other. The text says which and why.
+            BlockingIOError: no plaintext is available yet.
+            OSError: the connection was lost, or one side rejected the other. The message gives the reason.
         """
         view = memoryview(buffer)
         if not self._has_more:
@@ -108,7 +109,7 @@ class TlsStream:
         return size
 
     def _receive(self, view: memoryview) -> None:
-        """Ciphertext lies where the plaintext will: OpenSSL has its copy before it gives anything back."""
+        """Receive ciphertext into the plaintext buffer. OpenSSL copies it before it writes any plaintext there."""
         size = self._socket.recv_into(view)
         if size == 0:
             self._has_ended = True
@@ -117,8 +118,8 @@ class TlsStream:
             self._incoming.write(view[:size])
 
     def _read(self, view: memoryview) -> int:
-        """As much plaintext as there is room for; -1 where there is none."""
-        # Types know only the way that returns bytes.
+        """Decrypt as much as fits into `view`. Return -1 if no plaintext is available."""
+        # The type stubs only declare the variant that returns bytes.
         read: Callable[..., Any] = self._tls.read
         filled = 0
         self._has_more = True
@@ -138,10 +139,10 @@ class TlsStream:
         return filled or -1
 
     def send(self, data: bytes | memoryview, flags: int = 0, /) -> int:
-        """Encrypt and send; how much of `data` is gone.
+        """Encrypt and send. Return the number of bytes of `data` that were sent.
 
         Raises:
-            BlockingIOError: the socket is full. The next call has to begin with the same bytes.
+            BlockingIOError: the socket is full. The next call must start with the same bytes.
         """
         if self._ciphertext and not self._flush(flags):
             raise BlockingIOError
@@ -163,7 +164,7 @@ class TlsStream:
         return gone
 
     def _flush(self, flags: int = 0) -> bool:
-        """Send ciphertext as far as the socket takes it; whether that is all."""
+        """Send as much ciphertext as the socket accepts. Return whether all of it was sent."""
         self._ciphertext += self._outgoing.read()
         try:
             while self._ciphertext:
@@ -174,7 +175,7 @@ class TlsStream:
         return not self._ciphertext
 
     def shutdown(self, how: int, /) -> None:
-        """Say that nothing more comes."""
+        """Send close_notify and shut down the socket."""
         self._say_goodbye()
         self._socket.shutdown(how)
 
@@ -193,7 +194,7 @@ class TlsStream:
         self._flush_in_vain()
 
     def _flush_in_vain(self) -> None:
-        """Send what TLS itself has to say. Where the peer is gone already, what it has sent is still worth reading."""
+        """Send pending TLS messages and ignore errors: if the peer has closed, its data is still worth reading."""
         try:
             self._flush()
         except OSError:
@@ -214,7 +215,7 @@ class TlsStream:
     def setsockopt(self, level: int, name: int, value: int, /) -> None:
         self._socket.setsockopt(level, name, value)
 
-    # When it can be read and written
+    # Readiness interface
 
     def add_reader(self, descriptor: int, callback: Callback, /) -> None:
         """Call `callback` when there is plaintext."""
@@ -228,7 +229,7 @@ class TlsStream:
         self._readiness.remove_reader(descriptor)
 
     def add_writer(self, descriptor: int, callback: Callback, /) -> None:
-        """Call `callback` when there is room."""
+        """Call `callback` when the stream is writable."""
         self._writer = callback
         self._watch_writer()
 

@@ -1,19 +1,18 @@
-"""The turns of the event loop: read everything that is ready, decide it, write what it needs, respond in one send.
+"""A turn is one event loop cycle: read all ready sockets, handle the requests, write to the logs, then respond with one send per
+connection.
 
-The end of a turn is the one gate through which responses leave. A response is queued as soon as it is decided, in the hope that the write
-under it succeeds; the hooks make that write, and take back what has to wait for more (`broker.produce.append_turn`). So nobody but `end`
-may have a connection send: one whose socket has room again in the middle of a turn is touched, as one that has something new to say.
+Responses are sent only at the end of a turn. A response is queued optimistically, before its write has succeeded. The hooks perform the
+writes and withdraw responses that must wait longer (`broker.produce.append_turn`). Only `end` may therefore flush a connection. A
+connection whose socket becomes writable during a turn is touched, like one with a new response.
 
-The first connection that is touched in a turn asks the loop for `end` to be called as soon as the callbacks that are ready now
-have run. Until then every other socket that was ready is read and decided too. `end` runs the hooks (the logs write what was
-staged, once per log; parked requests complete) and then every touched connection sends what it has, once. A request that comes
-alone waits for nobody: its turn ends right behind it. Whoever reads several sockets in one go (`readiness`) says so with `gather`
-and ends the turn itself, which spares the loop a round.
+The first touched connection schedules `end` to run after the callbacks that are already ready, so every other ready socket is read and
+handled first. `end` runs the hooks (each log writes its staged batches once, and parked requests complete) and then flushes each touched
+connection once. A lone request is not delayed: its turn ends right after it. A caller that reads several sockets together (`readiness`)
+calls `gather` and ends the turn itself, which saves a loop iteration.
 
-A hook that fails leaves behind it responses of which nobody knows whether they are true: the connections that were to send in that turn end
-without them, and everybody else goes on.
+If a hook fails, the queued responses may be wrong. The connections touched in that turn are closed without them, and all others continue.
 
-mypyc compiles this module; it also runs as it stands.
+Compiled by mypyc; the module also runs interpreted.
 """
 
 from __future__ import annotations
@@ -29,17 +28,17 @@ class Flushable(Protocol):
     """A connection's sending side."""
 
     def flush(self) -> None:
-        """Send what is queued. Called at the end of a turn and by nobody else."""
+        """Send the queued responses. Called only at the end of a turn."""
         ...
 
     def abort(self, reason: str) -> None:
-        """End now, whatever is queued."""
+        """Close immediately, discarding the queued responses."""
         ...
 
 
 @final
 class Turn:
-    """Gathers what happened between two looks at the sockets. One per event loop."""
+    """Collects the work between two polls of the sockets. One per event loop."""
 
     __slots__ = ("_afterwards", "_call_soon", "_ending", "_hooks", "_is_scheduled", "_touched", "is_request_expected", "turns_count")
 
@@ -51,42 +50,42 @@ class Turn:
         self._is_scheduled = False
         self._ending = False
         self.turns_count = 0
-        # Whether a peer is likely to answer its response with the next request; taken back by whoever waits for that (`staying_awake`).
+        # Whether a peer is likely to send its next request right after its response. Reset by the poller (see `busy_poll`).
         self.is_request_expected = False
 
     def add_hook(self, hook: Callable[[], None]) -> None:
-        """Run `hook` at the end of every turn, before anything is sent, in the order of adding."""
+        """Run `hook` at the end of every turn, before anything is sent. Hooks run in the order of registration."""
         self._hooks.append(hook)
 
     def touch(self, connection: Flushable) -> None:
-        """`connection` has something to send."""
+        """Flush `connection` at the end of the turn."""
         self._touched[connection] = None
         if not self._is_scheduled:
             self.request_end()
 
     def request_end(self) -> None:
-        """There is something for the hooks to do even if nobody has anything to send."""
+        """Schedule the end of the turn, so that the hooks run even if no connection has output."""
         if not self._is_scheduled:
             self._is_scheduled = True
-            # While the turn is ending the loop in `end` looks again by itself.
+            # If the turn is already ending, `end` reschedules itself.
             if not self._ending:
                 self._call_soon(self.end)
 
     def gather(self) -> None:
-        """The caller is about to read sockets and calls `end` when it has."""
+        """Start a turn that the caller ends by calling `end` after reading its sockets."""
         self._is_scheduled = True
 
     def after_sending(self, work: Callable[[], None]) -> None:
-        """Do `work` behind the responses of this turn, and before anything is read again: what nobody waits for, but all who come rest on.
+        """Run `work` after this turn's responses are sent and before the next read.
 
-        The hooks run again after it, and what it has to send is sent.
+        Use it for work that no response waits for but that later requests depend on. The hooks then run again, and new output is sent.
         """
         self._afterwards.append(work)
         if not self._ending:
             self.request_end()
 
     def end(self) -> None:
-        """Run the hooks, then let every touched connection send; and once more for what was put off until then."""
+        """Run the hooks and flush the touched connections, then repeat for any deferred work."""
         self._ending = True
         self.turns_count += 1
         try:
@@ -114,7 +113,7 @@ class Turn:
             except Exception:
                 log.exception("the end of a turn failed")
                 is_settled = False
-        # Who was touched by a hook is sent to below; only what is touched while sending needs another turn.
+        # Connections touched by a hook are flushed below. Only those touched while flushing need another turn.
         self._is_scheduled = False
         touched = self._touched
         self._touched = {}
@@ -130,7 +129,7 @@ class Turn:
 
 
 def _end(connection: Flushable, reason: str) -> None:
-    """End one connection; what that brings down must not reach the others."""
+    """Close one connection without letting an error affect the others."""
     try:
         connection.abort(reason)
     except Exception:

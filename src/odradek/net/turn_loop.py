@@ -1,11 +1,10 @@
-"""The event loop of a process that is a node: asyncio's, but where it would only wait, the sockets of the node are served.
+"""The event loop of a dedicated node process: asyncio's loop, which serves the node's sockets whenever it would otherwise wait.
 
-The way of asyncio from a descriptor that is ready to its callback and back to waiting costs as much as a small request, and an epoll
-inside another one is asked twice. A request that comes alone pays all that for itself. So the loop's `select` is given to a `Waiter`: it
-waits for the node's sockets and for asyncio's own descriptors, which are one among them, and goes on from turn to turn until there is
-something for asyncio to do: one of its descriptors, a callback that was asked for meanwhile, a timer that is due.
+asyncio's path from a ready descriptor to its callback and back costs as much as a small request, and a nested epoll is polled twice. A lone
+request pays all of that. The loop's `select` is therefore delegated to a `Waiter`, which waits for both the node's sockets and asyncio's
+selector. It runs turn after turn until asyncio has work: a ready descriptor, a newly scheduled callback or a due timer.
 
-A node in a loop of somebody else has its sockets below it (`readiness`). This is for systems with epoll.
+A node embedded in another loop nests its epoll in that loop instead (`readiness`). This module requires epoll.
 """
 
 from __future__ import annotations
@@ -21,20 +20,20 @@ Arguments = TypeVarTuple("Arguments")
 
 
 class Waiter(Protocol):
-    """What waits in place of asyncio."""
+    """Waits in place of asyncio's selector."""
 
-    # Set when asyncio has got something to do that no descriptor tells of.
+    # Set when asyncio has work that no descriptor signals.
     is_wanted: bool
 
     def serve(self, timeout_s: float) -> bool:
-        """Serve for at most `timeout_s` (negative: for ever), but not on when wanted; whether a descriptor of asyncio's is ready."""
+        """Serve until `is_wanted` or `timeout_s` (negative: no limit). Return whether an asyncio descriptor is ready."""
         ...
 
 
 if sys.platform == "linux":
 
     class TurnSelector(selectors.EpollSelector):
-        """asyncio's selector; the descriptor of its epoll is what a waiter watches for it."""
+        """asyncio's selector, which delegates waiting to a waiter that watches its epoll descriptor."""
 
         def __init__(self) -> None:
             super().__init__()
@@ -46,7 +45,7 @@ if sys.platform == "linux":
             return super().select(0) if self.waiter.serve(-1.0 if timeout is None else max(timeout, 0.0)) else []
 
     class TurnLoop(asyncio.SelectorEventLoop):
-        """An event loop with room for one waiter."""
+        """An event loop that accepts one waiter."""
 
         def __init__(self) -> None:
             self._turn_selector = TurnSelector()
@@ -61,7 +60,7 @@ if sys.platform == "linux":
             self._turn_selector.waiter = waiter
 
         def selector_descriptor(self) -> int:
-            """What is ready when one of asyncio's own descriptors is."""
+            """Return the descriptor that is readable when any of asyncio's descriptors is ready."""
             return self._turn_selector.fileno()
 
         def call_soon(

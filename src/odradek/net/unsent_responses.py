@@ -1,8 +1,8 @@
-"""Responses that wait in memory because their clients do not read them, all connections together.
+"""Limits the total memory of responses that clients have not read.
 
-A client that asks for much and reads nothing keeps up to `OUTGOING_SIZE_MAX` of responses waiting, and a last one of any size. One does no
-harm; where a thousand would, the connection that holds the most ends. Records that leave a file by `sendfile` take no memory, and do not
-count. Only sockets that are full come here, so that others pay nothing for it.
+A client that sends requests without reading can queue `OUTGOING_SIZE_MAX` bytes of responses plus one more response of any size. One such
+client is harmless, but a thousand are not, so above the limit the connection with the most unsent bytes is closed. Records sent with
+`sendfile` use no memory and are not counted. Only full sockets are tracked, so other connections pay nothing.
 """
 
 from __future__ import annotations
@@ -15,14 +15,14 @@ UNLIMITED: Final = -1
 
 
 class Holder(Protocol):
-    """A connection with responses that wait."""
+    """A connection with unsent responses."""
 
     def abort_over_limit(self, reason: str) -> None: ...
 
 
 @final
 class UnsentResponses:
-    """One per node. `size_max` may change while running; `room` is for sockets that were full."""
+    """One per node. `size_max` can change at run time; `room` hands out larger send buffers to full sockets."""
 
     __slots__ = ("_sizes", "room", "size", "size_max")
 
@@ -33,7 +33,7 @@ class UnsentResponses:
         self._sizes: dict[Holder, int] = {}
 
     def note(self, holder: Holder, size: int) -> None:
-        """So many bytes wait for the client of `holder`. Ends connections, this one too, until there are not too many."""
+        """Set the unsent bytes of `holder`. While over the limit, close the largest holders, possibly including this one."""
         self.size += size - self._sizes.pop(holder, 0)
         if size:
             self._sizes[holder] = size
