@@ -106,3 +106,14 @@ def test_copies_after_an_interrupted_deletion_do_not_count_twice_against_retenti
     remote = remote_log(remote_segment(2, 100, 199, size=10), remote_segment(3, 200, 299, size=10))
 
     assert found(expire(remote, log_state(only_local_bytes=30, retention_bytes=35), NOW_MS)) == (None, [])
+
+
+@pytest.mark.parametrize("log_start_offset", [10, 17])
+def test_log_start_of_a_full_truncation_survives_a_crash_before_the_next_checkpoint(log_start_offset):
+    """As the next leader, this replica would expect deleted records in the store, and no follower could start."""
+    shelf = Shelf(TIERED)
+    shelf.append("old")
+
+    shelf.log.truncate_fully_and_start_at(17, log_start_offset)
+
+    assert shelf.open().log_start_offset == log_start_offset

@@ -89,7 +89,7 @@ class LogTruncation:
         tail = self._tail
         self._flusher.truncations_count += 1
         self._take_recovery_point_back(offset)
-        write_restart_offset(self._location, offset)
+        write_restart_offset(self._location, offset, offset if log_start_offset is None else log_start_offset)
         self._remove_for_good(list(self._segments))
         # The snapshot comes before the segment, so that no recovery finds the log at `offset` without its open transactions.
         self._producers.start_with(producers, offset)

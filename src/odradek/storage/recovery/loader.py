@@ -213,6 +213,11 @@ class _Loading:
     def finish(self, *, topic_id: Uuid | None, recovery_point: int, log_start_offset: int, was_clean: bool) -> LoadedLog:
         """Agree on the offsets, and bring the producers up to the end."""
         segments = self._segments
+        if self._configuration.remote_storage_enable and not was_clean and len(segments):
+            restart_offset, restart_log_start_offset = read_restart_offset(self._location)
+            if segments.first.base_offset >= restart_offset:
+                # The checkpoint can be older than a full truncation, which leaves no leader epoch to record the new log start.
+                log_start_offset = max(log_start_offset, restart_log_start_offset)
         log_end_offset = segments.active.last_boundary()[0] if len(segments) else log_start_offset
         if log_end_offset < log_start_offset:
             # Files are missing: nothing that is left lies behind the log start.
@@ -227,7 +232,7 @@ class _Loading:
         self._epochs.truncate_from_start(log_start_offset)
         hole_offset = None if self._hole_offset is None else max(self._hole_offset, log_start_offset)
         starts_late = not was_clean and segments.first.base_offset > max(log_start_offset, recovery_point)
-        if starts_late and segments.first.base_offset > read_restart_offset(self._location):
+        if starts_late and segments.first.base_offset > read_restart_offset(self._location)[0]:
             # Retention takes what was flushed long ago: a beginning that never was on the disk for certain has been lost.
             hole_offset = log_start_offset
         if not self._configuration.remote_storage_enable:

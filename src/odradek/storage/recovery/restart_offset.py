@@ -3,6 +3,8 @@
 A first segment that starts past the checkpointed recovery point normally means that a power loss took the earlier ones. A log that was
 restarted at its leader's log start offset looks the same until the next checkpoint. The file is synced, because without it a replica that
 has flushed all its records would report an empty log. Apache Kafka ignores the file.
+
+The file also has the log start offset of the restart, because the name of a tiered log's first segment does not give it.
 """
 
 from __future__ import annotations
@@ -12,17 +14,19 @@ from odradek.storage.files.names import RESTART_OFFSET
 from odradek.storage.log.location import LogLocation
 
 
-def write_restart_offset(location: LogLocation, offset: int) -> None:
+def write_restart_offset(location: LogLocation, offset: int, log_start_offset: int) -> None:
     """Call this before the segments are removed, so that the new first segment never exists without the file."""
     path = f"{location.directory}/{RESTART_OFFSET}"
     if location.topic_partition.topic != METADATA_TOPIC_NAME and (offset > 0 or location.filesystem.exists(path)):
-        location.filesystem.replace(path, f"{offset}\n".encode(), sync=True)
+        location.filesystem.replace(path, f"{offset} {min(offset, log_start_offset)}\n".encode(), sync=True)
 
 
-def read_restart_offset(location: LogLocation) -> int:
-    """Return 0 if the log was never restarted, or if the file is damaged."""
+def read_restart_offset(location: LogLocation) -> tuple[int, int]:
+    """Return the restart offset and its log start offset. Both are 0 if the log was never restarted, or if the file is damaged."""
     try:
         content = location.filesystem.read_bytes(f"{location.directory}/{RESTART_OFFSET}")
     except FileNotFoundError:
-        return 0
-    return int(content) if content.endswith(b"\n") and content[:-1].isdigit() else 0
+        return 0, 0
+    offset, _, log_start_offset = content[:-1].partition(b" ")
+    is_whole = content.endswith(b"\n") and offset.isdigit() and log_start_offset.isdigit()
+    return (int(offset), int(log_start_offset)) if is_whole else (0, 0)
