@@ -1,7 +1,7 @@
-"""`odradek`: finds the command, runs it, and turns the outcome into lines and an exit code.
+"""The `odradek` entry point: finds the command, runs it, and converts the outcome to output and an exit code.
 
-A command is a module with `add_arguments(parser)` and `run(options) -> int`. Only the command that runs is imported, so
-that `odradek --help` and `odradek version` do not wait for asyncio to load.
+A command is a module with `add_arguments(parser)` and `run(options) -> int`. Only the selected command is imported, so `odradek --help` and
+`odradek version` do not wait for asyncio to load.
 """
 
 from __future__ import annotations
@@ -22,15 +22,15 @@ NODE_COMMANDS = (["up"], ["start"])
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Run the command line, by default that of the process; returns the exit code."""
+    """Run a command line (`sys.argv` by default) and return the exit code."""
     if arguments is not None:
         return _run(arguments)
     if sys.argv[1:2] in NODE_COMMANDS:
-        # Before anything imports them: what runs for months does not carry what it never uses.
+        # Defer rarely used modules before anything imports them, so that a long-running node does not keep them in memory.
         with without_collector(is_for_good=True):
             from odradek.base.lazy_imports import ASYNCIO_TLS, NOT_FOR_START, SELDOM_USED, put_off
 
-            # The last one imports asyncio, and with it whatever is not put off by then.
+            # The last entry imports asyncio, which loads every dependency that has not been deferred by then.
             put_off(*SELDOM_USED, *NOT_FOR_START, ASYNCIO_TLS)
     return _run(sys.argv[1:], has_process=True)
 
@@ -61,11 +61,11 @@ def _run(words: Sequence[str], *, has_process: bool = False) -> int:
         return run(options)
     except KeyboardInterrupt:
         if sys.stderr.isatty():
-            # The prompt starts on a new line, not behind the ^C.
+            # Start the shell prompt on a new line after the ^C.
             print(file=sys.stderr)
         return ExitCode.INTERRUPTED
     except BrokenPipeError:
-        # The reader of our output has closed it, as `head` does. That is no error, and the flush at exit must not raise again.
+        # The reader closed our output, as `head` does. That is not an error, and the flush at exit must not raise again.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return ExitCode.DONE
     except CommandFailed as failure:
@@ -81,7 +81,7 @@ def _run(words: Sequence[str], *, has_process: bool = False) -> int:
 
 
 def _run_script(name: str, words: Sequence[str]) -> int:
-    """One of Kafka's scripts, which has options and exit codes of its own."""
+    """Run one of the Kafka-compatible scripts, which have their own options and exit codes."""
     from odradek.cli.kafka_scripts.script import run_script
 
     try:
@@ -106,7 +106,7 @@ def _report(options: argparse.Namespace, error: BaseException, text: str, code: 
 
 
 def argument_parser(command: str = "") -> CommandParser:
-    """The parser of the whole command line. If `command` names a command, the others are not loaded."""
+    """Build the top-level parser. If `command` is a known command, the others are not loaded."""
     parser = CommandParser(
         prog="odradek",
         description="A Kafka platform in one process: broker, metadata quorum and log, for any Kafka client.",
@@ -131,7 +131,7 @@ class _ShowVersion(argparse.Action):
 
 
 def _print_help_of(parser: argparse.ArgumentParser) -> Callable[[argparse.Namespace], int]:
-    """A noun without a verb lists its verbs, and is wrong usage."""
+    """Return the action for a command group without a subcommand: print its help and exit with a usage error."""
 
     def run(_: argparse.Namespace) -> int:
         parser.print_help(sys.stderr)

@@ -1,4 +1,4 @@
-"""The parser of the command line: a tree of commands, of which only the one that runs is imported, and suggestions for mistyped ones."""
+"""The command-line parser: a command tree that imports only the selected command and suggests corrections for typos."""
 
 from __future__ import annotations
 
@@ -15,17 +15,17 @@ if TYPE_CHECKING:
     from odradek.cli.entry import Entry
 
 
-# An empty one follows.
+# The count includes the blank line after the usage.
 USAGE_LINES_MAX: Final = 3
 
 
-# So many options without a word of help have a line each.
+# Up to this many options without help text are listed one per line.
 NAMES_MAX: Final = 3
 _UNBROKEN: Final = "\0"
 
 
 class Command(Protocol):
-    """What the module of a command offers."""
+    """The interface of a command module."""
 
     def add_arguments(self, parser: argparse.ArgumentParser) -> None: ...
 
@@ -33,14 +33,14 @@ class Command(Protocol):
 
 
 class HelpLayout(argparse.RawDescriptionHelpFormatter):
-    """Prints the value of an option once, behind all of its names: `-b, --bootstrap HOST:PORT`."""
+    """Prints an option's value once, after all of its names: `-b, --bootstrap HOST:PORT`."""
 
     def __init__(self, prog: str, **given: Any) -> None:
-        """argparse makes one for every option that is added, and each would ask the terminal."""
+        """Pass the width explicitly. argparse creates a formatter for every added option, and each would look up the width itself."""
         super().__init__(prog, **{"width": terminal_columns() - 2, **given})
 
     def add_arguments(self, actions: Iterable[argparse.Action]) -> None:
-        """Many options that say all by their names stand beside each other."""
+        """List a large group of options without help text side by side."""
         actions = list(actions)
         if len(actions) <= NAMES_MAX or any(action.help is not None for action in actions):
             super().add_arguments(actions)
@@ -52,7 +52,7 @@ class HelpLayout(argparse.RawDescriptionHelpFormatter):
         self.add_text("\n".join(lines).replace(_UNBROKEN, " "))
 
     def _format_usage(self, usage: str | None, actions: Iterable[argparse.Action], groups: Iterable[Any], prefix: str | None) -> str:
-        """Options are listed below: a usage that would repeat them over many lines names the other arguments only."""
+        """Shorten a long usage to the positional arguments and `[options]`, since the options are listed below it."""
         text = super()._format_usage(usage, actions, groups, prefix)
         if usage is not None or text.count("\n") <= USAGE_LINES_MAX:
             return text
@@ -60,13 +60,13 @@ class HelpLayout(argparse.RawDescriptionHelpFormatter):
         return super()._format_usage(" ".join([self._prog, *given, "[options]"]), actions, groups, prefix)
 
     def _format_action(self, action: argparse.Action) -> str:
-        """Commands stand below their heading like options, so that their summaries begin in one column."""
+        """List commands directly under their heading, like options, so that their summaries align."""
         if action.nargs == argparse.PARSER:
             return "".join(self._format_action(command) for command in self._iter_indented_subactions(action))
         return super()._format_action(action)
 
     def _iter_indented_subactions(self, action: argparse.Action) -> Generator[argparse.Action, None, None]:
-        # argparse indents them, and leaves that out when it measures the column.
+        # argparse indents subcommands, but ignores that indentation when it measures the column.
         yield from getattr(action, "_get_subactions", list)()
 
     def _format_action_invocation(self, action: argparse.Action) -> str:
@@ -77,18 +77,18 @@ class HelpLayout(argparse.RawDescriptionHelpFormatter):
 
 
 class CommandParser(argparse.ArgumentParser):
-    """A parser that imports its command's module only when this command is the one to parse."""
+    """A parser that imports its command's module only when that command is selected."""
 
     def __init__(self, *, prog: str, description: str, epilog: str, entry: Entry | None = None) -> None:
         super().__init__(prog=prog, description=description, epilog=epilog, formatter_class=HelpLayout, allow_abbrev=False)
-        # From Python 3.14 on argparse colours what it lays out itself, which is not all of a page.
+        # Since Python 3.14 argparse colours the text that it formats itself, which is only part of our help pages.
         self.color = False
         self._entry = entry
         self._options_given: list[str] = []
 
-    # argparse declares overloads here that only repeat what it does; this passes everything on.
+    # Left untyped to avoid repeating argparse's overloads. The arguments are passed through.
     def parse_known_args(self, args=None, namespace=None):  # type: ignore[no-untyped-def]
-        """As argparse does; the first call imports the command."""
+        """Parse as argparse does. The first call imports the command."""
         entry, self._entry = self._entry, None
         if entry is not None and entry.module:
             command = cast("Command", import_module(entry.module))
@@ -98,13 +98,13 @@ class CommandParser(argparse.ArgumentParser):
             before_the_rest = words[: words.index("--")] if "--" in words else words
             self._options_given = [word.partition("=")[0] for word in before_the_rest if word.startswith("--")]
             if any(action.nargs in ("*", "+") for action in self._get_positional_actions()):
-                # `produce orders -b HOST:PORT orders.csv`; this calls the method again.
+                # Allow `produce orders -b HOST:PORT orders.csv`. This call re-enters `parse_known_args`.
                 return self.parse_known_intermixed_args(args, namespace)
         return super().parse_known_args(args, namespace)
 
     def parse_whole(self, words: Sequence[str] | None) -> argparse.Namespace:
-        """Parse all words; unknown ones are an error of the command that got them."""
-        # The whole command line has no module of its own.
+        """Parse all words. Unknown words are reported as an error of the selected command."""
+        # The top-level parser has no module to import.
         options, unknown = super().parse_known_args(words)
         if unknown:
             owner: argparse.ArgumentParser = getattr(options, "parser", self)
@@ -114,7 +114,7 @@ class CommandParser(argparse.ArgumentParser):
     def add_commands(
         self, entries: Mapping[str, Entry], run_of_noun: Callable[[argparse.ArgumentParser], Callable[[argparse.Namespace], int]]
     ) -> None:
-        """Add the commands below this one without importing them; `run_of_noun` is for those that have further ones below them."""
+        """Add subcommands without importing them. `run_of_noun` supplies the action for those that have subcommands themselves."""
         below = self.add_subparsers(title="commands", metavar="COMMAND", parser_class=cast("type[CommandParser]", _UnmadeParser))
         for name, entry in entries.items():
             parsers = [below.add_parser(name, aliases=entry.aliases, help=entry.summary), *map(below.add_parser, entry.former_names)]
@@ -130,31 +130,31 @@ class CommandParser(argparse.ArgumentParser):
         super()._check_value(action, value)
 
     def error(self, message: str) -> NoReturn:
-        """Print the message in the form of every other error, and exit as wrong usage."""
+        """Print the message in the format of all other errors, and exit with a usage error."""
         known = [name for action in self._actions for name in action.option_strings]
         mistyped = next((name for name in self._options_given if name not in known), None)
         if mistyped is not None:
-            # Other errors may follow from the mistyped name.
+            # Report the mistyped option first, because it may have caused the other errors.
             message = f"{self.prog} has no option {mistyped}{_did_you_mean(mistyped, known)}"
         self.exit(ExitCode.WRONG_USAGE, described(message, help_line=f"{self.prog} --help") + "\n")
 
 
 @final
 class _UnmadeParser:
-    """Stands for the parser of a command until the command line names it: of some 150 one or two are made."""
+    """A placeholder that builds a command's parser on demand. A run needs only one or two of about 150 parsers."""
 
     entry: Entry
     run_of_noun: Callable[[argparse.ArgumentParser], Callable[[argparse.Namespace], int]]
 
     def __init__(self, *, prog: str, **_: object) -> None:
-        """From Python 3.14 on argparse hands on more than the name."""
+        """Since Python 3.14 argparse passes more arguments than `prog`."""
         self._prog = prog
 
     def _check_help(self, action: argparse.Action) -> None:
-        """Python 3.14 has it look for mistakes in the summary of the command, which has nothing to fill in."""
+        """Python 3.14 calls this to validate the command's summary, which has no format placeholders."""
 
     def parse_known_args(self, words: Sequence[str], namespace: None) -> tuple[argparse.Namespace, list[str]]:
-        """What argparse calls for the command that is named."""
+        """Build the real parser and run it. argparse calls this for the selected command."""
         entry = self.entry
         parser = CommandParser(
             prog=self._prog,
@@ -172,13 +172,13 @@ class _UnmadeParser:
 
 
 def _examples_below(entry: Entry) -> Sequence[str]:
-    """Two of what a noun has below it, of different verbs where there are several."""
+    """Return two examples for a command group, from different subcommands if it has several."""
     verbs = list((entry.verbs or {}).values())
     return verbs[0].examples if len(verbs) == 1 else [verb.examples[0] for verb in verbs[:2]]
 
 
 def examples(lines: Sequence[str]) -> str:
-    """The end of a help page."""
+    """Format the examples section of a help page."""
     return "examples:\n" + "\n".join(f"  {line}" for line in lines) if lines else ""
 
 

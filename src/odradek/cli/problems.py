@@ -1,7 +1,7 @@
-"""The errors of the command line: what happened, why if known, what to do, and the exit code.
+"""Command-line errors: what happened, why (if known), what to do, and the exit code.
 
-Every command raises; `main` prints once and chooses the exit code. A traceback appears with `--debug` only: readers
-of an error want to start a broker, not to repair this program.
+Commands raise, and `main` prints the error once and sets the exit code. A traceback appears only with `--debug`, because users want to fix
+their setup, not this program.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ class ExitCode(IntEnum):
 
 
 class CommandFailed(Exception):
-    """Ends a command: one sentence on what happened, one on why (if known), one on what to do."""
+    """Ends a command, with one sentence each on what happened, why (if known) and what to do."""
 
     def __init__(self, what: str, *, why: str | None = None, help_line: str | None = None, code: ExitCode = ExitCode.REFUSED) -> None:
         super().__init__(what)
@@ -32,7 +32,7 @@ class CommandFailed(Exception):
 
 
 def described(what: str, why: str | None = None, help_line: str | None = None) -> str:
-    """The lines of one error as they are printed on stderr."""
+    """Format an error for stderr."""
     lines = [f"error: {what}"]
     if why:
         lines.append(f"  why:  {why}")

@@ -1,7 +1,7 @@
-"""What the keys and values of a log's records mean: records of the metadata, of coordinators, of the quorum; or bytes of an application.
+"""Decodes the keys and values of log records: metadata, coordinator and KRaft control records, or application bytes.
 
-Which log a record comes from decides how it is read, as by the decoder options of Kafka's own dump tool. A record that its log's form
-does not fit is shown as bytes: a dump is for looking at what is wrong.
+The log's topic selects the decoder, like the decoder options of kafka-dump-log. A record that fails to decode is shown as bytes, because a
+dump is used to inspect damage.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 class LogKind(Enum):
-    """Whose records a log holds; the value is the topic's name, empty for any other topic's."""
+    """The type of records in a log. The value is the internal topic's name, or empty for any other topic."""
 
     APPLICATION = ""
     METADATA = "__cluster_metadata"
@@ -38,7 +38,6 @@ class LogKind(Enum):
 
     @classmethod
     def of_topic(cls, topic: str) -> LogKind:
-        """The kind of the log of `topic`."""
         return next((kind for kind in cls if kind.value == topic), cls.APPLICATION)
 
 
@@ -57,7 +56,7 @@ _CONTROL_VALUES: Final[Mapping[ControlType, str]] = {
 
 
 def record_fields(record: Record, kind: LogKind, *, is_control: bool) -> Fields:
-    """One record as it is shown."""
+    """Return the fields to print for a record."""
     fields: Fields = {"offset": record.offset, "timestamp": time_text(record.timestamp)}
     fields |= _content(record, _control_content if is_control else _content_of_kind(kind))
     if record.headers:
@@ -97,13 +96,13 @@ def _control_content(record: Record) -> Fields:
     raft = import_module("odradek.protocol.internal_records.raft")
     message_type = _message_types(raft)[_CONTROL_VALUES[control_type]]
     value = record.value or b""
-    # Every value of a control record begins with the number of its version.
+    # The value of a control record starts with its version.
     message, _ = message_type.decode(value, 0, int.from_bytes(value[:2], "big"))
     return {"type": control_type.name, "data": message_data(message)}
 
 
 def _coordinator_content(record: Record, module: ModuleType) -> Fields:
-    """A coordinator's record: the key begins with the record's type, the value with its version (`CoordinatorRecordSerde.java`)."""
+    """Decode a coordinator record. The key starts with the record type, and the value with its version (`CoordinatorRecordSerde.java`)."""
     key = record.key or b""
     number = int.from_bytes(key[:2], "big")
     types = [message_type for message_type in _message_types(module).values() if number == message_type.API_KEY]
@@ -124,9 +123,9 @@ def _message_types(module: ModuleType) -> dict[str, type[Message]]:
 
 
 def message_data(message: object) -> Fields:
-    """The fields of a generated message, for JSON; ids as Kafka prints them, bytes as `shown` does."""
+    """Convert a generated message to JSON fields. UUIDs are formatted as in Kafka, and bytes by `shown`."""
     assert isinstance(message, Structure)
-    # Ids and bytes have one type at run time; only the constructor tells them apart.
+    # UUIDs and bytes have the same runtime type. Only the constructor's annotations distinguish them.
     types = inspect.get_annotations(type(message).__init__)
     return {name: _field_data(value, str(types[name])) for name, value in fields_of(message).items()}
 
@@ -142,7 +141,7 @@ def _field_data(value: object, type_name: str) -> object:
 
 
 def shown(data: bytes | None) -> str | None:
-    """Bytes as text where they are printable text, else in hexadecimal."""
+    """Format bytes as text if they are printable, and otherwise as hexadecimal."""
     if data is None:
         return None
     try:
@@ -153,7 +152,7 @@ def shown(data: bytes | None) -> str | None:
 
 
 def time_text(timestamp_ms: int) -> str | None:
-    """A timestamp in ISO 8601, UTC, to the millisecond; a number where no calendar reaches, None for none."""
+    """Format a timestamp as ISO 8601 UTC with milliseconds. An out-of-range timestamp stays a number, and a negative one is None."""
     if timestamp_ms < 0:
         return None
     try:

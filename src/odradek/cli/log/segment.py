@@ -1,6 +1,6 @@
-"""A segment of a log, or a snapshot of the metadata, batch by batch: what `odradek log dump` shows of it.
+"""Reads a log segment or metadata snapshot for `odradek log dump`.
 
-The file is read one batch at a time, so that a segment of a gigabyte costs the memory of its largest batch. Every checksum is compared.
+The file is read one batch at a time, so memory use is bounded by its largest batch. Every checksum is verified.
 """
 
 from __future__ import annotations
@@ -15,26 +15,26 @@ from odradek.records.batch import check_crc, decode_records, iterate_batches
 from odradek.records.compression import Codec
 from odradek.records.header import BatchHeader
 
-# Up to the magic, which decides how the rest is read.
+# The bytes up to and including the magic byte, which determines the format of the rest.
 _FRONT_SIZE: Final = 17
 _ZEROS_PIECE_SIZE: Final = 1 << 16
 
 
 def segment_batches(path: Path, kind: LogKind, *, has_records: bool) -> Iterator[tuple[Fields, list[Fields]]]:
-    """Each batch of the file, with its records if `has_records`.
+    """Yield each batch in the file, with its records if `has_records`.
 
     Raises:
-        CorruptRecords: the file ends inside a batch, or a batch is malformed; those before it have been given.
+        CorruptRecords: a batch is truncated or malformed. All earlier batches have been yielded.
     """
     for position, batch in raw_batches(path):
         yield _batch_and_records(batch, position, kind, has_records=has_records)
 
 
 def raw_batches(path: Path) -> Iterator[tuple[int, bytes]]:
-    """The bytes of each batch and where it begins, unchecked.
+    """Yield the position and bytes of each batch, without validation.
 
     Raises:
-        CorruptRecords: the file ends inside a batch; those before it have been given.
+        CorruptRecords: a batch is truncated. All earlier batches have been yielded.
     """
     with path.open("rb") as file:
         file_size = path.stat().st_size
@@ -51,7 +51,7 @@ def _next_batch(file: BinaryIO, position: int, file_size: int) -> bytes | None:
     file.seek(position)
     front = file.read(_FRONT_SIZE)
     if not any(front) and _is_zero_to_the_end(file):
-        # Room that was set aside (`log.preallocate`), or that a crash left.
+        # The rest is preallocated space (`log.preallocate`) or zeros left by a crash.
         return None
     size = int.from_bytes(front[8:12], "big", signed=True) + 12
     if len(front) < _FRONT_SIZE or position + size > file_size:
@@ -81,7 +81,7 @@ def _batch_and_records(batch: bytes, position: int, kind: LogKind, *, has_record
     try:
         return fields, [record_fields(record, kind, is_control=is_control) for record in decode_records(batch)]
     except (CorruptRecords, ValueError) as error:
-        # Its checksum is right: this is what its producer sent, and the batches behind it are none the worse.
+        # The checksum is valid, so the producer sent these bytes, and later batches are unaffected.
         return fields | {"unreadable": str(error)}, []
 
 

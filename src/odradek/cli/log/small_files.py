@@ -1,4 +1,4 @@
-"""The small files of a log and of a log directory, entry by entry: indexes, producer snapshots, checkpoints, identities."""
+"""Reads the small files of a log or log directory: indexes, producer snapshots, checkpoints and metadata files."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _OFFSET_COLUMNS: Final = ("topic", "partition", "offset")
 
 
 def offset_index(path: Path) -> Iterator[Fields]:
-    """`.index`: offsets and where the batch that ends with them begins."""
+    """Read an `.index` file, which maps a batch's last offset to its position."""
     last_offset = -1
     base_offset = offset_of(path.name) or 0
     for relative_offset, position in _entries(path, _OFFSET_INDEX_ENTRY):
@@ -34,7 +34,7 @@ def offset_index(path: Path) -> Iterator[Fields]:
 
 
 def time_index(path: Path) -> Iterator[Fields]:
-    """`.timeindex`: the largest timestamp so far, and the offset that had it."""
+    """Read a `.timeindex` file, which maps the largest timestamp so far to its offset."""
     last = (-1, -1)
     base_offset = offset_of(path.name) or 0
     for timestamp, relative_offset in _entries(path, _TIME_INDEX_ENTRY):
@@ -46,7 +46,7 @@ def time_index(path: Path) -> Iterator[Fields]:
 
 
 def transaction_index(path: Path) -> Iterator[Fields]:
-    """`.txnindex`: transactions that were aborted."""
+    """Read a `.txnindex` file, which lists aborted transactions."""
     for version, producer_id, first_offset, last_offset, last_stable_offset in _entries(path, _ABORTED_ENTRY):
         if version != 0:
             raise CorruptRecords(f"an entry has version {version}")
@@ -62,13 +62,13 @@ def _entries(path: Path, entry: Struct) -> Iterable[tuple[int, ...]]:
     data = path.read_bytes()
     if len(data) % entry.size:
         raise CorruptRecords(f"its {len(data)} bytes are not whole entries of {entry.size} bytes")
-    # A running Kafka keeps room for more entries, filled with zeros; it cuts them off when it stops.
+    # A running Kafka broker preallocates indexes with zeros and trims them on shutdown.
     used = len(data.rstrip(b"\0"))
     return entry.iter_unpack(data[: -(-used // entry.size) * entry.size])
 
 
 def producer_snapshot(path: Path) -> Iterator[Fields]:
-    """`.snapshot`: what the log remembers of each producer."""
+    """Read a `.snapshot` file, which holds the state of each producer."""
     for producer in decode_snapshot(path.read_bytes()):
         first_offset = producer.transaction_first_offset
         yield {
@@ -84,12 +84,12 @@ def producer_snapshot(path: Path) -> Iterator[Fields]:
 
 
 def epoch_checkpoint(path: Path) -> Iterator[Fields]:
-    """`leader-epoch-checkpoint`."""
+    """Read a `leader-epoch-checkpoint` file."""
     return _checkpoint(path, _EPOCH_COLUMNS)
 
 
 def offset_checkpoint(path: Path) -> Iterator[Fields]:
-    """The checkpoints of a log directory: one offset for each partition."""
+    """Read a log directory's checkpoint file, which has one offset per partition."""
     return _checkpoint(path, _OFFSET_COLUMNS)
 
 
@@ -111,7 +111,7 @@ def _checkpoint(path: Path, columns: tuple[str, ...]) -> Iterator[Fields]:
 
 
 def json_file(path: Path) -> Iterator[Fields]:
-    """`quorum-state` and `.kafka_cleanshutdown`: one JSON object."""
+    """Read `quorum-state` or `.kafka_cleanshutdown`, which hold one JSON object."""
     try:
         fields = json.loads(_text(path))
     except ValueError as error:
@@ -122,7 +122,7 @@ def json_file(path: Path) -> Iterator[Fields]:
 
 
 def properties_file(path: Path) -> Iterator[Fields]:
-    """`meta.properties`."""
+    """Read `meta.properties`."""
     try:
         yield dict(parse_properties(_text(path)))
     except ValueError as error:
@@ -130,7 +130,7 @@ def properties_file(path: Path) -> Iterator[Fields]:
 
 
 def partition_metadata(path: Path) -> Iterator[Fields]:
-    """`partition.metadata`: the topic's id."""
+    """Read `partition.metadata`, which holds the topic id."""
     pairs = [line.partition(": ") for line in _text(path).splitlines()]
     fields: Fields = {name: value for name, separator, value in pairs if separator}
     if set(fields) != {"version", "topic_id"}:

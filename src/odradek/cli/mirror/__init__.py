@@ -1,4 +1,4 @@
-"""`odradek mirror`: keep copies of topics in another cluster."""
+"""`odradek mirror`: replicates topics to another cluster."""
 
 from typing import Final
 

@@ -1,4 +1,4 @@
-"""`odradek mirror failover`: has groups go on in the copies, each at the record that it would have read next."""
+"""`odradek mirror failover`: fails consumer groups over to the target cluster, each at the record that it would have read next."""
 
 from __future__ import annotations
 
@@ -78,7 +78,7 @@ def _rows(planned: GroupMove) -> list[dict[str, object]]:
 
 
 def _obstacle(planned: GroupMove, target: str) -> CommandFailed | None:
-    """Why a group cannot be moved now."""
+    """Return the reason why a group cannot fail over now, if any."""
     if not planned.places:
         return CommandFailed(
             f"the group {planned.group} has no place in the copies", why="it has committed nothing in topics that are copied"

@@ -1,4 +1,4 @@
-"""Which flows a command of `odradek mirror` is about: those of a file, or one that is named on the command line."""
+"""Selects the replication flows of an `odradek mirror` command, from a properties file or the command line."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 
 def add_flow_arguments(parser: argparse.ArgumentParser, *, is_file_an_option: bool = False) -> None:
-    """The options that `chosen_plan` reads; `is_file_an_option` where the words of the command are something else than its file."""
+    """Add the options that `chosen_plan` reads. Set `is_file_an_option` if the command's positional arguments are not the file."""
     about_file = "properties, as connect-mirror-maker takes them"
     if is_file_an_option:
         parser.add_argument("--file", type=Path, metavar="FILE", help=about_file)
@@ -28,11 +28,11 @@ def add_flow_arguments(parser: argparse.ArgumentParser, *, is_file_an_option: bo
 
 
 def chosen_plan(options: argparse.Namespace) -> MirrorPlan:
-    """What the options say.
+    """Build the replication plan from the options.
 
     Raises:
-        CommandFailed: they name no flow, or the file cannot be read.
-        SettingError: a setting is not as it has to be.
+        CommandFailed: the options name no flow, or the file cannot be read.
+        SettingError: a setting is invalid.
     """
     from odradek.cli.connect.connector_file import read_configuration
     from odradek.config.properties import parse_properties

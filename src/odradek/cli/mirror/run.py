@@ -1,4 +1,4 @@
-"""`odradek mirror run`: copies topics from one cluster to another until it is stopped."""
+"""`odradek mirror run`: replicates topics between clusters until it is stopped."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def run(options: argparse.Namespace) -> int:
 
 
 async def _mirror(plan: MirrorPlan, address: MetricsAddress | None) -> None:
-    """Raises Fenced when another mirror has taken a flow over."""
+    """Raises Fenced if another mirror process takes over a flow."""
     from odradek.broker.metrics.endpoint import MetricsEndpoint
     from odradek.broker.metrics.text import at_hand, exposition
     from odradek.mirror.metrics import families
@@ -62,7 +62,7 @@ async def _mirror(plan: MirrorPlan, address: MetricsAddress | None) -> None:
 
 
 def _stopped_by_signal(stop: Callable[[], object]) -> Callable[[], bool]:
-    """Have SIGINT and SIGTERM call `stop`; what is returned says whether one came."""
+    """Call `stop` on SIGINT or SIGTERM. The returned function reports whether a signal has arrived."""
     came: list[int] = []
 
     def on_signal(number: int) -> None:

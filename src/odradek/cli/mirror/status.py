@@ -1,4 +1,4 @@
-"""`odradek mirror status`: how far the copies of topics are behind, in records and seconds. The mirror need not run."""
+"""`odradek mirror status`: shows replication lag in records and seconds. The mirror does not have to be running."""
 
 from __future__ import annotations
 

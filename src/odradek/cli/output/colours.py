@@ -1,4 +1,4 @@
-"""Colours for a terminal: JSON with its names, texts and numbers apart. What is coloured reads the same without its colours."""
+"""Syntax highlighting of JSON for terminals. Highlighting adds only escape sequences and leaves the text unchanged."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ _TOKEN: Final = re.compile(r'("(?:[^"\\]|\\.)*")(\s*:)?|(-?\d+(?:\.\d+)?(?:[eE][
 
 
 def is_coloured(choice: str, stream: TextIO, environment: Mapping[str, str] = os.environ) -> bool:
-    """Whether `stream` gets colours, by `--color` or by itself: a terminal does, unless NO_COLOR is set or it cannot show them."""
+    """Return whether to colour `stream`. With `--color auto`, a terminal is coloured unless NO_COLOR is set or TERM is dumb."""
     if choice != AUTO:
         return choice == ALWAYS
     return stream.isatty() and not environment.get("NO_COLOR") and environment.get("TERM") != "dumb"
 
 
 def coloured_json(text: str) -> str:
-    """Objects and lists in JSON with colours; any other text as it is."""
+    """Highlight a JSON object or array. Any other text is returned unchanged."""
     return _TOKEN.sub(_coloured, text) if text[:1] in ("{", "[") else text
 
 

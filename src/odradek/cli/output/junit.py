@@ -1,4 +1,4 @@
-"""A report in the XML of JUnit, which every CI system reads."""
+"""Writes JUnit XML reports for CI systems."""
 
 from __future__ import annotations
 
@@ -11,15 +11,15 @@ from xml.etree import ElementTree
 
 from odradek.cli.problems import CommandFailed
 
-# XML has no place for them, escaped or not.
+# XML does not allow these characters, even escaped.
 _FORBIDDEN: Final = re.compile("[^\t\n\r\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
 
 
 @dataclass(frozen=True, slots=True)
 class TestCase:
-    """One thing that was checked; it passed if nothing is wrong with it."""
+    """One check. It passed if `problems` is empty."""
 
-    # pytest would take it for a test.
+    # Prevents pytest from collecting this class.
     __test__ = False
 
     name: str
@@ -31,7 +31,7 @@ def write_junit(path: Path, suite: str, cases: Sequence[TestCase]) -> None:
     """Write the report.
 
     Raises:
-        CommandFailed: there is no place for it.
+        CommandFailed: the file cannot be written.
     """
     failed = sum(bool(case.problems) for case in cases)
     root = ElementTree.Element("testsuite", name=suite, tests=str(len(cases)), failures=str(failed), errors="0", skipped="0")

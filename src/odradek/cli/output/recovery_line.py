@@ -1,6 +1,6 @@
-"""The progress of recovery as one line of a terminal, overwritten until it is done and then removed.
+"""Shows log recovery progress as a single terminal line, which is removed when recovery finishes.
 
-It appears only if opening the logs takes more than two seconds. Where stderr is no terminal, the log has the progress instead.
+The line appears only if loading the logs takes more than two seconds. If stderr is not a terminal, the progress is logged instead.
 """
 
 from __future__ import annotations
@@ -12,7 +12,6 @@ from odradek.cli.output.status_line import StatusLine
 if TYPE_CHECKING:
     from odradek.storage.recovery.progress import RecoveryProgress
 
-# A shorter recovery needs no progress.
 SHOWN_AFTER_MS = 2_000
 _KIBI = 1024
 _UNITS = ("B", "KiB", "MiB", "GiB", "TiB")
@@ -38,7 +37,7 @@ class RecoveryLine:
 
 
 def recovery_text(progress: RecoveryProgress) -> str:
-    """One sentence: partitions, bytes, rate, time left."""
+    """Format the partitions, bytes, rate and remaining time."""
     parts = [f"opening logs: {progress.logs_done:,} of {progress.logs_total:,} partitions"]
     if progress.bytes_total:
         parts.append(f"{bytes_text(progress.bytes_done)} of {bytes_text(progress.bytes_total)} read again")
@@ -51,7 +50,7 @@ def recovery_text(progress: RecoveryProgress) -> str:
 
 
 def bytes_text(size: int) -> str:
-    """`size` with a unit and three or four digits."""
+    """Format `size` with a binary unit."""
     amount, unit = float(size), 0
     while amount >= _KIBI and unit < len(_UNITS) - 1:
         amount /= _KIBI
@@ -60,6 +59,6 @@ def bytes_text(size: int) -> str:
 
 
 def duration_text(duration_ms: int) -> str:
-    """Seconds, or minutes and seconds; rounded up, so that 0 means done."""
+    """Format a duration in seconds or minutes and seconds, rounding up so that 0 means done."""
     seconds = -(-duration_ms // 1000)
     return f"{seconds} s" if seconds < 60 else f"{seconds // 60} min {seconds % 60} s"

@@ -1,4 +1,4 @@
-"""What a command says in the end: lines for `-o`, notes and failures, and the exit code that follows from them."""
+"""The result of a command: output lines, notes, failures and the resulting exit code."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ OUTPUTS: Final = (TABLE, JSON, YAML)
 
 @dataclass(slots=True)
 class Report:
-    """The output of a command, and its failures. `done_count` tells a partial failure from a complete one.
+    """A command's output and failures. `done_count` distinguishes a partial failure from a complete one.
 
-    `notes` are for people and go to stderr, away from programs that read the lines.
+    `notes` go to stderr, so that programs that read stdout do not see them.
     """
 
     lines: list[str] = field(default_factory=list)
@@ -35,7 +35,7 @@ class Report:
         return ExitCode.PARTLY_DONE if self.done_count else self.failures[0].code
 
     def show(self) -> ExitCode:
-        """Print it, failures on stderr; returns the exit code."""
+        """Print the lines to stdout and the notes and failures to stderr, and return the exit code."""
         for line in self.lines:
             print(line)
         sys.stdout.flush()
@@ -47,15 +47,15 @@ class Report:
 
 
 def listing(output: str, columns: Sequence[str], rows: Sequence[Row], *, none: str, dispensable: Sequence[str] = ()) -> Report:
-    """A report of rows. A table without rows gets the note `none`."""
+    """Return a report of rows. An empty table gets the note `none`."""
     if not rows and output == TABLE:
-        # A script may rely on the headings; at a terminal they would stand alone.
+        # Scripts may rely on the header row, so omit it only on a terminal.
         return Report([] if terminal_width() is not None else lines_of(output, columns, rows), notes=[f"none: {none}"])
     return Report(lines_of(output, columns, rows, dispensable=dispensable))
 
 
 def add_output_argument(parser: argparse.ArgumentParser, outputs: Sequence[str] = OUTPUTS) -> None:
-    """The option `-o`."""
+    """Add the `-o` option."""
     parser.add_argument(
         "-o",
         "--output",
@@ -67,7 +67,7 @@ def add_output_argument(parser: argparse.ArgumentParser, outputs: Sequence[str] 
 
 
 class _Output(argparse.Action):
-    """YAML is JSON for every command; `main` has it rewritten."""
+    """Treats `-o yaml` as JSON. `main` converts the command's output to YAML."""
 
     def __call__(
         self, parser: argparse.ArgumentParser, namespace: argparse.Namespace, values: object, option_string: str | None = None

@@ -1,4 +1,4 @@
-"""One line of a terminal that is written over until it is removed; where there is no terminal, an ordinary line every ten seconds."""
+"""A progress line that is overwritten in place on a terminal. Elsewhere, a plain line is printed every ten seconds."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class StatusLine:
 
 @final
 class PlainLines:
-    """Writes a line of its own to `stream`, and leaves out those that come too soon after it."""
+    """Prints progress to `stream` as plain lines, at most one every `PLAIN_EVERY_S` seconds."""
 
     def __init__(self, stream: TextIO) -> None:
         self._stream = stream
@@ -50,9 +50,9 @@ class PlainLines:
             print(text, file=self._stream, flush=True)
 
     def clear(self) -> None:
-        """What is written stays."""
+        """Do nothing: printed lines cannot be removed."""
 
 
 def status_line() -> StatusLine | PlainLines:
-    """For the progress of a command, on stderr."""
+    """Return a progress display for stderr."""
     return StatusLine(sys.stderr, terminal_columns()) if sys.stderr.isatty() else PlainLines(sys.stderr)

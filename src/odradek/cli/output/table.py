@@ -1,9 +1,8 @@
-"""How rows are shown: in aligned columns for people, as one JSON object a line for programs.
+"""Formats rows as an aligned table or as JSON lines.
 
-The names of the columns are the keys of the objects. Numbers stand to the right; what there is not is a `-` in a table and null in JSON.
-
-On a terminal a table is as wide as there is room: first the headings are stacked, then dispensable columns are left out,
-and at last each row becomes a block of lines. A pipe or a file gets every column in one line, whatever a terminal would have shown.
+Column names are the JSON keys. Numbers are right-aligned. A missing value is `-` in a table and null in JSON. To fit a terminal, a table
+first stacks its headings, then drops dispensable columns, and finally prints each row as a block of lines. A pipe or file always gets every
+column, one line per row.
 """
 
 from __future__ import annotations
@@ -26,10 +25,10 @@ JSON: Final = "json"
 
 @final
 class Columns:
-    """Columns of these names, as wide as `rows` need them; what comes later may stick out."""
+    """A column layout sized for `rows`. Later rows may overflow it."""
 
     def __init__(self, names: Sequence[str], rows: Sequence[Row], *, is_stacked: bool = False) -> None:
-        """With `is_stacked`, each word of a name stands on a line of its own."""
+        """With `is_stacked`, each word of a heading gets a separate line."""
         self.names = list(names)
         self._headings = {name: name.split("_") if is_stacked else [name] for name in names}
         self._widths = {name: max(map(len, self._headings[name] + [cell(row.get(name)) for row in rows])) for name in names}
@@ -40,8 +39,8 @@ class Columns:
         return sum(self._widths.values()) + len(_GAP) * (len(self.names) - 1)
 
     def headings(self) -> list[str]:
-        """One line, or several where names are stacked."""
-        # Short names stand at the bottom, above their values.
+        """Return the heading lines: one, or several if the headings are stacked."""
+        # Align headings to the bottom, next to their values.
         lines = zip_longest(*(reversed(self._headings[name]) for name in self.names), fillvalue="")
         return [self._line(dict(zip(self.names, line, strict=True))) for line in lines][::-1]
 
@@ -56,7 +55,7 @@ class Columns:
 
 
 def cell(value: object) -> str:
-    """A value as it stands in a table."""
+    """Format a value for a table cell."""
     if value is None:
         return "-"
     text = value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
@@ -64,12 +63,12 @@ def cell(value: object) -> str:
 
 
 def terminal_width() -> int | None:
-    """The width of the terminal; None where stdout is not one."""
+    """Return the terminal width, or None if stdout is not a terminal."""
     return terminal_columns() if sys.stdout.isatty() else None
 
 
 def table_lines(names: Sequence[str], rows: Sequence[Row], *, dispensable: Sequence[str] = (), width: int | None = None) -> list[str]:
-    """A table of all rows with its heading, no wider than `width`; `dispensable` columns are left out before it becomes blocks."""
+    """Format a table no wider than `width`. `dispensable` columns are dropped before falling back to blocks."""
     columns, left_out = fitting_columns(names, rows, dispensable=dispensable, width=width)
     if columns is None:
         return block_lines(names, rows)
@@ -79,7 +78,7 @@ def table_lines(names: Sequence[str], rows: Sequence[Row], *, dispensable: Seque
 def fitting_columns(
     names: Sequence[str], rows: Sequence[Row], *, dispensable: Sequence[str], width: int | None
 ) -> tuple[Columns | None, list[str]]:
-    """Columns that are no wider than `width`, and the names of those that had to be left out; None where no table fits."""
+    """Return a layout no wider than `width` and the names of the dropped columns. The layout is None if no table fits."""
     columns = Columns(names, rows)
     if width is None or columns.width <= width:
         return columns, []
@@ -94,19 +93,19 @@ def fitting_columns(
 
 
 def not_shown(names: Sequence[str]) -> str:
-    """The line below a table that lacks columns."""
+    """Return the footer that lists the dropped columns."""
     return f"(not shown: {', '.join(names)}; a wider terminal or -o json has it)"
 
 
 def block_lines(names: Sequence[str], rows: Sequence[Row]) -> list[str]:
-    """Each row as lines of a name and a value, with an empty line between two rows."""
+    """Format each row as a block of name and value lines, with a blank line between rows."""
     name_width = max(map(len, names))
     blocks = [[f"{name:<{name_width}}{_GAP}{cell(row.get(name))}" for name in names] for row in rows]
     return [line for number, block in enumerate(blocks) for line in ([""] if number else []) + block]
 
 
 def flowing_lines(parts: Iterable[str], *, width: int | None = None) -> list[str]:
-    """Short texts one after the other, in as many lines as `width` makes necessary."""
+    """Join short texts into lines, wrapping at `width`."""
     lines: list[str] = []
     for part in parts:
         if lines and (width is None or len(lines[-1]) + 3 + len(part) <= width):
@@ -117,10 +116,9 @@ def flowing_lines(parts: Iterable[str], *, width: int | None = None) -> list[str
 
 
 def json_lines(rows: Iterable[Row]) -> list[str]:
-    """A line for each row."""
     return [json.dumps(row, ensure_ascii=False) for row in rows]
 
 
 def lines_of(output: str, names: Sequence[str], rows: Sequence[Row], *, dispensable: Sequence[str] = ()) -> list[str]:
-    """The rows as `-o` wants them; only what is in `names` stands in a table."""
+    """Format rows as `-o` specifies. A table shows only the columns in `names`."""
     return json_lines(rows) if output == JSON else table_lines(names, rows, dispensable=dispensable, width=terminal_width())

@@ -1,4 +1,4 @@
-"""How wide the terminal is. `shutil` knows it too, and brings along every way to compress a file."""
+"""Finds the terminal width without `shutil`, which imports all the compression modules."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ COLUMNS_DEFAULT: Final = 80
 
 
 def terminal_columns() -> int:
-    """What COLUMNS says, or else the terminal; a usual width where there is none."""
+    """Return the width from COLUMNS, or else from the terminal, or else the default."""
     given = os.environ.get("COLUMNS", "")
     if given.isdecimal() and int(given):
         return int(given)
     try:
-        # What is at its place may be no file.
+        # `sys.stdout` may have been replaced by an object that is not a file.
         return os.get_terminal_size(sys.__stdout__.fileno() if sys.__stdout__ else 1).columns or COLUMNS_DEFAULT
     except (AttributeError, ValueError, OSError):
         return COLUMNS_DEFAULT

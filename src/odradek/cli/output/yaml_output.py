@@ -1,7 +1,7 @@
-"""`-o yaml`: what a command prints with `-o json`, one object a line, as items of one list in YAML.
+"""`-o yaml`: converts a command's JSON lines to the items of one YAML list.
 
-Every JSON object is YAML already, though none that people like to read. The commands know nothing of this: standard output is rewritten
-line by line, so that a list that goes on for long is seen as it grows.
+JSON is valid YAML, but harder to read. The commands are unaware of the conversion. stdout is converted line by line, so long-running output
+appears as it is printed.
 """
 
 from __future__ import annotations
@@ -14,16 +14,16 @@ from contextlib import contextmanager, redirect_stdout
 from io import TextIOBase
 from typing import Final, TextIO, cast, final
 
-# What is surely a text when it stands without quotes.
+# Strings that are safe without quotes.
 _PLAIN: Final = re.compile(r"[A-Za-z_][\w./@+-]*(?: [\w./@+-]+)*", re.ASCII)
 _OTHER_MEANING: Final = frozenset(("true", "false", "yes", "no", "on", "off", "y", "n", "null"))
-# JSON leaves these as they are, and YAML does not allow them.
+# JSON does not escape these characters, but YAML requires it.
 _UNPRINTABLE: Final = re.compile("[\x7f-\x9f\u2028\u2029\ufeff\ufffe\uffff]")
 
 
 @contextmanager
 def yaml_output() -> Iterator[None]:
-    """Rewrite what is printed inside."""
+    """Convert everything printed in this context to YAML."""
     translated = _Translated(sys.stdout)
     with redirect_stdout(cast("TextIO", translated)):
         yield
@@ -32,7 +32,7 @@ def yaml_output() -> Iterator[None]:
 
 @final
 class _Translated(TextIOBase):
-    """Takes lines of JSON, and writes an item for each."""
+    """A text stream that writes each JSON line as a YAML list item."""
 
     def __init__(self, stream: TextIO) -> None:
         self._stream = stream
@@ -61,13 +61,13 @@ class _Translated(TextIOBase):
         return self._stream.fileno()
 
     def end(self) -> None:
-        """A list without items is a list too."""
+        """Write an empty list if there were no items."""
         if self._is_empty:
             self._stream.write("[]\n")
 
 
 def item_text(value: object) -> str:
-    """One item of a list, with its line ends."""
+    """Format one list item, including its final newline."""
     return "\n".join(_item(value)) + "\n"
 
 
@@ -77,7 +77,7 @@ def _item(value: object) -> list[str]:
 
 
 def _block(value: object) -> list[str]:
-    """The lines of a value; a single one where it fits behind a name."""
+    """Return the YAML lines of a value. A value that fits after a key is a single line."""
     if isinstance(value, dict) and value:
         return [line for name, member in value.items() for line in _member(str(name), member)]
     if isinstance(value, list) and value:

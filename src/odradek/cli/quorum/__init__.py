@@ -1,4 +1,4 @@
-"""`odradek quorum`: show and change who keeps the cluster's metadata."""
+"""`odradek quorum`: describes the KRaft quorum and changes its voters."""
 
 from typing import Final
 

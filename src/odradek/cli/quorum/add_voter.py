@@ -1,6 +1,7 @@
-"""`odradek quorum add-voter`: has a controller vote that runs and follows the quorum (`kafka-metadata-quorum add-controller`).
+"""`odradek quorum add-voter`: promotes a running observer controller to a voter (`kafka-metadata-quorum add-controller`).
 
-Kafka's tool reads the directory id from the new controller's disk and has to run there; the quorum knows it too, and so this runs anywhere.
+Kafka's tool reads the directory id from the new controller's disk and must run on that host. This command gets the id from the quorum, so
+it runs anywhere.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def controller_address(text: str) -> Address:
-    """One address with its port, for argparse."""
+    """An argparse type for a single HOST:PORT."""
     try:
         (address,) = parse_addresses(text)
     except (Misuse, ValueError):

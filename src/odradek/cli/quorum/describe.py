@@ -1,5 +1,6 @@
-"""`odradek quorum describe`: who leads the quorum that keeps the cluster's metadata, who votes, and how far each one has come
-(`kafka-metadata-quorum describe`, its status and its replication in one).
+"""`odradek quorum describe`: shows the KRaft quorum's leader, voters, observers and their lag.
+
+It combines the status and replication views of `kafka-metadata-quorum describe`.
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ def run(options: argparse.Namespace) -> int:
 
 
 def quorum_lines(quorum: QuorumDescription) -> list[str]:
-    """A line about the quorum and a table of its nodes."""
+    """Return a summary of the quorum and a table of its nodes."""
     width = terminal_width()
     facts = [
         f"led by node {quorum.leader_id}",
@@ -57,7 +58,6 @@ def quorum_lines(quorum: QuorumDescription) -> list[str]:
 
 
 def _replicas(quorum: QuorumDescription) -> list[QuorumReplica]:
-    """Voters first."""
     return [*quorum.voters.values(), *quorum.observers.values()]
 
 
@@ -80,7 +80,7 @@ def _last_fetch(quorum: QuorumDescription, replica: QuorumReplica) -> str | None
 
 
 def _directory(replica: QuorumReplica) -> str | None:
-    """Voters of `controller.quorum.voters` are known without their directories."""
+    """Static voters (`controller.quorum.voters`) have no directory id."""
     return None if replica.directory_id == ZERO_UUID else uuid_to_text(replica.directory_id)
 
 

@@ -1,6 +1,4 @@
-"""`odradek quorum remove-voter`: takes the vote of a controller away, for good or before it is replaced
-(`kafka-metadata-quorum remove-controller`).
-"""
+"""`odradek quorum remove-voter`: removes a voter, permanently or before replacing it (`kafka-metadata-quorum remove-controller`)."""
 
 from __future__ import annotations
 
@@ -44,7 +42,8 @@ def run(options: argparse.Namespace) -> int:
         done = changed(options.output, node_id, "does not vote", len(quorum.voters) - 1)
         silent_ms = quorum.silent_ms(node_id)
         if silent_ms is not None and silent_ms < SILENT_MS_MIN:
-            # It may join by itself (`controller.quorum.auto.join.enable`), and the next node that joins gives votes to all who are there.
+            # It may rejoin automatically (`controller.quorum.auto.join.enable`), and the next node that joins promotes all running
+            # controllers.
             done.notes.append(f"node {node_id} still runs, and may get a vote again: stop it if it is to stay without")
         return done
 

@@ -1,4 +1,4 @@
-"""What the two commands share that change who votes."""
+"""Helpers shared by `add-voter` and `remove-voter`."""
 
 from __future__ import annotations
 
@@ -18,10 +18,10 @@ _HELP_BY_CODE: Final = {ErrorCode.REQUEST_TIMED_OUT: "it may still happen: look 
 
 
 def refuse_fixed_voters(quorum: QuorumDescription) -> None:
-    """Refuse a change where `controller.quorum.voters` names the voters, which are then known without their directories.
+    """Reject changes to a static quorum (`controller.quorum.voters`), whose voters have no directory ids.
 
     Raises:
-        CommandFailed: it does.
+        CommandFailed: the quorum is static.
     """
     if any(voter.directory_id == ZERO_UUID for voter in quorum.voters.values()):
         raise CommandFailed(
@@ -31,19 +31,19 @@ def refuse_fixed_voters(quorum: QuorumDescription) -> None:
 
 
 def node_number(text: str) -> int:
-    """A node id, for argparse."""
+    """An argparse type for a node id."""
     if not text.isascii() or not text.isdecimal() or int(text) > NODE_ID_MAX:
         raise argparse.ArgumentTypeError(f"{text!r} is not a node id")
     return int(text)
 
 
 def refused(what: str, error: Refused) -> CommandFailed:
-    """The controller did not change the voters."""
+    """Return the failure for a voter change that the controller rejected."""
     return failed(what, error, _HELP_BY_CODE.get(ErrorCode(error.code)))
 
 
 def changed(output: str, node_id: int, result: str, voters_count: int) -> Report:
-    """What became of a voter; people are told where the new number of voters is a poor one."""
+    """Report a voter change, with a warning if the new number of voters is even."""
     row = {"node": node_id, "result": result, "voters": voters_count}
     is_even = voters_count % 2 == 0
     notes = [f"{voters_count} voters are no safer than {voters_count - 1}: an odd number is better"] if is_even else []

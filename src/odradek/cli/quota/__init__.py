@@ -1,4 +1,4 @@
-"""`odradek quota`: say how much users, clients and addresses may use."""
+"""`odradek quota`: manages the quotas of users, client ids and IP addresses."""
 
 from typing import Final
 

@@ -1,6 +1,6 @@
-"""What the commands of `odradek quota` have in common: for whom (`--user alice`), how much (`--fetch 10MB`), and what they show.
+"""Arguments and output shared by the `odradek quota` commands: the entity (`--user alice`) and the limits (`--fetch 10MB`).
 
-A quota is for a user, a client id, both together, or an address; `*` in their place is whoever has none that names them.
+A quota applies to a user, a client id, both together, or an IP address. `*` selects the default entity.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from odradek.security.quota_keys import (
 from odradek.security.quota_sentences import quota_sentence
 
 EVERY_OTHER: Final = "*"
-# How the options are called that name somebody.
+# The option that selects each entity type.
 _OPTION_OF: Final = {USER: "user", CLIENT_ID: "client_id", IP: "ip"}
 
 
@@ -42,7 +42,7 @@ def _limit(text: str) -> float:
     return value
 
 
-# By the quota: the short option beside Kafka's own name, what stands for its value, its type, and its line in the help.
+# For each quota: its short option (Kafka's name is an alias), metavar, argparse type and help text.
 _QUOTAS: Final[Mapping[str, tuple[str, str, Callable[[str], float], str]]] = {
     PRODUCER_BYTE_RATE: ("--produce", "RATE", byte_rate, "bytes a second to each broker, as 10MB or 20MiB"),
     CONSUMER_BYTE_RATE: ("--fetch", "RATE", byte_rate, "bytes a second from each broker"),
@@ -53,14 +53,14 @@ _QUOTAS: Final[Mapping[str, tuple[str, str, Callable[[str], float], str]]] = {
 
 
 def add_whom_arguments(parser: argparse.ArgumentParser) -> None:
-    """For whom."""
+    """Add the entity options."""
     parser.add_argument("--user", metavar="USER", help="'*' is whoever has no quota that names them, here and below")
     parser.add_argument("--client-id", metavar="NAME", help="with --user: this client of that user")
     parser.add_argument("--ip", metavar="ADDRESS")
 
 
 def add_quota_arguments(parser: argparse._ActionsContainer, *, has_values: bool) -> None:
-    """How much, or only of what."""
+    """Add one option per quota: with a value if `has_values`, and otherwise as a flag."""
     for quota, (option, metavar, of_text, line) in _QUOTAS.items():
         names = (option, f"--{quota.replace('_', '-')}")
         if has_values:
@@ -70,7 +70,7 @@ def add_quota_arguments(parser: argparse._ActionsContainer, *, has_values: bool)
 
 
 def whom(options: argparse.Namespace) -> QuotaEntity:
-    """For whom the options are; nobody where none is given."""
+    """Return the entity that the options select, which is empty if none is given."""
     given = {kind: getattr(options, option) for kind, option in _OPTION_OF.items()}
     if given[IP] is not None and (given[USER] is not None or given[CLIENT_ID] is not None):
         raise CommandFailed("a quota is for an address, or for users and clients", code=ExitCode.WRONG_USAGE)
@@ -81,7 +81,7 @@ def whom(options: argparse.Namespace) -> QuotaEntity:
 
 
 def named_entity(options: argparse.Namespace) -> QuotaEntity:
-    """As `whom`, where somebody has to be named."""
+    """Like `whom`, but an entity is required."""
     entity = whom(options)
     if not entity:
         raise CommandFailed("whose quota? give --user, --client-id or --ip", code=ExitCode.WRONG_USAGE)
@@ -89,12 +89,12 @@ def named_entity(options: argparse.Namespace) -> QuotaEntity:
 
 
 def given_quotas(options: argparse.Namespace) -> dict[str, float]:
-    """The quotas that the options name; their values are only there with `has_values`."""
+    """Return the quotas that the options name. The values are meaningful only with `has_values`."""
     return {quota: value for quota in _QUOTAS if (value := getattr(options, quota))}
 
 
 def quotas_report(output: str, found: Mapping[QuotaEntity, Quotas], *, result: str | None = None, none: str) -> Report:
-    """Sentences for people; `result` says what has become of the quotas."""
+    """Report quotas as sentences or JSON. `result` labels what happened to them, such as "removed"."""
     listed = [
         (dict(entity), quota, value)
         for entity in sorted(found, key=lambda one: [(kind, name is not None, name or "") for kind, name in one])
@@ -112,6 +112,6 @@ def _sentences(listed: Sequence[tuple[Mapping[str, str | None], str, float]], be
 
 
 def _row(entity: Mapping[str, str | None], quota: str, value: float, result: str | None) -> dict[str, object]:
-    """A quota for programs, with names as the options take them."""
+    """Return a quota as a JSON row, with entity names as the options accept them."""
     named = {option: (entity[kind] or EVERY_OTHER) if kind in entity else None for kind, option in _OPTION_OF.items()}
     return {**named, "quota": quota, "value": value} | ({} if result is None else {"result": result})

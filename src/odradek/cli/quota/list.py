@@ -1,4 +1,4 @@
-"""`odradek quota list`: how much users, clients and addresses may use, in plain sentences (`kafka-configs --describe`)."""
+"""`odradek quota list`: lists quotas as plain sentences (`kafka-configs --describe`)."""
 
 from __future__ import annotations
 

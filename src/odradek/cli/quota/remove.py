@@ -1,4 +1,4 @@
-"""`odradek quota remove`: takes the quotas of somebody away, all or some (`kafka-configs --alter --delete-config`)."""
+"""`odradek quota remove`: removes some or all quotas of an entity (`kafka-configs --alter --delete-config`)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`odradek quota set`: how much somebody may use (`kafka-configs --alter --add-config producer_byte_rate=...`)."""
+"""`odradek quota set`: sets an entity's quotas (`kafka-configs --alter --add-config producer_byte_rate=...`)."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def run(options: argparse.Namespace) -> int:
         raise CommandFailed("how much? give --produce, --fetch or others", code=ExitCode.WRONG_USAGE)
 
     async def effect(admin: AdminClient) -> Report:
-        # The cluster says what it would refuse, before anybody is asked.
+        # Validate with the cluster before prompting the user.
         (await admin.quotas.alter({entity: quotas}, is_dry_run=True)).all()
         if not options.dry_run:
             question = "\n".join([*quotas_report("table", {entity: quotas}, none="").lines, "Set this?"])

@@ -1,4 +1,4 @@
-"""`odradek generate KIND`: sample data as JSON lines, or straight into a topic under the key of whom they are about."""
+"""`odradek generate KIND`: prints sample data as JSON lines, or produces it to a topic, keyed by person or sensor."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from odradek.cli.records.sample_data import KINDS, Sample, samples
 COUNT_DEFAULT: Final = 100
 KEYS_DEFAULT: Final = 100
 KEYS_MAX: Final = 10_000_000
-# Events of a repeatable run have repeatable times.
+# A seeded run also has reproducible timestamps.
 SEEDED_START: Final = "2026-01-01T00:00:00Z"
 STEP_MS_DEFAULT: Final = 1_000.0
 
@@ -79,7 +79,7 @@ def _samples(options: argparse.Namespace, count: int | None) -> Iterator[Sample]
     if start_ms is None and options.seed is not None:
         start_ms = timestamp_ms(SEEDED_START)
     elif start_ms is None:
-        # What comes at once has happened until now, and what comes at a rate happens as it comes.
+        # Without a rate, the events end at the current time. With a rate, they happen in real time.
         past_ms = int(count * STEP_MS_DEFAULT) if options.rate is None and count is not None else 0
         start_ms = time.time_ns() // 1_000_000 - past_ms
     return samples(
@@ -101,7 +101,7 @@ def _print(made: Iterator[Sample], rate: float | None) -> int:
     for sample in made:
         if rate is not None:
             while pause_s := pace.pause_s(time.monotonic()):
-                # Whoever reads along sees each at its time.
+                # Flush so that a reader sees each record on time.
                 sys.stdout.buffer.flush()
                 time.sleep(pause_s)
         write_stdout(_line(sample) + b"\n")

@@ -1,4 +1,4 @@
-"""`odradek produce TOPIC`: records from standard input or from files, as kcat -P and kafka-console-producer take them, and more."""
+"""`odradek produce TOPIC`: produces records from stdin or files, like kcat -P and kafka-console-producer, with more formats."""
 
 from __future__ import annotations
 
@@ -23,8 +23,8 @@ from odradek.config.client.producer_settings import PRODUCER_SETTINGS
 if TYPE_CHECKING:
     from odradek.cli.records.schema_encoding import SchemaEncoder
 
-# A file is written in larger batches than an application's records: each costs a request's share. With their headers they are below
-# what topics and requests take, where nobody has changed that; a topic that takes less gets them in parts.
+# Large batches reduce the request overhead of bulk input. With its header, a batch stays below the default topic and request limits. The
+# producer splits batches for a topic with a lower limit.
 BATCH_BYTES: Final = 1_000_000
 CODECS: Final = ("none", "gzip", "snappy", "lz4", "zstd")
 
@@ -66,7 +66,7 @@ def run(options: argparse.Namespace) -> int:
 
 
 def _encoder(options: argparse.Namespace) -> SchemaEncoder | None:
-    """What makes values of a schema, if that is asked for: a registry of the context alone changes nothing."""
+    """Return a schema encoder if the options request one. A registry in the context does not enable it."""
     if not (options.registry or options.schema or options.message or options.subject or options.schema_in_header):
         return None
     registry = registry_of(options)
@@ -94,7 +94,7 @@ async def _produce(options: argparse.Namespace, settings: dict[str, str], encode
         try:
             await writing.run()
         except CommandFailed as error:
-            # What stands before a mistake is written, so that the rest can follow when it is mended.
+            # Still flush the records before the invalid one, so that the user can fix the input and send only the rest.
             failure = error
         await producer.flush()
         written, lost, reason = writing.outcome()

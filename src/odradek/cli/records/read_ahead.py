@@ -1,4 +1,4 @@
-"""Reads what may keep one waiting (a pipe, a terminal, a slow disk) in a thread, so that what was read before is on its way meanwhile."""
+"""Reads a blocking source (a pipe, a terminal, a slow disk) in a thread, so that earlier records are sent in the meantime."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ Item = TypeVar("Item")
 
 @final
 class ReadAhead(Generic[Item]):
-    """`async for items in ReadAhead(...)` gives everything that has come since the last time, at most some `count_max`."""
+    """`async for items in ReadAhead(...)` yields the items read since the last iteration, up to about `count_max`."""
 
     def __init__(self, source: Iterator[Item], count_max: int) -> None:
         self._source = source
@@ -29,15 +29,15 @@ class ReadAhead(Generic[Item]):
         self._error: BaseException | None = None
 
     async def __aiter__(self) -> AsyncGenerator[list[Item], None]:
-        """Raises what the source has raised, behind all that came before."""
-        # A thread that waits for a terminal must not keep the process from ending.
+        """Re-raises the source's exception after yielding all items that preceded it."""
+        # A thread that is blocked on a terminal must not prevent the process from exiting.
         threading.Thread(target=self._read, name="input", daemon=True).start()
         try:
             while True:
                 await self._arrived.wait()
                 self._arrived.clear()
                 self._is_told = False
-                # In this order: whatever comes later is told again.
+                # The order matters: anything that arrives after this point triggers a new notification.
                 is_over = self._is_over
                 taken = [self._there.popleft() for _ in range(len(self._there))]
                 self._room.set()
@@ -59,12 +59,12 @@ class ReadAhead(Generic[Item]):
                     self._tell()
                 if len(self._there) >= self._count_max:
                     self._room.clear()
-                    # Somebody may have taken them before that.
+                    # Check again, because the consumer may have taken the items before the event was cleared.
                     if len(self._there) >= self._count_max and not self._is_left:
                         self._room.wait()
                 if self._is_left:
                     return
-        except BaseException as error:  # whoever waits for items gets it
+        except BaseException as error:  # Re-raised in the consumer.
             self._error = error
         finally:
             self._is_over = True
@@ -72,6 +72,6 @@ class ReadAhead(Generic[Item]):
 
     def _tell(self) -> None:
         self._is_told = True
-        # The loop may have ended before the source.
+        # The event loop may have closed before the source ended.
         with suppress(RuntimeError):
             self._loop.call_soon_threadsafe(self._arrived.set)

@@ -1,8 +1,8 @@
-"""`--where 'value.amount > 100 and key != "test"'`: which records are wanted, in a small part of Python's notation.
+"""Evaluates `--where` filters such as `value.amount > 100 and key != "test"`, written in a small subset of Python.
 
-Names are those of a record: value, key, headers, topic, partition, offset, timestamp. A point goes into an object; what is not there is
-None, and a comparison that makes no sense is false. A text that has a number, as every cell of a CSV file, is compared with a number as
-one. Nothing else of Python is understood, and nothing is called.
+The available names are value, key, headers, topic, partition, offset and timestamp. A dot selects a field. A missing field is None, and
+comparing incompatible types is false. A numeric string, such as a CSV cell, is converted when compared with a number. No other Python
+syntax is accepted, and nothing can be called.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ _COMPARISONS: Final[Mapping[type[ast.cmpop], Callable[[Any, Any], bool]]] = {
 
 
 def condition(text: str) -> Callable[[Names], bool]:
-    """The type of an option, for argparse: what tells whether a record is wanted."""
+    """An argparse type that compiles a filter to a predicate."""
     try:
         if len(text) > EXPRESSION_LENGTH_MAX:
             raise ValueError("it is too long")
@@ -97,7 +97,7 @@ def _comparison(operands: list[Callable[[Names], Any]], comparisons: list[Callab
 
 
 def _alike(one: Any, other: Any) -> tuple[Any, Any]:
-    """Both as numbers, where one is a number and the other the text of one."""
+    """Convert a numeric string to a number if the other operand is a number."""
     if isinstance(one, str) and _is_number(other):
         return _number_in(one), other
     if isinstance(other, str) and _is_number(one):

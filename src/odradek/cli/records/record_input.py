@@ -51,7 +51,7 @@ _FORMAT_BY_ENDING: Final = {"csv": CSV, "tsv": CSV, "json": JSON, "ndjson": JSON
 @final
 @dataclass(frozen=True, slots=True)
 class InputRecord:
-    """The bytes of a record, and the fields of its value where it is an object. Headers and time are there where the file has them."""
+    """A record's bytes, plus its parsed fields if the value is an object. Headers and timestamp are set if the input has them."""
 
     value: bytes | None
     key: bytes | None = None
@@ -68,10 +68,10 @@ def format_of(name: str) -> str:
 
 
 def records_in(file: BinaryIO, name: str, format_: str, key_delimiter: bytes | None = None) -> Iterator[InputRecord]:
-    """The records of one file, as it is read.
+    """Yield the records of one file as it is read.
 
     Raises:
-        CommandFailed: a line is not what the format has; the message names it.
+        CommandFailed: a line does not match the format. The message names the line.
     """
     if format_ == RAW:
         yield InputRecord(file.read())
@@ -210,7 +210,7 @@ def line_blocks(file: BinaryIO, name: str, *, is_blank_kept: bool = True) -> Ite
             first = b"".join([*begun, rest[:first_end]])
             has_returns = first.endswith(b"\r") if has_returns is None else has_returns
             begun = [rest[last_end + 1 :]]
-            # Splitting looks at each byte in turn, which long lines are read faster without.
+            # `split` examines every byte, so long lines are faster to read without it.
             if rest.count(b"\n", 0, SAMPLE_BYTES) * LONG_LINE_BYTES < min(len(rest), SAMPLE_BYTES):
                 yield LineBlock([first], rest, first_end + 1, last_end + 1, has_returns=has_returns, is_blank_kept=is_blank_kept)
             else:

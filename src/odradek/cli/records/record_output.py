@@ -21,7 +21,7 @@ RAW: Final = "raw"
 KCAT: Final = "kcat"
 OUTPUTS: Final = (VALUE, JSON, YAML, RAW, KCAT)
 _TOKEN: Final = re.compile(r"%(.)|\\([nrt0\\]|x[0-9a-fA-F]{2})|([^%\\]+)", re.DOTALL)
-# JSON does not escape these, and some terminals take them for commands.
+# JSON does not escape these characters, and some terminals interpret them as control codes.
 _CONTROLS: Final = {code: f"\\u{code:04x}" for code in range(0x7F, 0xA0)}
 _ESCAPES: Final = {"n": b"\n", "r": b"\r", "t": b"\t", "0": b"\0", "\\": b"\\"}
 
@@ -41,7 +41,7 @@ def printer(output: str, format_: str | None, *, is_terminal: bool, is_coloured:
     if output == YAML:
         from odradek.cli.output.yaml_output import item_text
 
-        # It escapes what a terminal could take for a command.
+        # The YAML output already escapes terminal control codes.
         return lambda record: _encoded(item_text(json.loads(compact_json(envelope(record)))))
     if output == VALUE and not is_terminal and not is_coloured:
         return lambda record: value_bytes(record.value) + b"\n"
@@ -64,7 +64,7 @@ def _encoded(text: str) -> bytes:
 
 
 def value_bytes(value: bytes | Decoded | None) -> bytes:
-    """A value as it is, or as one line where it was decoded; a tombstone is nothing."""
+    """Return a value's bytes, or its one-line text if it was decoded. A tombstone is empty."""
     if isinstance(value, Decoded):
         return _encoded(value.text())
     return value or b""
@@ -102,7 +102,7 @@ def kcat_envelope(record: ConsumerRecord) -> dict[str, Any]:
 
 
 def _loose_text(data: bytes | Decoded | None) -> Any:
-    # kcat has what it decodes as an object too.
+    # kcat also prints decoded values as objects.
     return data.data if isinstance(data, Decoded) else None if data is None else data.decode("utf-8", "replace")
 
 

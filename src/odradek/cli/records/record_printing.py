@@ -1,4 +1,4 @@
-"""From records to what `odradek consume` prints of them: decoded, filtered, in the form that is asked for."""
+"""Decodes, filters and formats records for `odradek consume`."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ from odradek.cli.records.record_output import RAW, VALUE, printer, readable, val
 from odradek.cli.records.shown_data import Decoded, plain
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
 
-# How values are decoded (`--decode`).
+# The choices of `--decode`.
 BY_SCHEMA: Final = "schema"
 MESSAGE_PACK: Final = "msgpack"
 NOT: Final = "none"
 DECODINGS: Final = (BY_SCHEMA, MESSAGE_PACK, NOT)
-# As many names as fit in a line.
+# The number of field names that fit on a line.
 FIELDS_MAX: Final = 12
 
 Step = Callable[[ConsumerRecord], ConsumerRecord]
@@ -30,20 +30,20 @@ Step = Callable[[ConsumerRecord], ConsumerRecord]
 
 @final
 class RecordPrinting:
-    """`waits` says that a registry may be asked, which an event loop must not wait for."""
+    """Formats consumed records. `waits` is true if decoding may query a registry, which must not block the event loop."""
 
     def __init__(self, options: argparse.Namespace, line: StatusLine | PlainLines) -> None:
-        """Raises CommandFailed when the options are wrong."""
+        """Raises CommandFailed if the options are invalid."""
         is_terminal = sys.stdout.isatty()
         has_colour = is_coloured(options.color, sys.stdout)
         self._printed = printer(options.output, options.format, is_terminal=is_terminal, is_coloured=has_colour)
         self._is_wanted = _wanted(options.grep, options.where)
-        # The last record that was not wanted, and how many were not, as long as none was.
+        # The last filtered-out record and their count, reported only if no record matches.
         self._unwanted: ConsumerRecord | None = None
         self._unwanted_count = 0
         self._is_any_wanted = False
         self._steps, self.waits = _decoding(options, line, is_terminal=is_terminal)
-        # Nothing is looked at: the values of many records can be written at once.
+        # If no record needs inspection, the values of many records can be written in bulk.
         self.is_plain = (
             options.output == VALUE
             and options.format is None
@@ -52,7 +52,7 @@ class RecordPrinting:
         )
 
     def text(self, records: Sequence[ConsumerRecord], count_max: int | None) -> tuple[bytes, int, Sequence[ConsumerRecord]]:
-        """What is printed of `records`, and of how many; and those behind the last one, where there were enough."""
+        """Return the output for `records`, the number printed, and the records left over after reaching `count_max`."""
         printed: list[bytes] = []
         for index, record in enumerate(records, 1):
             shown = record
@@ -69,7 +69,7 @@ class RecordPrinting:
         return b"".join(printed), len(printed), ()
 
     def note(self) -> str | None:
-        """What to say in the end where records came and none was wanted: a field may be misspelt."""
+        """Return a final note if records arrived but none matched, since a field name may be misspelled."""
         if self._unwanted is None or self._is_any_wanted:
             return None
         value = envelope(_without_message_pack(self._unwanted))["value"]
@@ -78,7 +78,7 @@ class RecordPrinting:
 
 
 def _decoding(options: argparse.Namespace, line: StatusLine | PlainLines, *, is_terminal: bool) -> tuple[list[Step], bool]:
-    """What is done with each record before anybody looks at it, and whether a registry may be asked for it."""
+    """Return the decoding steps to apply before filtering, and whether they may query a registry."""
     if options.decode == NOT or options.output == RAW:
         return [], False
     steps: list[Step] = []
@@ -91,14 +91,14 @@ def _decoding(options: argparse.Namespace, line: StatusLine | PlainLines, *, is_
             print(f"note: {reason}", file=sys.stderr)
 
         steps.append(SchemaDecoder(registry, tell, is_expected=options.registry is not None).record)
-    # Programs get the bytes that are there, unless they ask for something else.
+    # Pipes get the original bytes unless `--decode` requests MessagePack.
     if options.decode == MESSAGE_PACK or (is_terminal and options.output == VALUE and options.format is None):
         steps.append(_without_message_pack)
     return steps, registry is not None
 
 
 def _without_message_pack(record: ConsumerRecord) -> ConsumerRecord:
-    """The record with its value decoded, if that is an object or a list in MessagePack."""
+    """Return the record with its value decoded if it is a MessagePack map or array."""
     if not isinstance(record.value, bytes):
         return record
     try:
@@ -113,7 +113,7 @@ def _wanted(grep: re.Pattern[str] | None, where: Callable[[Mapping[str, Any]], b
         return lambda record: True
 
     def is_wanted(record: ConsumerRecord) -> bool:
-        # Looking into a value changes nothing of what is printed.
+        # Decode for matching only. The printed record is unchanged.
         record = _without_message_pack(record)
         if grep is not None and grep.search(value_bytes(record.value).decode("utf-8", "replace")) is None:
             return False

@@ -1,4 +1,4 @@
-"""From files or standard input to a producer: plain lines many at a time, and everything else record by record."""
+"""Feeds files or stdin to a producer: plain lines in bulk, and all other input one record at a time."""
 
 from __future__ import annotations
 
@@ -29,16 +29,16 @@ if TYPE_CHECKING:
 
 STANDARD_INPUT: Final = "-"
 PROGRESS_AFTER_S: Final = 2.0
-# More often nobody can read it.
+# Faster updates would be unreadable.
 PROGRESS_EVERY_S: Final = 0.2
-# What is read before there is room for it.
+# How far the reader thread may run ahead of the producer.
 BLOCKS_AHEAD: Final = 4
 RECORDS_AHEAD: Final = 10_000
 
 
 @final
 class RecordWriting:
-    """Writes what the options of `odradek produce` name."""
+    """Produces the input that the options of `odradek produce` specify."""
 
     def __init__(self, options: argparse.Namespace, producer: Producer, encoder: SchemaEncoder | None, now_s: Callable[[], float]) -> None:
         self._options = options
@@ -52,16 +52,16 @@ class RecordWriting:
         self._line, self._source = status_line(), InputProgress()
         self._count = 0
         self._error: ClientError | None = None
-        # The lines that are placed now, of which file they are, and how many of it came before them.
+        # The block being sent, its file, and the number of lines before it in that file.
         self._lines: LineBlock | None = None
         self._name = ""
         self._lines_before = 0
 
     async def run(self) -> None:
-        """Read to the end, or to the first record that could not be written.
+        """Send records until the input ends or a record fails.
 
         Raises:
-            CommandFailed: the input cannot be read, or does not fit.
+            CommandFailed: the input is unreadable or invalid.
         """
         options = self._options
         formats = {options.format or format_of(name) for name in options.files}
@@ -79,12 +79,12 @@ class RecordWriting:
             self._line.clear()
 
     def outcome(self) -> tuple[int, int, ClientError | None]:
-        """How many records were written and how many were not, and why."""
+        """Return the number of records written, the number that failed, and the error."""
         done = self._producer.statistics()
         return done.records, done.errors, self._error
 
     def _unsendable(self, error: Misuse) -> CommandFailed:
-        """What the producer does not take, and where it stands."""
+        """Return the error for a record that the producer rejected, with its position in the input."""
         where = f"record {self._count + 1:,}"
         if self._lines is not None:
             where = f"{_title(self._name)}, line {self._lines_before + self._lines.passed:,}"
@@ -122,14 +122,14 @@ class RecordWriting:
         self._left(under_way)
 
     async def _check_partition(self) -> None:
-        """A number that was mistyped is told at once: the producer would wait for such a partition to be added."""
+        """Fail fast on an unknown partition, because the producer would wait for it to be created."""
         topic, index = self._options.topic, self._options.partition
         count = await self._producer.partitions(topic)
         if not 0 <= index < count:
             raise CommandFailed(f"topic {topic} has the partitions 0 to {count - 1}, and not {index}", code=ExitCode.REFUSED)
 
     def _send(self, record: InputRecord) -> Delivery | None:
-        """None where there is no room for it."""
+        """Send a record. Returns None if the producer's buffer is full."""
         options = self._options
         key = record.key if options.key is None else os.fsencode(options.key)
         if options.key_from is not None:
@@ -156,7 +156,7 @@ class RecordWriting:
             return None
 
     def _left(self, under_way: Iterable[Delivery]) -> list[Delivery]:
-        """Those that are not done; of the others, the first error is kept."""
+        """Return the pending deliveries, and record the first error among the completed ones."""
         left: list[Delivery] = []
         for one in under_way:
             if not one.is_done:
@@ -169,16 +169,16 @@ class RecordWriting:
         now_s = self._now_s()
         elapsed_s = now_s - self._began_s
         if elapsed_s > PROGRESS_AFTER_S and now_s >= self._tells_from_s:
-            # Where a file stands is asked of its thread, which takes its time.
+            # Limit the updates, because querying the position of the reader thread's file is slow.
             self._tells_from_s = now_s + PROGRESS_EVERY_S
             self._line.show(f"{self._count:,} records, {self._count / elapsed_s:,.0f} a second{self._source.left_text(now_s)}")
 
-    # What is read, in a thread
+    # Reader thread
 
     def _line_blocks(self) -> Iterator[tuple[str, LineBlock]]:
         for name in self._options.files:
             with closing(self._opened(name)) as file:
-                # Blank lines are no records.
+                # Blank lines are not records.
                 for lines in line_blocks(file, _title(name), is_blank_kept=False):
                     yield name, lines
 
@@ -202,7 +202,7 @@ class RecordWriting:
 
 
 def _standard_input() -> BinaryIO:
-    """Without a buffer: a thread that waits with one for a terminal could not be left alone at the end."""
+    """Open stdin unbuffered. A thread that is blocked in a buffered read could not be abandoned at exit."""
     try:
         return io.FileIO(sys.stdin.fileno(), closefd=False)
     except (OSError, ValueError):

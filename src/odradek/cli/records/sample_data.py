@@ -1,7 +1,7 @@
-"""Sample data: people, their orders and clicks, and sensors. All kinds speak of the same people, so that they can be joined.
+"""Sample data: people, their orders and clicks, and sensors. All kinds refer to the same people, so they can be joined.
 
-A person or sensor with a number always has the same properties. What is drawn (who orders what) comes from `rng`: the same seed gives the
-same records.
+A person or sensor with a given number always has the same attributes. Random choices, such as who orders what, come from `rng`, so the same
+seed produces the same records.
 """
 
 from __future__ import annotations
@@ -66,21 +66,22 @@ _DAY_MS: Final = 86_400_000
 @final
 @dataclass(frozen=True, slots=True)
 class Sample:
-    """One record: whom it is about, and what it says."""
+    """The key and value of one record."""
 
     key: str
     value: Mapping[str, object]
 
 
-# Makes a sample of the number of the person or sensor, the random numbers, and the time of the event.
+# Builds a sample from a person or sensor number, a random generator and the event time.
 _Maker = Callable[[int, random.Random, int], Sample]
 
 
 def samples(kind: str, rng: random.Random, *, keys: int, skew: float, start_ms: int, step_ms: float) -> Iterator[Sample]:
-    """Samples without end, each `step_ms` later than the one before.
+    """Yield endless samples, `step_ms` apart.
 
-    There are `keys` people, or sensors. With `skew` 0 all of them are as busy; with 1 the first is twice as busy as the second, three times
-    as busy as the third, and so on (Zipf's law); more makes the first ones still busier. People come one after the other.
+    There are `keys` people or sensors. With `skew` 0 all are equally active. With 1, the first is twice as active as the second, three
+    times as active as the third, and so on (Zipf's law). Higher values favour the first keys even more. The kind `people` cycles through
+    the keys in order.
     """
     maker = _MAKERS[kind]
     weights = list(accumulate(1 / number**skew for number in range(1, keys + 1)))
@@ -138,7 +139,7 @@ def _click(number: int, rng: random.Random, at_ms: int) -> Sample:
 
 
 def _reading(number: int, rng: random.Random, at_ms: int) -> Sample:
-    # Warmest in the afternoon, and each place has a climate of its own.
+    # The temperature peaks in the afternoon, and each sensor has a different baseline.
     day = math.sin(2 * math.pi * (at_ms % _DAY_MS / _DAY_MS - 0.375))
     temperature = 12 + number * 7 % 13 + 6 * day + rng.gauss(0, 0.3)
     sensor_id = f"sensor-{number}"

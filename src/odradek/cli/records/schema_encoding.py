@@ -1,4 +1,4 @@
-"""What goes into a topic by a schema: lines, objects and rows become Avro, Protobuf or JSON with a schema of the registry."""
+"""Serializes input lines, objects and rows as Avro, Protobuf or JSON Schema, using a schema from the registry."""
 
 from __future__ import annotations
 
@@ -19,14 +19,14 @@ from odradek.serde.errors import RegistryRefused
 from odradek.serde.registered_schema import RegisteredSchema, Schema
 from odradek.serde.registry_client import RegistryClient
 
-# The bytes of a value; the id of the schema may go into the headers.
+# Serializes a value, and may add the schema id to the headers.
 Writer = Callable[[Any, list[Header]], bytes | None]
 IN_HEADER: Final = "HeaderSchemaIdSerializer"
 
 
 @final
 class SchemaEncoder:
-    """For the values of one topic."""
+    """Serializes the values of one topic."""
 
     def __init__(
         self,
@@ -38,10 +38,10 @@ class SchemaEncoder:
         subject: str | None,
         has_id_in_header: bool,
     ) -> None:
-        """With a file its schema is registered, else the newest of the subject is taken. `message` is one of a schema of Protobuf.
+        """Register the schema in `schema_file`, or else use the subject's latest. `message` selects a Protobuf message type.
 
         Raises:
-            CommandFailed: there is no such schema or message, or the registry does not want it.
+            CommandFailed: the schema or message does not exist, or the registry rejects the schema.
         """
         name = subject or f"{topic}-value"
         self._registry = registry
@@ -52,7 +52,7 @@ class SchemaEncoder:
                 self._message = self._chosen_message(self._schema.schema, message, name)
             else:
                 schema = with_versions(registry, read_schema_file(schema_file))
-                # Before anything is registered.
+                # Check the message name before registering anything.
                 self._message = self._chosen_message(schema, message, str(schema_file))
                 registered = registry.register(name, schema)
                 assert registered.id is not None, "what was registered has an id"
@@ -73,10 +73,10 @@ class SchemaEncoder:
             raise _missing_library(error) from error
 
     def value(self, record: InputRecord, headers: list[Header]) -> bytes | None:
-        """The value of a record by the schema; a tombstone stays one.
+        """Serialize a record's value. A tombstone stays None.
 
         Raises:
-            SerdeError: it does not fit.
+            SerdeError: the value does not match the schema.
         """
         if record.value is None:
             return None
@@ -92,7 +92,7 @@ class SchemaEncoder:
             return text
 
     def _chosen_message(self, schema: Schema, wanted: str | None, where: str) -> str:
-        """The full name of the message that is written; nothing where the format has none."""
+        """Return the full name of the Protobuf message to write, or an empty string for other formats."""
         if schema.schema_type is not SchemaType.PROTOBUF:
             if wanted is not None:
                 raise CommandFailed(f"--message is for Protobuf, and {where} is {schema.schema_type}", code=ExitCode.WRONG_USAGE)

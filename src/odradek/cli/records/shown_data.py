@@ -1,4 +1,4 @@
-"""Keys and values that are shown as what they say, and no longer as their bytes: numbers, texts, lists and objects, as JSON has them."""
+"""Represents decoded keys and values as JSON types for output."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from typing import Any, final
 
 @final
 class Decoded:
-    """What the bytes of a key or value mean."""
+    """A key or value that has been decoded from its bytes."""
 
     __slots__ = ("data",)
 
@@ -19,17 +19,17 @@ class Decoded:
         self.data = data
 
     def text(self) -> str:
-        """For one line of output: text as it is, anything else as JSON."""
+        """Return a string unchanged and anything else as one line of JSON."""
         return self.data if isinstance(self.data, str) else compact_json(self.data)
 
 
 def compact_json(data: Any) -> str:
-    """JSON without blanks. Decimals are text, because many readers would round a number."""
+    """Serialize JSON without whitespace. Decimals become strings, because many readers would round a number."""
     return json.dumps(data, ensure_ascii=False, separators=(",", ":"), default=str)
 
 
 def text_or_base64(data: bytes) -> Any:
-    """Text as it is, other bytes in base64."""
+    """Return UTF-8 as a string, and other bytes in base64."""
     try:
         return data.decode()
     except UnicodeDecodeError:
@@ -37,7 +37,7 @@ def text_or_base64(data: bytes) -> Any:
 
 
 def plain(data: Any) -> Any:
-    """`data` with times as text in ISO 8601 and bytes as text or base64. Decimals stay, because conditions compare them with numbers."""
+    """Convert times to ISO 8601 and bytes to text or base64. Decimals are kept, because `--where` compares them with numbers."""
     match data:
         case str() | int() | float() | None | Decimal():
             return data

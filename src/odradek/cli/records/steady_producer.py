@@ -1,4 +1,4 @@
-"""Writes records to a topic at a rate, with a live line, until they end or somebody presses Ctrl-C; what is under way still arrives."""
+"""Produces records at a steady rate, with a progress line, until they run out or Ctrl-C is pressed. Pending records are flushed."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from odradek.client.producer.delivery import Delivery
 from odradek.client.producer.producer import BufferFull, Producer
 from odradek.config.client.producer_settings import PRODUCER_SETTINGS
 
-# Records between two looks at the clock, at what has failed, and at the network.
+# Records sent between yields to the event loop and checks for errors and progress.
 STRIDE: Final = 256
 SHOW_EVERY_S: Final = 0.5
 
@@ -29,7 +29,7 @@ SHOW_EVERY_S: Final = 0.5
 @final
 @dataclass(frozen=True, slots=True)
 class Message:
-    """What goes into a record."""
+    """The value and key of a record to send."""
 
     value: bytes
     key: bytes | None = None
@@ -37,10 +37,10 @@ class Message:
 
 @contextmanager
 def interruption() -> Iterator[asyncio.Event]:
-    """An event that Ctrl-C sets, where it would end everything at once elsewhere."""
+    """Yield an event that Ctrl-C sets, instead of aborting the program."""
     stopped = asyncio.Event()
     loop = asyncio.get_running_loop()
-    # Only the main thread has signals.
+    # Only the main thread can install signal handlers.
     with suppress(RuntimeError, ValueError, NotImplementedError):
         loop.add_signal_handler(signal.SIGINT, stopped.set)
     try:
@@ -51,7 +51,7 @@ def interruption() -> Iterator[asyncio.Event]:
 
 
 def produce_steadily(options: argparse.Namespace, topic: str, messages: Iterator[Message], *, rate: float | None, count: int | None) -> int:
-    """Write the messages to the cluster of `options`; `count` is how many there will be, where that is known."""
+    """Produce the messages to the cluster in `options`. `count` is their total number, if known."""
     settings = settings_for(PRODUCER_SETTINGS, options)
     return asyncio.run(_produce(options.bootstrap, settings, topic, messages, rate=rate, count=count))
 
@@ -66,7 +66,7 @@ async def _produce(
     under_way: list[Delivery] = []
 
     def settle() -> None:
-        """Forget what is written. Raises what the first one failed with that is not."""
+        """Drop completed deliveries, and raise the error of the first failed one."""
         nonlocal under_way
         for delivery in under_way:
             if delivery.error is not None:

@@ -1,7 +1,7 @@
-"""Rows of a table in CSV as spreadsheets save it: any delimiter, `sep=;` in front, blank rows, empty columns at the end, line ends of any
-system. Cells stay text: nobody knows whether 007 is a number.
+"""Reads CSV as spreadsheets save it: with any common delimiter or line ending, a `sep=;` line, blank rows and trailing empty columns.
 
-Whatever could be taken for something else than was meant is refused with its line: a quote that never ends, cells without a name.
+Cells stay strings, because 007 may or may not be a number. Ambiguous input, such as an unclosed quote or a cell without a column name, is
+rejected with its line number.
 """
 
 from __future__ import annotations
@@ -18,15 +18,15 @@ from odradek.cli.problems import CommandFailed, ExitCode
 _DELIMITERS: Final = ",;\t|"
 _QUOTED: Final = re.compile(r'"[^"]*"')
 _EXCELS_DELIMITER: Final = re.compile(r"sep=(.)\s*", re.IGNORECASE)
-# More than a record can hold: what is longer has lost its closing quote.
+# Larger than any record, so a longer cell must be missing its closing quote.
 _CELL_CHARACTERS_MAX: Final = 64 << 20
 
 
 def rows_in(lines: Iterable[bytes], name: str) -> Iterator[dict[str, str]]:
-    """The rows below the first one, which names their columns.
+    """Yield the data rows, keyed by the column names in the first row.
 
     Raises:
-        CommandFailed: a line is no row of the table.
+        CommandFailed: a line is not a valid row.
     """
     csv.field_size_limit(_CELL_CHARACTERS_MAX)
     texts = _texts(lines, name)
@@ -37,7 +37,7 @@ def rows_in(lines: Iterable[bytes], name: str) -> Iterator[dict[str, str]]:
         blank_count += more + 1
     bare_head = _QUOTED.sub("", head)
     delimiter = max(_DELIMITERS, key=bare_head.count) if given is None else given[1]
-    # `id, name`: the space is no part of a cell, and a quote behind it begins one.
+    # In `id, name` the space is not part of the cell, and a quote after it opens a quoted cell.
     has_spaces = 0 < bare_head.count(delimiter) == bare_head.count(delimiter + " ")
     rows = csv.reader(chain([head], texts), delimiter=delimiter, skipinitialspace=has_spaces, strict=True)
     try:
@@ -72,14 +72,14 @@ def _texts(lines: Iterable[bytes], name: str) -> Iterator[str]:
         except UnicodeDecodeError as error:
             raise mistake(name, number, "is not UTF-8 text", 'save the file as "CSV UTF-8"') from error
         if "\r" in text:
-            # Of a Macintosh, or of several systems.
+            # Classic Mac OS or mixed line endings.
             yield from (part + "\n" for part in text.split("\r"))
         else:
             yield text + "\n"
 
 
 def _next_line(texts: Iterator[str]) -> tuple[int, str]:
-    """The next line that is not blank, and how many blank ones stood before it."""
+    """Return the number of blank lines skipped and the next non-blank line."""
     for blank_count, text in enumerate(texts):
         if text.strip():
             return blank_count, text
@@ -87,7 +87,7 @@ def _next_line(texts: Iterator[str]) -> tuple[int, str]:
 
 
 def _without_empty_end(cells: list[str]) -> list[str]:
-    """Spreadsheets save columns that once had something."""
+    """Drop trailing empty cells, which spreadsheets save for columns that once had content."""
     names = [cell.strip() for cell in cells]
     while names and not names[-1]:
         names.pop()
