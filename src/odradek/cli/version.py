@@ -1,4 +1,4 @@
-"""`odradek version`: the version in one line, and how the hot modules run; `-v` names each."""
+"""`odradek version`: prints the version and whether the mypyc modules are compiled. `-v` lists each module."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from odradek.cli.output.report import add_output_argument
 from odradek.cli.problems import ExitCode
 
 UNKNOWN_VERSION = "unknown"
-# What pip names the folder of a distribution, around its version.
+# The prefix and suffix around the version in the name of pip's metadata directory.
 _INFORMATION = ("odradek-", ".dist-info")
 
 COMMAND: Final = Entry(
@@ -45,7 +45,7 @@ def run(options: argparse.Namespace) -> int:
 
 
 def _how_it_runs(compiled: Mapping[str, bool], stale: Sequence[str]) -> str:
-    """In a few words whether the node is as fast as it can be."""
+    """Summarize whether the modules are compiled, stale or interpreted."""
     if stale:
         return f"{len(stale)} compiled modules are older than their source: run `make compile`"
     if all(compiled.values()):
@@ -63,13 +63,13 @@ def _print_details(compiled: Mapping[str, bool], stale: Sequence[str]) -> None:
 
 
 def installed_version() -> str:
-    """The version of the installed distribution; a source tree that was never installed has none."""
+    """Return the installed distribution's version, or `UNKNOWN_VERSION` for a source tree that was never installed."""
     for folder in sys.path:
         with suppress(OSError):
             for name in os.listdir(folder or os.curdir):
                 if name.startswith(_INFORMATION[0]) and name.endswith(_INFORMATION[1]):
                     return name.removeprefix(_INFORMATION[0]).removesuffix(_INFORMATION[1])
-    # In a zip file, or installed by an old tool. This brings the parser of e-mails with it, and half of the time of a short command.
+    # Fallback for a zip file or an old installer. This import loads the email parser and takes half the run time of a short command.
     from importlib.metadata import PackageNotFoundError, version
 
     try:

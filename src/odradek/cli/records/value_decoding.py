@@ -1,6 +1,6 @@
-"""Keys and values as what they mean, by the schema that they were written with. What cannot be decoded stays bytes.
+"""Decodes keys and values with their writer schema. Data that cannot be decoded stays bytes.
 
-Why it cannot is told once for each schema. A registry that cannot be reached is left alone for a while, so that records go on being shown.
+The reason for a failure is reported once per schema. An unreachable registry is not queried again for a while, so records keep printing.
 """
 
 from __future__ import annotations
@@ -24,13 +24,13 @@ ASK_AGAIN_S: Final = 30.0
 REASONS_MAX: Final = 10
 REFUSED_MAX: Final = 10_000
 
-# The data of a payload with a schema: topic, data, whether it is a key, headers.
+# Deserializes a payload. The arguments are the topic, the data, whether it is a key, and the headers.
 Reader = Callable[[str, bytes, bool, Sequence[Header]], Any]
 
 
 @final
 class SchemaDecoder:
-    """Asks a registry for schemas, and waits for it: do not use it in an event loop."""
+    """Decodes records with blocking registry requests. Do not call it on an event loop."""
 
     def __init__(
         self,
@@ -40,7 +40,7 @@ class SchemaDecoder:
         is_expected: bool,
         now_s: Callable[[], float] = time.monotonic,
     ) -> None:
-        """With `is_expected`, a value without a schema is worth a word too."""
+        """With `is_expected`, a value without a schema is also reported."""
         self._registry = registry
         self._choice = SchemaChoice(registry, None, subject=None, rules=None)
         self._tell = tell
@@ -52,7 +52,7 @@ class SchemaDecoder:
         self._asks_from_s = 0.0
 
     def record(self, record: ConsumerRecord) -> ConsumerRecord:
-        """The record with its key and value decoded, and without the headers that say how."""
+        """Return the record with its key and value decoded, and without their schema id headers."""
         key, value = self._decoded(record, record.key, is_key=True), self._decoded(record, record.value, is_key=False)
         if key is record.key and value is record.value:
             return record
@@ -77,7 +77,7 @@ class SchemaDecoder:
             self._asks_from_s = self._now_s() + ASK_AGAIN_S
             self._say("registry", record, error)
         except (OdradekError, ImportError) as error:
-            # Whatever begins with a zero looks like a value with a schema: a number of Java's, for example.
+            # Any data that starts with a zero byte, such as a serialized Java number, looks like it has a schema id.
             if isinstance(error, RegistryRefused | ImportError) and len(self._refused) < REFUSED_MAX:
                 self._refused.add(frame.schema_id)
             if not is_key:
@@ -99,7 +99,7 @@ class SchemaDecoder:
 
             avro = AvroSerde(self._registry)
             return lambda topic, data, is_key, headers: plain(avro.deserialize(topic, data, is_key=is_key, headers=headers))
-        # This one comes first, because it names what to install where it is missing.
+        # Import this module first, because its ImportError names what to install.
         from odradek.serde.protobuf_serde import ProtobufSerde  # isort: skip
         from odradek.serde.protobuf_data import message_data
 

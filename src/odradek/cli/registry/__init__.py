@@ -1,4 +1,4 @@
-"""`odradek registry`: start a schema registry over any Kafka cluster."""
+"""`odradek registry`: runs a schema registry on any Kafka cluster."""
 
 from typing import Final
 

@@ -1,6 +1,6 @@
-"""`odradek registry`: a schema registry over any Kafka cluster, for every client of Confluent's.
+"""`odradek registry`: runs a schema registry that is compatible with Confluent's clients, on any Kafka cluster.
 
-Here are the options; `odradek.cli.registry.serving` serves, and is only imported where its libraries are installed.
+This module defines the options. `odradek.cli.registry.serving` runs the server and is imported only if its libraries are installed.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ GROUP_SETTING: Final = "schema.registry.group.id"
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    # `odradek up` has this module for its port, and no schemas.
+    # Imported here because `odradek up` imports this module only for its default port.
     from odradek.schema.compatibility import CompatibilityLevel
 
     add_bootstrap_arguments(parser)
@@ -50,7 +50,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def require_libraries(what: str, extra: str = "registry") -> None:
-    """Raises CommandFailed if a library is missing that `what` needs. `extra` is what installs it."""
+    """Raise CommandFailed if a library that `what` needs is missing. `extra` is the package extra that installs it."""
     missing = [name for name in LIBRARIES if find_spec(name) is None]
     if missing:
         raise CommandFailed(

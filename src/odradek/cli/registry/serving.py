@@ -25,11 +25,11 @@ from odradek.web.serving import ServerAddress, TlsFiles, stopped_by_signal
 
 
 def run_registry(options: argparse.Namespace, on_serving: Callable[[str], None] | None = None) -> int:
-    """Serve as the options say; returns the exit code. `on_serving` gets the address, instead of a line on stdout.
+    """Run the registry and return the exit code. If `on_serving` is set, it receives the URL and no startup line is printed.
 
     Raises:
-        NoBrokerReached: the cluster cannot be reached.
-        StartRefused: the address or the topic is not as it has to be.
+        NoBrokerReached: the cluster is unreachable.
+        StartRefused: the address or the topic is invalid.
     """
     certificate, key = options.tls_certificate, options.tls_key
     if key is not None and certificate is None:
@@ -63,7 +63,7 @@ def _trusting(authorities: Path | None) -> ssl.SSLContext | None:
 
 
 async def _serve(settings: RegistrySettings, on_serving: Callable[[str], None] | None) -> None:
-    # Nearly everything that a start makes is kept, so collections would only look at it again and again, then and later.
+    # Most objects created at startup are long-lived, so the garbage collector would only rescan them, now and later.
     gc.disable()
     async with serving_registry(settings, parse) as served:
         gc.freeze()

@@ -1,7 +1,8 @@
-"""`odradek schema breaks`: whom a new schema breaks. The registry has the versions, the cluster has the groups.
+"""`odradek schema breaks`: finds the consumer groups that a new schema would break, using the registry and the cluster.
 
-Records of any version that is kept may still be in a topic, and a consumer may have any of them as its own. So the new schema is compared
-with each, both ways, whatever the level of the subject. Exit code 1 says that a group reads the topic and a version does not fit.
+A topic may hold records of any registered version, and a consumer may use any version as its reader schema. The new schema is therefore
+compared with every version in both directions, regardless of the subject's compatibility level. The command exits with 1 if a group reads
+the topic and a version is incompatible.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ from odradek.client.admin.core.group_listing import CLASSIC
 from odradek.schema.compatibility import Incompatibility
 from odradek.schema.formats import under_policy
 
-# TopicNameStrategy, with the context of the registry in front of it: `:.staging:orders-value`.
+# TopicNameStrategy, with an optional registry context prefix: `:.staging:orders-value`.
 _SUBJECT: Final = re.compile(r"(?::[^:]*:)?(?P<topic>.+)-(?:value|key)", re.DOTALL)
 _VERSION_COLUMNS: Final = ("version", "new_reads_old", "old_reads_new")
 _GROUP_COLUMNS: Final = ("group", "state", "members", "lag")
@@ -74,10 +75,10 @@ def _topic_of(subject: str) -> str:
 
 
 async def _groups_that_read(admin: AdminClient, topic: str) -> list[dict[str, object]]:
-    """The consumer groups with a member that subscribes to the topic, or with an offset in it."""
+    """Return the consumer groups that subscribe to the topic or have committed offsets for it."""
     listed = await admin.list_groups(types=(CLASSIC, CONSUMER))
     names = [group.group_id for group in listed if group.protocol_type in ("", CONSUMER_PROTOCOL_TYPE)]
-    # One that was deleted meanwhile reads nothing.
+    # Groups that were deleted after the listing are skipped.
     described = (await admin.describe_groups(names)).done.values()
     lags = await admin.group_lags(described)
     rows = [_group_row(group, [one for one in lags[group.group_id] if one.partition.topic == topic], topic) for group in described]

@@ -1,4 +1,6 @@
-"""`odradek schema check`: would a registry take this schema as the next version of a subject, and if not, why. Exit code 1 says no."""
+"""`odradek schema check`: checks whether the registry would accept a schema as a subject's next version. Exits with 1 and the reasons if
+not.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`odradek schema diff`: what has changed between two schemas, in files or in a registry, and whether readers and writers go on."""
+"""`odradek schema diff`: shows the changes between two schemas, from files or a registry, and whether they are compatible."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ def run(options: argparse.Namespace) -> int:
 
 
 def _registered(registry: RegistryClient, subject: str, version: int | None, count: int) -> list[tuple[str, ParsedSchema]]:
-    """The wanted version of a subject, and where `count` is 2 its latest one too."""
+    """Return the requested version of a subject and, if `count` is 2, also its latest version."""
     there = versions_of(registry, subject)
     if len(there) < count or (version is not None and version not in there):
         has = f"it has {', '.join(map(str, there))}" if there else "it has none; is the name right?"
@@ -69,7 +69,7 @@ def _registered(registry: RegistryClient, subject: str, version: int | None, cou
 
 
 def verdict_lines(verdict: Incompatibility) -> list[str]:
-    """Whether readers and writers go on, for people."""
+    """Describe backward and forward compatibility for display."""
     sides = (("the new schema reads", "old", verdict.new_cannot_read), ("the old schema reads", "new", verdict.old_cannot_read))
     return [
         line

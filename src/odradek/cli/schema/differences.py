@@ -1,4 +1,4 @@
-"""How the outcome of a comparison is told: lines for people, and data for programs."""
+"""Formats the result of a schema comparison as text or JSON."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from odradek.schema.parsed_schema import Difference, ParsedSchema
 
 
 def both_ways(new: ParsedSchema, old: EarlierSchema) -> Incompatibility:
-    """Why the new schema cannot read what was written with the old one, and the other way round; both may be empty."""
+    """Check backward and forward compatibility. Both lists of differences are empty if the schemas are fully compatible."""
     found = next(incompatibilities(new, (old,), CompatibilityLevel.FULL), None)
     return found or Incompatibility(version=old.version, new_cannot_read=(), old_cannot_read=())
 

@@ -1,4 +1,4 @@
-"""`odradek schema export`: all schemas of a registry in one file, with their ids, for `odradek schema import` or another registry."""
+"""`odradek schema export`: writes all schemas of a registry and their ids to one file, for `odradek schema import` or another registry."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ def run(options: argparse.Namespace) -> int:
 
 
 def _written(form: str, schemas: list[JsonObject], configs: Mapping[str | None, SubjectConfig]) -> tuple[bytes, list[str]]:
-    """The file, and what could not be said in it."""
+    """Return the file's contents, and the schemas that the format cannot represent."""
     if form == SCHEMAS:
         return (json.dumps(schemas, ensure_ascii=False, indent=1) + "\n").encode(), []
     if form == GLUE:
@@ -80,7 +80,7 @@ def _written(form: str, schemas: list[JsonObject], configs: Mapping[str | None, 
 
 
 def _all_schemas(registry: RegistryClient) -> list[JsonObject]:
-    """Those that are deleted softly are marked, which not every registry does."""
+    """Return all schemas, marking the soft-deleted ones, because not every registry marks them."""
     live = {_key(one) for one in _pages(registry, "")}
     return [one if _key(one) in live else one | {"deleted": True} for one in _pages(registry, "&deleted=true")]
 
@@ -95,7 +95,7 @@ def _pages(registry: RegistryClient, query: str) -> Iterator[JsonObject]:
         fresh = [one for one in answer if _key(one) not in known]
         yield from fresh
         known.update(map(_key, fresh))
-        # A registry without pages, such as Karapace, answers with everything each time.
+        # A registry without pagination, such as Karapace, returns everything each time.
         if not fresh:
             return
 

@@ -1,8 +1,8 @@
-"""A schema in a file, as people and editors save it, with what it refers to in a small file beside it.
+"""Reads a schema file and its optional references file.
 
-`orders-value.avsc` refers to others in `orders-value.references.json`: `[{"name": "shop.Customer", "subject": "customers-value"}]`. With a
-`version` that one is meant, without it the latest. The ending of a file says its format, never its content: an Avro schema can be
-read as a JSON Schema that allows anything.
+The references of `orders-value.avsc` are in `orders-value.references.json`: `[{"name": "shop.Customer", "subject": "customers-value"}]`. A
+reference without a `version` means the latest. The file extension, never the content, determines the format, because an Avro schema also
+parses as a JSON Schema that allows anything.
 """
 
 from __future__ import annotations
@@ -20,9 +20,9 @@ from odradek.serde.registered_schema import Schema, SchemaReference
 TYPE_BY_ENDING: Final = {".avsc": SchemaType.AVRO, ".json": SchemaType.JSON, ".proto": SchemaType.PROTOBUF}
 ENDING_BY_TYPE: Final = {kind: ending for ending, kind in TYPE_BY_ENDING.items()}
 REFERENCES_ENDING: Final = ".references.json"
-# Of a file; registries take less. Whoever names a larger one has mistaken it.
+# Registries accept less than this, so a larger file is not a schema.
 FILE_BYTES_MAX: Final = 16 << 20
-# The version of a reference that names none, until a registry has said which is the latest.
+# The placeholder version of an unversioned reference, until the registry resolves it.
 LATEST: Final = -1
 
 
@@ -37,10 +37,10 @@ def add_type_argument(parser: argparse.ArgumentParser) -> None:
 
 
 def read_schema_file(path: Path, schema_type: SchemaType | None = None) -> Schema:
-    """The schema in a file. References without a version have `LATEST`.
+    """Read a schema file. Unversioned references get the version `LATEST`.
 
     Raises:
-        CommandFailed: it cannot be read, or its format is unknown.
+        CommandFailed: the file is unreadable, or its format is unknown.
     """
     kind = schema_type or TYPE_BY_ENDING.get(path.suffix.lower())
     if kind is None:
@@ -56,7 +56,7 @@ def read_schema_file(path: Path, schema_type: SchemaType | None = None) -> Schem
 
 
 def read_schema_text(path: Path) -> str:
-    """Raises CommandFailed if it cannot be read."""
+    """Read a schema file as text. Raises CommandFailed if it is unreadable."""
     return read_text(path, FILE_BYTES_MAX, "schema")
 
 

@@ -1,7 +1,7 @@
-"""A folder with the newest schema of each subject: `orders-value.avsc`, and `orders-value.references.json` where it refers to others.
+"""A folder with the latest schema of each subject: `orders-value.avsc`, plus `orders-value.references.json` if it has references.
 
-A file is called like its subject; what no file can be called is written as in URLs, a slash as `%2F`. Hidden files, files with other
-endings and folders below are not looked at.
+Each file is named after its subject. Characters that file names cannot contain are percent-encoded, such as `%2F` for a slash. Hidden
+files, files with other extensions and subfolders are ignored.
 """
 
 from __future__ import annotations
@@ -18,17 +18,17 @@ from odradek.cli.schema.file import ENDING_BY_TYPE, REFERENCES_ENDING, TYPE_BY_E
 from odradek.schema.parsed_schema import SchemaType
 from odradek.serde.registered_schema import Schema
 
-# So many files are no mistake any more.
+# A sanity limit on the number of schema files.
 SUBJECTS_MAX: Final = 100_000
-# What file systems do not take, what hides a file, and what would make a schema a list of references.
+# Characters that file systems reject, a leading dot that would hide the file, and a dot that would make it a references file.
 _NO_NAME: Final = re.compile(r'[\x00-\x1f"%*/:<>?\\|\x7f]|^\.|\.(?=references$)', re.IGNORECASE)
 
 
 def read_folder(folder: Path) -> dict[str, tuple[Path, Schema]]:
-    """The schemas by subject.
+    """Return the schemas by subject.
 
     Raises:
-        CommandFailed: there is no such folder, a file cannot be read, or a subject has two.
+        CommandFailed: the folder does not exist, a file is unreadable, or a subject has two files.
     """
     if not folder.is_dir():
         raise CommandFailed(f"there is no folder {folder}", help_line="--export writes one from a registry", code=ExitCode.WRONG_USAGE)
@@ -51,7 +51,7 @@ def schema_files(folder: Path) -> Iterator[Path]:
 
 
 def texts_of(subject: str, schema: Schema) -> dict[str, str]:
-    """The files of a subject, by name."""
+    """Return the contents of a subject's files by file name."""
     stem = _NO_NAME.sub(lambda found: f"%{ord(found[0]):02X}", subject)
     texts = {stem + ENDING_BY_TYPE[schema.schema_type]: readable_text(schema)}
     if schema.references:
@@ -61,7 +61,7 @@ def texts_of(subject: str, schema: Schema) -> dict[str, str]:
 
 
 def readable_text(schema: Schema) -> str:
-    """A text whose lines can be compared in git; as it is where that could change its meaning, as with a number of many digits."""
+    """Pretty-print a schema for readable diffs, unless reformatting could change its meaning, as with a very long number."""
     if schema.schema_type is not SchemaType.PROTOBUF:
         try:
             value = json.loads(schema.text)
@@ -73,10 +73,10 @@ def readable_text(schema: Schema) -> str:
 
 
 def write_files(folder: Path, texts: Mapping[str, str]) -> None:
-    """Write the files of a subject, and remove what it had in another format.
+    """Write a subject's files, and delete its files in other formats.
 
     Raises:
-        CommandFailed: the folder does not take them.
+        CommandFailed: a file cannot be written.
     """
     try:
         folder.mkdir(parents=True, exist_ok=True)
@@ -89,7 +89,7 @@ def write_files(folder: Path, texts: Mapping[str, str]) -> None:
 
 
 def is_written(folder: Path, texts: Mapping[str, str]) -> bool:
-    """Whether the folder says this of the subject already, however an editor has saved it."""
+    """Return whether the folder already has these contents, ignoring encoding and line endings."""
     is_there = all((folder / name).is_file() and read_schema_text(folder / name) == text for name, text in texts.items())
     return is_there and not _superseded(folder, texts)
 

@@ -1,7 +1,7 @@
-"""`odradek schema import`: schemas that another registry had get the ids there that they have in records.
+"""`odradek schema import`: imports the schemas of another registry, keeping the ids that existing records refer to.
 
-Only whole subjects are imported: one that the registry has already is compared, and left alone. Exit codes: 0 all are there; 1 none of the
-missing ones was imported; 3 only some were.
+Only whole subjects are imported. A subject that already exists is compared and left unchanged. Exit codes: 0 if all schemas are present, 1
+if none of the missing ones was imported, and 3 if only some were.
 """
 
 from __future__ import annotations
@@ -68,7 +68,7 @@ def run(options: argparse.Namespace) -> int:
 
 
 def _planned(registry: RegistryClient, schemas: SavedSchemas) -> Iterator[_Step]:
-    """The versions in the order in which a registry can take them."""
+    """Yield the versions in an order that the registry can accept."""
     there: dict[str, list[int]] = {}
     for saved in _referred_first(schemas.versions):
         if saved.subject not in there:
@@ -93,7 +93,7 @@ def _referred_first(versions: Sequence[SavedVersion]) -> list[SavedVersion]:
     needed: dict[tuple[str, int], set[tuple[str, int]]] = {}
     before: tuple[str, int] | None = None
     for key in sorted(by_key):
-        # Without ids a registry counts the versions of a subject by itself.
+        # Keep each subject's versions in order, because the registry numbers them itself when no ids are given.
         earlier = {before} if before is not None and before[0] == key[0] else set()
         needed[key] = {one for one in by_key[key].references if one in by_key} | earlier
         before = key
@@ -105,7 +105,7 @@ def _referred_first(versions: Sequence[SavedVersion]) -> list[SavedVersion]:
 
 
 def _numbers(registry: RegistryClient, subject: str) -> list[int]:
-    """The versions that a subject has, deleted ones too."""
+    """Return a subject's version numbers, including soft-deleted ones."""
     answer = registry.ask("GET", registry_path("subjects", subject, "versions") + "?deleted=true")
     if isinstance(answer, Refusal):
         if answer.status == NOT_FOUND:
@@ -125,7 +125,7 @@ def _import(registry: RegistryClient, steps: Sequence[_Step], configs: Mapping[s
                 step.result, step.reason = REFUSED, f"version {saved.version} of {saved.subject} was not taken: {answer}"
             else:
                 step.result, step.id = IMPORTED, answer["id"]
-    # From the newest on: a version goes after those that refer to it.
+    # Delete in reverse order, so that a version is deleted after those that reference it.
     for step in reversed(steps):
         if step.saved.is_deleted and step.result == IMPORTED:
             _must(registry, "DELETE", registry_path("subjects", step.saved.subject, "versions", str(step.saved.version)))
@@ -137,7 +137,7 @@ def _import(registry: RegistryClient, steps: Sequence[_Step], configs: Mapping[s
 
 @contextmanager
 def _import_mode(registry: RegistryClient, subjects: Sequence[str]) -> Iterator[None]:
-    """Have the registry take ids for these subjects, and only in the block."""
+    """Put these subjects in IMPORT mode, which allows explicit ids, for the duration of the block."""
     begun: list[str] = []
     try:
         for subject in subjects:

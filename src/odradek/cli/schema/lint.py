@@ -1,4 +1,4 @@
-"""`odradek schema lint`: is this a schema, and what in it will hurt later. Exit code 1 where something is found."""
+"""`odradek schema lint`: validates schemas and flags choices that hinder later evolution. Exits with 1 if it finds any."""
 
 from __future__ import annotations
 

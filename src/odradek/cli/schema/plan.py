@@ -1,6 +1,6 @@
-"""What a registry needs to follow a folder of schemas, subject by subject; those that others refer to come first.
+"""Plans the registrations that sync a registry with a folder of schemas. Referenced subjects come first.
 
-Nothing is deleted: subjects that the folder does not have stay as they are.
+The plan deletes nothing: subjects that are not in the folder stay unchanged.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ NEW, CHANGED, SAME, REFUSED = "new", "changed", "as it was", "refused"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Step:
-    """One subject. `result` is `new`, `changed`, `as it was` or `refused`."""
+    """The plan for one subject. `result` is `new`, `changed`, `as it was` or `refused`."""
 
     subject: str
     file: Path
@@ -32,15 +32,15 @@ class Step:
     result: str
     changes: Sequence[Change] = ()
     reasons: Sequence[Reason] = ()
-    # Subjects that get a version before; until then the registry cannot say whether it takes this one.
+    # Referenced subjects that get a new version first. Until then, the registry cannot check this schema.
     waits_for: Sequence[str] = ()
 
 
 def planned(registry: RegistryClient, folder: Mapping[str, tuple[Path, Schema]]) -> Iterator[Step]:
-    """The steps in the order in which they have to be taken.
+    """Yield the steps in dependency order.
 
     Raises:
-        CommandFailed: schemas refer to each other in a circle.
+        CommandFailed: the references form a cycle.
     """
     coming: set[str] = set()
     for subject in _referred_first(folder):

@@ -1,7 +1,7 @@
-"""Why a registry would not take a schema as the next version of a subject: every reason, and not only the first.
+"""Lists every reason why a registry would reject a schema as the next version of a subject.
 
-The registry itself is asked, so that its settings and rules decide. What it names is the first version that does not fit; those before it
-are compared here.
+The registry makes the decision, so that its settings and rules apply. It reports only the first incompatible version, so this module
+compares the earlier versions locally.
 """
 
 from __future__ import annotations
@@ -17,14 +17,16 @@ from odradek.schema.formats import under_policy
 from odradek.serde.registered_schema import Refusal, Schema
 from odradek.serde.registry_client import RegistryClient, registry_path
 
-# `error_code` of a schema that the registry does not understand, and of a subject that it does not have.
+# The registry's `error_code` for an invalid schema and for an unknown subject.
 INVALID_SCHEMA: Final = 42201
 NO_SUBJECT: Final = 40401
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Reason:
-    """`version` is the earlier one that does not fit, and `reader` says who could not read the other: the `new` schema or the `old` one."""
+    """One reason for a rejection. `version` is the incompatible version, and `reader` is the schema that cannot read the other: `new` or
+    `old`.
+    """
 
     kind: str
     explanation: str
@@ -40,13 +42,13 @@ class Reason:
 
 
 def refusal_reasons(registry: RegistryClient, subject: str, schema: Schema, name: str) -> list[Reason]:
-    """Why the registry would not take a schema; empty where it would. `name` says where the schema came from.
+    """Return the reasons why the registry would reject a schema, if any. `name` identifies its source in messages.
 
     Raises:
-        CommandFailed: the registry does not compare it.
+        CommandFailed: the registry's compatibility check fails with an error.
     """
     if registered_version(registry, subject, schema) is not None:
-        # It stays the version that it is.
+        # The schema is already registered and keeps its version.
         return []
     reasons = list(_mode_reasons(registry, subject))
     answer = registry.ask("POST", registry_path("compatibility", "subjects", subject, "versions") + "?verbose=true", schema.as_json())
@@ -63,7 +65,7 @@ def refusal_reasons(registry: RegistryClient, subject: str, schema: Schema, name
 
 
 def registered_version(registry: RegistryClient, subject: str, schema: Schema) -> int | None:
-    """The version of the subject that the schema is already; None where it is none."""
+    """Return the version under which the schema is already registered in the subject, or None."""
     answer = registry.ask("POST", registry_path("subjects", subject), schema.as_json())
     return None if isinstance(answer, Refusal) else int(answer["version"])
 
@@ -89,7 +91,7 @@ def _every_reason(registry: RegistryClient, subject: str, schema: Schema, name: 
 
 
 def reasons_of(found: Incompatibility) -> Iterator[Reason]:
-    """What stands between a new schema and one earlier version, difference by difference."""
+    """Yield one reason per difference between the new schema and an earlier version."""
     for reader, differences in (("new", found.new_cannot_read), ("old", found.old_cannot_read)):
         for one in differences:
             yield Reason(kind=one.kind, explanation=one.explanation, version=found.version, reader=reader, path=one.path)

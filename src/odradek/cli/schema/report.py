@@ -1,4 +1,4 @@
-"""The plan of `odradek schema sync` in Markdown, for a pull request. What schemas say stands in it as code, and stays text."""
+"""Formats the plan of `odradek schema sync` as Markdown for a pull request. Schema text goes in code spans, so it is never rendered."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from typing import Final
 from odradek.cli.schema.plan import CHANGED, NEW, REFUSED, SAME, Step
 from odradek.schema.changes import Change
 
-# Of each subject, and of each line. A comment on GitHub may have 65,536 characters.
+# Limits per subject and per line, because a GitHub comment holds at most 65,536 characters.
 LINES_MAX: Final = 20
 CHARACTERS_MAX: Final = 300
 
@@ -48,7 +48,7 @@ def _sides(change: Change) -> str:
 
 
 def _code(text: str) -> str:
-    """A span of code that ends where the text ends, whatever is in it."""
+    """Wrap `text` in a code span that its content cannot close."""
     line = " ".join(text.split()) or " "
     if len(line) > CHARACTERS_MAX:
         line = f"{line[:CHARACTERS_MAX]}…"

@@ -1,11 +1,11 @@
-"""Files in which people keep the schemas of a registry, told apart by what is in them:
+"""Reads registry exports, detecting the format from the content:
 
-- what `GET /schemas` or `GET /subjects/S/versions/V` of Confluent's registry answers, alone, in a list or one after the other
-- records of `_schemas`, as kafka-console-consumer prints them with their keys, or as JSON with `key` and `value` or `payload`, which
-  `odradek consume -o json` and `kcat -J` print
-- backups of Karapace in all three versions
-- the ZIP file that Apicurio exports
-- what Glue's GetSchemaVersion answers
+- responses of Confluent's `GET /schemas` or `GET /subjects/S/versions/V`, alone, in a list or concatenated
+- `_schemas` records, as kafka-console-consumer prints them with keys, or as JSON with `key` and `value` or `payload` (`odradek consume -o
+  json`, `kcat -J`)
+- Karapace backups, in all three versions
+- Apicurio's ZIP export
+- responses of Glue's GetSchemaVersion
 """
 
 from __future__ import annotations
@@ -28,12 +28,12 @@ from odradek.registry.importing.saved_schemas import VERSIONS_MAX, SavedSchemas,
 FILE_BYTES_MAX: Final = 1 << 30
 HEX_BACKUP: Final = "/V2"
 METADATA: Final = b"/V3\n"
-# What stands between two JSON values: white space, or the separator that a tool was given for key and value.
+# The text between two JSON values: whitespace, or a tool's key-value separator.
 _BETWEEN: Final = re.compile(r"[\s,;|:#]*")
 
 
 def read_saved_schemas(path: Path) -> SavedSchemas:
-    """Raises CommandFailed if the file cannot be read, or has none of the forms."""
+    """Raises CommandFailed if the file is unreadable or its format is unknown."""
     try:
         if path.stat().st_size > FILE_BYTES_MAX:
             raise CommandFailed(f"{path} has more than {FILE_BYTES_MAX >> 20} MiB", help_line="is it a file of schemas?")
@@ -82,7 +82,7 @@ def _schemas_in(path: Path, data: bytes) -> SavedSchemas:
 
 
 def _values_in(text: str) -> Iterator[JsonValue]:
-    """All JSON values of a text, one after the other; a single list of objects stands for what is in it."""
+    """Return the concatenated JSON values in a text. Top-level lists are unwrapped."""
     decoder, position = json.JSONDecoder(), _after_separator(text, 0)
     values: list[JsonValue] = []
     while position < len(text):
@@ -107,7 +107,7 @@ def _pairs(values: Sequence[JsonValue]) -> Iterator[tuple[JsonValue, JsonValue]]
 
 
 def _keys_with_values(rows: Sequence[JsonObject | None]) -> Iterator[tuple[bytes, bytes | None]]:
-    """A key may stand alone: a deletion without a value."""
+    """Pair each key with the value after it. A key without a value is a tombstone."""
     for position, row in enumerate(rows):
         if row is not None and "keytype" in row:
             value = rows[position + 1] if position + 1 < len(rows) else None
@@ -122,12 +122,12 @@ def _records_in_hex(lines: Sequence[str]) -> Iterator[tuple[bytes, bytes | None]
 
 
 def _bytes(value: JsonValue) -> bytes | None:
-    """A key or value that a tool has printed as text, or has taken apart already."""
+    """Convert a key or value that a tool printed as text or as parsed JSON back to bytes."""
     return None if value is None else value.encode() if isinstance(value, str) else compact_json(value)
 
 
 def version_in_rest(row: JsonObject) -> SavedVersion:
-    """One version as Confluent's registry answers. Raises KeyError and TypeError if it is none."""
+    """Parse one version from a response of Confluent's registry. Raises KeyError or TypeError if it is malformed."""
     subject, version, schema_id, text = row["subject"], row["version"], row["id"], row["schema"]
     if not isinstance(subject, str) or not isinstance(version, int) or not isinstance(schema_id, int) or not isinstance(text, str):
         raise TypeError("subject and schema are texts, version and id are numbers")

@@ -1,6 +1,7 @@
-"""`odradek schema sync`: a registry follows a folder in git. Where it would refuse one of the schemas, it gets none of them.
+"""`odradek schema sync`: syncs a registry with a folder of schemas. If the registry would reject any schema, none is registered.
 
-Exit codes: 0 the registry has what the folder has, or with `--dry-run` would take it; 1 a schema is refused; 3 only some were registered.
+Exit codes: 0 if the registry matches the folder (with `--dry-run`, would accept it), 1 if a schema is rejected, and 3 if only some were
+registered.
 """
 
 from __future__ import annotations

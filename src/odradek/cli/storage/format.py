@@ -1,7 +1,7 @@
-"""`odradek storage format`: makes the directories of a server.properties into those of a node, as `kafka-storage format` does.
+"""`odradek storage format`: formats the log directories named in a server.properties, like `kafka-storage format`.
 
-The flags are Kafka's. What a file on disk gets from them is decided in `broker.formatting`; here is only what they mean: which cluster,
-who votes, and with which features a new cluster begins.
+The flags are Kafka's. This module interprets them: the cluster id, the initial voters and the initial feature levels. `broker.formatting`
+decides what is written to disk.
 """
 
 from __future__ import annotations
@@ -102,7 +102,7 @@ def _quorum(options: argparse.Namespace) -> InitialQuorum:
 
 
 def _voters(settings: Settings, text: str | None) -> VoterSet | None:
-    """The controllers of `--initial-controllers`."""
+    """Parse `--initial-controllers`."""
     try:
         return None if text is None else initial_voters(settings, text)
     except SettingError as error:
@@ -110,7 +110,7 @@ def _voters(settings: Settings, text: str | None) -> VoterSet | None:
 
 
 def _feature_levels(assignments: Sequence[str]) -> dict[str, int]:
-    """The levels of `--feature NAME=LEVEL`, all of them supported by this release."""
+    """Parse `--feature NAME=LEVEL`, and check that this release supports each level."""
     levels = {}
     for name, text in parse_assignments(assignments, option="--feature").items():
         supported = SUPPORTED_FEATURES.get(name)
@@ -123,7 +123,7 @@ def _feature_levels(assignments: Sequence[str]) -> dict[str, int]:
 
 
 def _metadata_version(release: str | None, level: int | None) -> int:
-    """The level that was asked for: by the release that brought it, or by its number."""
+    """Return the requested metadata version, given as a release name or as a level."""
     if level is not None and release is not None:
         raise _wrong(f"Use --release-version instead of --feature {METADATA_VERSION}=X to avoid ambiguity.")
     if release is None:
@@ -135,13 +135,13 @@ def _metadata_version(release: str | None, level: int | None) -> int:
 
 
 def _check_features(levels: Mapping[str, int], metadata_version: int, quorum: InitialQuorum) -> None:
-    """Refuse what cannot be together (`Formatter.calculateEffectiveFeatureLevels`)."""
+    """Reject incompatible feature levels (`Formatter.calculateEffectiveFeatureLevels`)."""
     if levels.get(ELIGIBLE_LEADER_REPLICAS_VERSION, 0) > 0 and metadata_version < ELIGIBLE_LEADERS_SINCE:
         raise _wrong(
             f"{ELIGIBLE_LEADER_REPLICAS_VERSION} could not be set to 1 "
             f"because it depends on {METADATA_VERSION} level {ELIGIBLE_LEADERS_SINCE}"
         )
-    # The version of the quorum is no matter of taste: it follows from who names the voters.
+    # `kraft.version` is determined by whether the quorum is static or dynamic.
     follows = 0 if quorum is InitialQuorum.STATIC else 1
     if levels.get(KRAFT_VERSION, follows) != follows:
         raise _wrong(

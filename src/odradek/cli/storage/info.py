@@ -1,6 +1,6 @@
-"""`odradek storage info`: which directories a node has, whose they are, and what is wrong with them; changes nothing.
+"""`odradek storage info`: shows a node's log directories, their cluster and node ids, and any problems. It changes nothing.
 
-The text is the one of `kafka-storage info`, because people and scripts know it; `-o json` has the same as data.
+The text matches `kafka-storage info`, because users and scripts rely on that format. `-o json` prints the same information.
 """
 
 from __future__ import annotations

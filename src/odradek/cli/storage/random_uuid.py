@@ -1,4 +1,4 @@
-"""`odradek storage random-uuid`: a new id for a cluster or a directory, as `kafka-storage random-uuid` prints it."""
+"""`odradek storage random-uuid`: prints a new cluster or directory id, like `kafka-storage random-uuid`."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from odradek.cli.problems import ExitCode
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    """There are none."""
+    """This command takes no arguments."""
 
 
 def run(options: argparse.Namespace) -> int:

@@ -1,7 +1,7 @@
-"""`--add-scram` of `odradek storage format`, as Kafka's script has it: users that a new cluster begins with.
+"""Parses `--add-scram` of `odradek storage format`, which defines a new cluster's initial SCRAM users, as in Kafka's `ScramParser`.
 
-`SCRAM-SHA-256=[name=alice,password=alice-secret]`, or with `iterations=`, `salt="BASE64"` and, where the password is to stay elsewhere,
-`saltedpassword="BASE64"` (`ScramParser`).
+The basic form is `SCRAM-SHA-256=[name=alice,password=alice-secret]`. It also accepts `iterations=`, `salt="BASE64"` and, to avoid passing
+the plain password, `saltedpassword="BASE64"`.
 """
 
 from __future__ import annotations
@@ -22,10 +22,10 @@ SALT_SIZE: Final = 24
 
 
 def scram_record(text: str, random_bytes: Callable[[int], bytes]) -> UserScramCredentialRecord:
-    """The user in one `--add-scram`.
+    """Build the credential record for one `--add-scram` argument.
 
     Raises:
-        Misuse: something is missing or makes no sense; the sentence repeats no password.
+        Misuse: an option is missing or invalid. The message never contains the password.
     """
     argument = _ARGUMENT.fullmatch(text)
     if argument is None or argument["mechanism"] not in NUMBER_BY_MECHANISM:

@@ -1,4 +1,4 @@
-"""`odradek tier`: show and check what is in the remote store."""
+"""`odradek tier`: shows and checks tiered storage."""
 
 from typing import Final
 

@@ -1,8 +1,8 @@
-"""`odradek tier check`: whether the remote store has what the cluster believes, and what nobody knows any more.
+"""`odradek tier check`: compares the remote store with the remote log metadata, to find missing segments and orphaned objects.
 
-The store is listed first and the cluster asked afterwards: of every object that an upload has left by then the cluster knows. What came to
-the store in between, or what a list shows late, is asked for by name before it counts as missing. Only objects of topics that this cluster
-has written down are ever removed; what else is in the bucket may be another cluster's. See `orphans` for which of them are safe.
+The store is listed before the metadata is read, so the metadata covers every listed upload. An object that is not in the listing may have
+been uploaded in between or be listed late, so it is looked up by name before it counts as missing. Only objects of topics in this cluster's
+metadata are ever removed, because the rest of the bucket may belong to another cluster. `orphans` decides which are safe to remove.
 """
 
 from __future__ import annotations
@@ -36,20 +36,20 @@ from odradek.storage.files.filesystem import RealFileSystem
 from odradek.storage.tiered.remote_segment import RemoteSegment, SegmentState
 from odradek.storage.tiered.store import IndexType, NotInStore, StoreError
 
-# Of so many segments each missing object is asked for by name. Where more are missing, the store is another one, or empty.
+# The most segments whose missing objects are looked up by name. If more are missing, the store is empty or the wrong one.
 ASKED_MAX: Final = 1_000
 _COLUMNS: Final = ("problem", "object", "size")
 
 
 class Lost(NamedTuple):
-    """A segment of which the store lacks something: its batches, of which it may also have too few, or indexes."""
+    """A segment whose log object is missing or incomplete, or whose indexes are missing."""
 
     segment: RemoteSegment
     names: Sequence[str]
 
 
 class Findings(NamedTuple):
-    """What does not agree: segments that the store has lost, objects that nobody knows, and objects that may be another cluster's."""
+    """The discrepancies: lost segments, orphaned objects, and objects that may belong to another cluster."""
 
     missing: Sequence[Lost]
     orphans: Sequence[StoredObject]
@@ -88,7 +88,7 @@ def run(options: argparse.Namespace) -> int:
 
 
 def compare(objects: Sequence[StoredObject], remote: RemoteLogs) -> Findings:
-    """Hold the objects of a store against what the cluster knows."""
+    """Compare the store's objects with the remote log metadata."""
     segments = remote.segments()
     topic_ids = {topic_id for topic_id, _ in remote.logs}
     sizes = {found.name: found.size for found in objects}
@@ -105,7 +105,7 @@ def compare(objects: Sequence[StoredObject], remote: RemoteLogs) -> Findings:
 
 
 def still_missing(bucket: Bucket, missing: Sequence[Lost]) -> list[Lost]:
-    """What the store does not have either when it is asked for it by name."""
+    """Return the objects that are still missing after a lookup by name."""
     asked = []
     for segment, names in missing[:ASKED_MAX]:
         sizes = {}
@@ -118,7 +118,7 @@ def still_missing(bucket: Bucket, missing: Sequence[Lost]) -> list[Lost]:
 
 
 def _missing_names(segment: RemoteSegment, sizes: Mapping[str, int], among: Sequence[str] | None = None) -> list[str]:
-    """Objects of a copied segment that are not in `sizes`, or are shorter or longer there than they should be."""
+    """Return the objects of a copied segment that are not in `sizes`, and its log object if that has the wrong size."""
     log_name = object_name(segment, LOG)
     if among is None:
         indexes = [index for index in IndexType if index is not IndexType.TRANSACTION or not segment.is_transaction_index_empty]
@@ -128,7 +128,7 @@ def _missing_names(segment: RemoteSegment, sizes: Mapping[str, int], among: Sequ
 
 def _report(options: argparse.Namespace, store: BucketStore, found: Findings, objects_count: int) -> Report:
     rows: list[Row] = [
-        # Nobody has written down how large an index was.
+        # The metadata does not record index sizes.
         {"problem": "missing", "object": name, "size": lost.segment.size if name.endswith(f".{LOG}") else None}
         for lost in found.missing
         for name in lost.names

@@ -1,4 +1,4 @@
-"""What the cluster has written down of its remote segments: `__remote_log_metadata`, read by a client."""
+"""Reads the cluster's remote segment metadata from `__remote_log_metadata`, as a client."""
 
 from __future__ import annotations
 
@@ -26,11 +26,11 @@ class RemoteLogs:
     deleted_ids: set[Uuid] = field(default_factory=set)
 
     def segments(self) -> dict[Uuid, RemoteSegment]:
-        """All segments that are not deleted for good."""
+        """Return all segments whose deletion has not finished."""
         return {segment.segment_id: segment for log in self.logs.values() for segment in log.segments()}
 
     def by_partition(self) -> dict[TopicPartition, list[tuple[Uuid, RemoteLog]]]:
-        """Remote logs under the names that their topics have or had."""
+        """Group the remote logs by their current or former topic name and partition."""
         found: dict[TopicPartition, list[tuple[Uuid, RemoteLog]]] = {}
         for (topic_id, _), log in self.logs.items():
             segments = log.segments()
@@ -40,11 +40,11 @@ class RemoteLogs:
 
 
 async def read_remote_logs(admin: AdminClient, timeout_s: float) -> RemoteLogs:
-    """Read the whole topic.
+    """Read the whole metadata topic.
 
     Raises:
-        CommandFailed: the cluster has none.
-        ClientError: it cannot be read.
+        CommandFailed: the topic does not exist.
+        ClientError: the topic cannot be read.
     """
     topic = (await admin.describe_topics([REMOTE_LOG_METADATA_TOPIC])).topics[REMOTE_LOG_METADATA_TOPIC]
     if topic.error_code != ErrorCode.NONE:
@@ -71,5 +71,5 @@ def _replay(found: RemoteLogs, value: bytes) -> None:
         if isinstance(decoded, RemoteLogSegmentMetadataUpdateRecord) and decoded.remote_log_segment_state == SegmentState.DELETE_FINISHED:
             found.deleted_ids.add(decoded.remote_log_segment_id.id)
     except (CorruptRecords, ValueError):
-        # Of a later release, or none of ours; brokers leave it out, too.
+        # The record is from a later release or another writer. Brokers skip it too.
         return

@@ -1,4 +1,4 @@
-"""`odradek tier status`: what of each topic is in the remote store, what is on local disks, and what waits to be copied and why."""
+"""`odradek tier status`: shows which offsets of each topic are remote, which are local, and why some are not yet copied."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def run(options: argparse.Namespace) -> int:
 
 async def _rows(admin: AdminClient, options: argparse.Namespace) -> list[Row]:
     remote = await read_remote_logs(admin, options.timeout / 1_000)
-    # Of topics that had the same name one after the other, the last counts.
+    # If a topic name was reused, show the most recent topic.
     logs = {
         partition: max((log for _, log in found), key=_last_event_ms)
         for partition, found in remote.by_partition().items()
@@ -52,7 +52,7 @@ async def _rows(admin: AdminClient, options: argparse.Namespace) -> list[Row]:
     stopped = {topic for topic, values in settings.items() if _is_true(values, REMOTE_LOG_COPY_DISABLE)}
     for topic, values in settings.items():
         if _is_true(values, REMOTE_STORAGE_ENABLE):
-            # Of one that was created a moment ago nothing is remote, and people want to know why.
+            # Also list partitions without remote segments, such as those of a new topic, to show why they have none.
             for index in cluster.topics[topic].partitions:
                 logs.setdefault(TopicPartition(topic, index), RemoteLog())
     ends = await admin.log_end_offsets(logs)
@@ -94,7 +94,7 @@ def _row(
 
 
 def _waits(segments: Sequence[RemoteSegment], copied_end: int, end_offset: int | None, *, is_stopped: bool) -> str | None:
-    """Why records are not in the remote store, or segments not out of it."""
+    """Explain why records are not yet in the remote store, or segments are not yet deleted from it."""
     if end_offset is None:
         return "the topic is deleted, and its segments will be"
     leaving = sum(segment.state is SegmentState.DELETE_STARTED for segment in segments)

@@ -1,8 +1,8 @@
-"""`odradek topic alter`: gives topics more partitions, another number of replicas, or other settings (`kafka-topics --alter`,
-`kafka-configs --alter`, `kafka-reassign-partitions`).
+"""`odradek topic alter`: changes the partition count, replication factor or settings of topics (`kafka-topics --alter`, `kafka-configs
+--alter`, `kafka-reassign-partitions`).
 
-The three are separate requests, in an order in which a refusal leaves the least behind: settings, partitions, replicas. With
-`--dry-run` the controller checks the first two, and the new replicas are shown.
+The changes are separate requests, ordered so that a rejection leaves the smallest partial change: settings, partitions, replicas. With
+`--dry-run`, the controller validates the first two, and the command shows the new replica assignment.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 @dataclass(slots=True)
 class _Outcome:
-    """What became of each topic."""
+    """The result for each topic."""
 
     rows: list[dict[str, object]] = field(default_factory=list)
     failures: list[CommandFailed] = field(default_factory=list)

@@ -1,4 +1,4 @@
-"""Topics on the command line: which ones are meant, their settings, and what is said where one cannot be changed."""
+"""Arguments, results and error hints shared by the `odradek topic` commands."""
 
 from __future__ import annotations
 
@@ -23,15 +23,14 @@ _HELP_BY_CODE: Final[Mapping[int, str]] = {
 
 
 def add_topic_arguments(parser: argparse.ArgumentParser, *, nargs: str = "+") -> None:
-    """Topics by name."""
     parser.add_argument("topics", metavar="TOPIC", nargs=nargs, help="one or more topics")
 
 
 def described_topics(cluster: Cluster, names: Sequence[str]) -> dict[str, TopicDescription]:
-    """The named topics in their order.
+    """Return the descriptions of the named topics, in order.
 
     Raises:
-        CommandFailed: one does not exist, or cannot be described.
+        CommandFailed: a topic does not exist or cannot be described.
     """
     for name in names:
         topic = cluster.topics.get(name)
@@ -40,7 +39,7 @@ def described_topics(cluster: Cluster, names: Sequence[str]) -> dict[str, TopicD
 
 
 def unset_names(text: str) -> list[str]:
-    """The names of settings in `NAME,...`, for argparse."""
+    """An argparse type for a comma-separated list of setting names."""
     names = [name.strip() for name in text.split(",") if name.strip()]
     if not names or any("=" in name for name in names):
         raise argparse.ArgumentTypeError(f"{text!r} is no name of a setting")
@@ -48,17 +47,17 @@ def unset_names(text: str) -> list[str]:
 
 
 def refused(topic: str, what: str, error: ClientError) -> CommandFailed:
-    """The failure of one topic, with what helps against it."""
+    """Return the failure for one topic, with a hint for its error code."""
     code = error.code if isinstance(error, Refused) else None
     return failed(f'topic "{topic}" {what}', error, _HELP_BY_CODE.get(code) if code is not None else None)
 
 
 def results(output: str, rows: Sequence[Mapping[str, object]], failures: Sequence[CommandFailed]) -> Report:
-    """What was done to topics, one a line."""
+    """Report the results, one line per row."""
     columns = list(rows[0]) if rows else []
     return Report(lines_of(output, columns, rows) if rows else [], list(failures), done_count=len(rows))
 
 
 def nothing_asked() -> CommandFailed:
-    """`topic alter` without anything to alter."""
+    """Return the error for `topic alter` without any change."""
     return CommandFailed("there is nothing to change: give --partitions, --replication-factor, --set or --unset", code=ExitCode.WRONG_USAGE)

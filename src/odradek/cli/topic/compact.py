@@ -1,8 +1,8 @@
-"""`odradek topic compact`: has the brokers compact topics now, and says how much room that makes.
+"""`odradek topic compact`: triggers log compaction now and reports the disk space freed.
 
-There is no request for it. Brokers compact by the topic's settings, so for as long as it takes the topic gets such that leave nothing to
-wait for, and then its own again. That works with Apache Kafka too, but for the last segment of a partition: it ends only when another
-record comes. With `--dry-run` the topics are read, and what a later record of the same key has replaced is counted.
+The protocol has no request for this. The command temporarily overrides the topic's compaction settings so that the log cleaner has no
+reason to wait, and then restores them. This also works with Apache Kafka, except for the active segment, which rolls only when another
+record arrives. `--dry-run` reads the topics and counts the records that a later record with the same key supersedes.
 """
 
 from __future__ import annotations
@@ -23,18 +23,18 @@ from odradek.client.admin.core.replica_calls import Replica
 from odradek.client.connection.core.cluster import TopicDescription
 
 POLICY: Final = "cleanup.policy"
-# Whatever is in the log is old enough, and however little of it is dirty, it is enough.
+# Settings that make every record old enough, and any dirty ratio high enough, for compaction.
 HURRIED: Final[Mapping[str, str]] = {"min.cleanable.dirty.ratio": "0", "min.compaction.lag.ms": "0", "max.compaction.lag.ms": "1"}
 LOOK_INTERVAL_S: Final = 0.5
-# When no replica has changed its size for so long, and for as long as it took until then, all are taken for done.
+# Compaction counts as finished once the size has been stable for this long, and for at least as long as it took to get there.
 SETTLED_AFTER_S: Final = 3.0
-# A topic that does not become smaller is read, to find out whether there is anything to gain; a larger one would keep everybody busy.
+# A topic that does not shrink is read to check whether it has superseded records. Reading a larger one would cause too much load.
 LOOKED_INTO_BYTES_MAX: Final = 64 << 20
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Count:
-    """What is in a topic, and what of it a later record has replaced."""
+    """A topic's record count, and how much of it is superseded."""
 
     records: int
     superseded: int
@@ -83,7 +83,7 @@ def _prospect(name: str, size: int, count: _Count) -> dict[str, object]:
         "records": count.records,
         "superseded_records": count.superseded,
         "bytes": size,
-        # Batches are compressed; what goes is taken to be as large in them as what stays.
+        # An estimate that assumes superseded records compress as well as the others.
         "freed_bytes": int(size * count.ratio),
         "result": "would be compacted" if count.is_complete else "would be compacted, and more would go",
     }
@@ -104,7 +104,7 @@ async def _counted(admin: AdminClient, topic: TopicDescription) -> _Count:
 
 
 async def _size_of(admin: AdminClient, topic: TopicDescription, options: argparse.Namespace) -> int:
-    """The bytes of all replicas."""
+    """Return the total size of all replicas in bytes."""
     replicas = [Replica(TopicPartition(topic.name, index), node) for index, one in topic.partitions.items() for node in one.replica_ids]
     total = 0
     for broker_id in sorted({replica.broker_id for replica in replicas}):
@@ -116,7 +116,7 @@ async def _size_of(admin: AdminClient, topic: TopicDescription, options: argpars
 async def _compacted(
     admin: AdminClient, topic: TopicDescription, own: Mapping[str, str | None], before: int, options: argparse.Namespace
 ) -> int | None:
-    """Have the topic compacted; how large it is then, None if it has not become smaller in time although it could."""
+    """Compact the topic and return its new size, or None if it did not shrink in time although it may have superseded records."""
     altered = await admin.alter_topic_settings([topic.name], HURRIED)
     for error in altered.refused.values():
         raise refused(topic.name, "is not compacted", error)

@@ -1,7 +1,7 @@
-"""`odradek topic copy`: the records of a topic in another one, here or in another cluster, each as it was: key, headers, time, partition.
+"""`odradek topic copy`: copies a topic's records to another topic or cluster, preserving keys, headers, timestamps and partitions.
 
-The target gets the partitions and settings of the source where it does not exist yet. With another number of partitions, keys decide. What
-comes while the copy runs is left out; records of aborted transactions, too.
+A missing target topic is created with the source's partition count and settings. If the partition counts differ, records are partitioned by
+key. Records that arrive during the copy and records of aborted transactions are skipped.
 """
 
 from __future__ import annotations
@@ -81,7 +81,7 @@ async def _copy(options: argparse.Namespace, there: Mapping[str, str]) -> int:
 
 
 async def _prepared_target(options: argparse.Namespace, there: Mapping[str, str], count: int) -> int:
-    """How many partitions the target has; it is created where it does not exist."""
+    """Create the target topic if it is missing, and return its partition count."""
     async with Admin(None, _of(ADMIN_SETTINGS, there)) as target_admin:
         found = (await target_admin.describe_topics([options.target])).topics.get(options.target)
         if found is not None and found.partitions:
@@ -143,7 +143,7 @@ def _has_reached(positions: Mapping[TopicPartition, int], ends: Mapping[TopicPar
 
 
 def _still_under_way(deliveries: list[Delivery]) -> list[Delivery]:
-    """Those that are not written yet. Raises what the first one failed with that is not written at all."""
+    """Return the pending deliveries. Raises the error of the first failed one."""
     for delivery in deliveries:
         if delivery.error is not None:
             raise delivery.error

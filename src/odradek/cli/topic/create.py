@@ -1,4 +1,4 @@
-"""`odradek topic create`: creates topics; what is not given is as the cluster has it by default (`kafka-topics --create`)."""
+"""`odradek topic create`: creates topics, using the cluster's defaults for anything not specified (`kafka-topics --create`)."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def count(text: str) -> int:
-    """A number from 1 on, for argparse."""
+    """An argparse type for a positive integer."""
     if not text.isascii() or not text.isdecimal() or int(text) == 0:
         raise argparse.ArgumentTypeError(f"{text!r} is not a number from 1 on")
     return int(text)

@@ -1,5 +1,6 @@
-"""`odradek topic describe`: the partitions of topics with their leaders and replicas, and the settings of the topics themselves
-(`kafka-topics --describe`). `--why` explains every replica that is not in sync.
+"""`odradek topic describe`: shows the partitions, leaders, replicas and config overrides of topics (`kafka-topics --describe`).
+
+`--why` explains each replica that is not in the ISR.
 """
 
 from __future__ import annotations
@@ -84,7 +85,7 @@ def run(options: argparse.Namespace) -> int:
 
 
 def _only_incomplete(topic: TopicDescription) -> TopicDescription:
-    """The topic with only those partitions that lack replicas in sync or a leader."""
+    """Return the topic with only its under-replicated or leaderless partitions."""
     partitions = {index: one for index, one in topic.partitions.items() if one.out_of_sync_ids or one.leader_id == NO_LEADER}
     return TopicDescription(topic.name, topic.is_internal, topic.error_code, partitions)
 

@@ -1,6 +1,6 @@
-"""`odradek topic export`: a topic as Parquet files, which DuckDB, pandas, Spark and others read without a consumer.
+"""`odradek topic export`: writes a topic to Parquet files, which DuckDB, pandas, Spark and others read without a consumer.
 
-Here are the options; `odradek.cli.topic.export_run` does the work, and is only imported where pyarrow is installed.
+This module defines the options. `odradek.cli.topic.export_run` does the work and is imported only if pyarrow is installed.
 """
 
 from __future__ import annotations
@@ -60,7 +60,7 @@ def run(options: argparse.Namespace) -> int:
 
 
 def _target(text: str) -> str:
-    """A name that promises another form would be that of a directory."""
+    """Reject the extensions of other file formats, because such a name would become a directory of Parquet files."""
     if text.lower().endswith(OTHER_FORMS):
         raise argparse.ArgumentTypeError(
             f"{text} would hold Parquet: name it FILE.parquet; `odradek consume TOPIC -e` prints lines and JSON"

@@ -1,4 +1,4 @@
-"""Carries an export out: which offsets, which columns, then fetch by fetch into the files, with the figures on stderr."""
+"""Runs an export: selects the offsets and columns, then writes each fetch to the files, with progress on stderr."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ from odradek.tables.destination import Destination, UnknownDestination, destinat
 from odradek.tables.layout import Form, Layout, NoObjects, misfit_count
 from odradek.tables.topic_files import ExistingFiles, ForeignFiles, TopicFiles
 
-# The first and the last records of some partitions say what the others are like.
+# The column types are inferred from the first and last records of a few partitions.
 SAMPLE_PARTITIONS_MAX: Final = 8
 SAMPLE_RECORDS_MAX: Final = 1_000
 SAMPLE_FETCH_BYTES: Final = 256 << 10
@@ -48,7 +48,7 @@ Ranges = Mapping[TopicPartition, OffsetRange]
 @final
 @dataclass(slots=True)
 class _Figures:
-    """How far an export has come."""
+    """The progress of an export."""
 
     offsets_total: int
     offsets_done: int = 0
@@ -57,7 +57,7 @@ class _Figures:
     misfits: int = 0
 
     def text(self, elapsed_ms: int) -> str:
-        """One sentence; offsets without a record that readers see count as done."""
+        """Format the progress line. Offsets without a visible record count as done."""
         parts = [f"exporting: {self.offsets_done:,} of {self.offsets_total:,} records"]
         if elapsed_ms and self.offsets_done:
             parts.append(f"{bytes_text(self.bytes_read * 1_000 // elapsed_ms)}/s")
@@ -91,10 +91,10 @@ def export_topic(options: argparse.Namespace) -> int:
 
 
 def _existing(target: Destination, options: argparse.Namespace) -> ExistingFiles | None:
-    """What an export into a directory goes on from.
+    """Check the destination, and return the existing files if the export resumes.
 
     Raises:
-        CommandFailed: something is there that must not be written over.
+        CommandFailed: the destination has data that must not be overwritten.
     """
     if target.is_file:
         if options.resume:
@@ -154,7 +154,7 @@ async def _exported(
 
 
 async def _ranges(admin: AdminClient, options: argparse.Namespace, reader: PartitionReader, existing: ExistingFiles | None) -> Ranges:
-    """What to read of each partition. Its end is that of now, so that an export of a busy topic ends too."""
+    """Return the offset range of each partition. The end offsets are fixed now, so that the export of a busy topic terminates."""
     cluster = await admin.describe_topics([options.topic])
     partitions = selected([PartitionSelection(options.topic, options.partition)], cluster)
     refuse_unusable(partitions, cluster)
@@ -199,10 +199,10 @@ async def _offsets(admin: AdminClient, where: OffsetArgument, partitions: Sequen
 
 
 async def _layout(options: argparse.Namespace, reader: PartitionReader, ranges: Ranges, values: RegisteredValues | None) -> Layout:
-    """The columns, by what was asked for and by some of the records.
+    """Choose the columns from the options and a sample of records.
 
     Raises:
-        CommandFailed: values are not what they were said to be.
+        CommandFailed: the values do not have the specified format.
     """
     sample: list[pa.Table] = []
     for partition, wanted in list(ranges.items())[:SAMPLE_PARTITIONS_MAX]:
@@ -212,7 +212,7 @@ async def _layout(options: argparse.Namespace, reader: PartitionReader, ranges: 
                 async for batches in fetches:
                     raw = as_table(batches)
                     sample.append(raw if values is None else values.as_json(options.topic, raw))
-                    # The rest of the part is as good, and would take another fetch.
+                    # One fetch is a good enough sample of this range.
                     break
     try:
         return Layout.chosen(keys=Form(options.keys), values=Form(options.values), sample=sample)
@@ -225,7 +225,7 @@ async def _layout(options: argparse.Namespace, reader: PartitionReader, ranges: 
 
 @final
 class _Writer:
-    """Turns fetches into rows of the files; its methods run in one thread."""
+    """Converts fetched batches to rows and writes them. All methods run in one thread."""
 
     def __init__(self, target: Destination, topic: str, layout: Layout, figures: _Figures, values: RegisteredValues | None) -> None:
         self.figures = figures
@@ -249,13 +249,13 @@ class _Writer:
 
 
 async def _written(reader: PartitionReader, plan: ReadingPlan, writer: _Writer) -> None:
-    """Write everything that the plan wants."""
+    """Write all ranges in the plan."""
     line = status_line()
     loop = asyncio.get_running_loop()
     started_s = time.monotonic()
     is_whole = False
     try:
-        # Leaving the pool waits for its thread, so that nothing is written any more when the files are abandoned.
+        # Exiting the pool joins its thread, so no write is in progress when the files are abandoned.
         with ThreadPoolExecutor(1, "export") as pool:
             async with aclosing(reader.read(plan)) as fetches:
                 async for read in fetches:

@@ -1,4 +1,4 @@
-"""`odradek topic grow`: more partitions, for more consumers at once. Which partition a key belongs to changes with their number."""
+"""`odradek topic grow`: adds partitions to a topic, to allow more parallel consumers. This changes the mapping of keys to partitions."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def run(options: argparse.Namespace) -> int:
         notes = ["warning: new records of a key may go to another partition than its old ones, and their order is lost between the two"]
         if (policy := settings.get("cleanup.policy")) is not None and "compact" in (policy.value or ""):
             notes.append("warning: the topic is compacted, and will keep the last record of a key in the old partition beside the new one")
-        # Who is asked reads them before.
+        # Show the warnings before the prompt.
         if not options.dry_run and not options.yes:
             print("\n".join(notes), file=sys.stderr)
             notes = []

@@ -1,4 +1,4 @@
-"""Why a replica is not in sync, in sentences for people and as data for programs."""
+"""Explains why a replica is not in the ISR, as text or JSON."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _SENTENCES: Final[Mapping[Cause, str]] = {
 
 
 def why_lines(topic: TopicDescription, missing: Sequence[MissingReplica], min_in_sync: int) -> list[str]:
-    """A sentence for each missing replica, and one for each partition that cannot be written to."""
+    """Return one sentence per out-of-sync replica, and one per partition that rejects writes."""
     lines = []
     for index, partition in topic.partitions.items():
         name = f"{topic.name}-{index}"
@@ -30,7 +30,7 @@ def why_lines(topic: TopicDescription, missing: Sequence[MissingReplica], min_in
             last = " or ".join(map(str, partition.in_sync_ids))
             awaited = f"broker {last} is back" if last else "a replica with all committed records, or every replica, is back"
             lines.append(f"{name} has no leader: nobody can read or write it until {awaited}")
-        # No partition needs more in sync than it has replicas.
+        # The effective min.insync.replicas is capped at the replication factor.
         elif len(partition.in_sync_ids) < min(min_in_sync, len(partition.replica_ids)):
             lines.append(f"{name} refuses acks=all: {len(partition.in_sync_ids)} in sync, and min.insync.replicas is {min_in_sync}")
         lines += [why_line(one) for one in missing if one.partition.partition == index]
@@ -38,7 +38,7 @@ def why_lines(topic: TopicDescription, missing: Sequence[MissingReplica], min_in
 
 
 def why_line(missing: MissingReplica) -> str:
-    """One replica: why, since when, how far behind, and what it waits for."""
+    """Describe one replica: the cause, the start time, its lag and what it is waiting for."""
     where = f"replica {missing.replica_id}" + ("" if missing.address is None else f" ({missing.address})")
     said = [_SENTENCES[missing.cause]]
     if missing.since_ms is not None:

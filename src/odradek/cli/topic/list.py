@@ -1,4 +1,4 @@
-"""`odradek topic list`: every topic, how large it is, and how many of its partitions lack replicas in sync (`kafka-topics --list`)."""
+"""`odradek topic list`: lists topics with their partition, replica and under-replicated partition counts (`kafka-topics --list`)."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def _row(topic: TopicDescription) -> dict[str, object]:
     return {
         "topic": topic.name,
         "partitions": len(partitions),
-        # While partitions are moved, some have more than the others.
+        # Use the minimum, because partitions have extra replicas during a reassignment.
         "replicas": min((len(partition.replica_ids) for partition in partitions), default=None),
         "out_of_sync": sum(bool(partition.out_of_sync_ids) for partition in partitions),
         "leaderless": sum(partition.leader_id == NO_LEADER for partition in partitions),

@@ -1,4 +1,4 @@
-"""`odradek topic truncate`: deletes records and keeps the topic: all, or those before an offset or a time (`kafka-delete-records`)."""
+"""`odradek topic truncate`: deletes all records of a topic, or those before an offset or time (`kafka-delete-records`)."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(options: argparse.Namespace) -> int:
     print_zone_notes(options.before)
     target = options.before.reset_target()
-    # As with `consume --from -10`, the last ten of each partition stay.
+    # As with `consume --from -10`, `-10` keeps the last ten offsets of each partition.
     kept = options.before.count_from_end
 
     async def effect(admin: AdminClient) -> Report:

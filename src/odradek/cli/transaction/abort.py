@@ -1,7 +1,7 @@
-"""`odradek transaction abort`: ends a hanging transaction in a partition (`kafka-transactions abort`).
+"""`odradek transaction abort`: aborts a hanging transaction in a partition (`kafka-transactions abort`).
 
-The leader writes an abort marker for the producer. The coordinator is not involved. A transaction that
-it still knows would be aborted against its promise to the producer, so this is only for what `find-hanging` has found.
+The leader writes an abort marker without involving the coordinator. Aborting a transaction that the coordinator still tracks would break
+its guarantee to the producer, so use this only on the results of `find-hanging`.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ def run(options: argparse.Namespace) -> int:
             "partition": partition.partition,
             "producer_id": producer_id,
             "producer_epoch": producer_epoch,
-            # The partition knows no coordinator epoch before the first marker; 0 is not newer than any.
+            # The partition has no coordinator epoch before its first marker. Epoch 0 cannot fence any coordinator.
             "coordinator_epoch": max(coordinator_epoch, 0),
         }
         if options.dry_run:
@@ -71,7 +71,7 @@ def run(options: argparse.Namespace) -> int:
 
 
 async def _producer_at(admin: AdminClient, partition: TopicPartition, start_offset: int) -> tuple[int, int, int]:
-    """Id, epoch and coordinator epoch of the producer whose open transaction begins at the offset; -1 for an unknown epoch."""
+    """Return the id, epoch and coordinator epoch (-1 if unknown) of the producer whose open transaction starts at the offset."""
     try:
         producers = (await admin.describe_producers([partition])).single()
     except Refused as error:

@@ -1,4 +1,4 @@
-"""`odradek transaction describe`: the state of transactional ids (`kafka-transactions describe`)."""
+"""`odradek transaction describe`: shows the state of transactional ids (`kafka-transactions describe`)."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ def _row(found: TransactionDescription, now_ms: int, *, is_json: bool) -> dict[s
         "state": found.state,
         "timeout_ms": found.timeout_ms,
         "start_time": None if start_ms is None else iso_text(start_ms) if is_json else local_text(start_ms),
-        # Coordinators report the start time also of a transaction that has ended.
+        # Coordinators also report a start time for completed transactions.
         "duration_ms": None if start_ms is None or found.state not in OPEN_STATES else max(now_ms - start_ms, 0),
         "partitions": as_data(found.partitions) if is_json else compact(found.partitions),
     }

@@ -1,4 +1,4 @@
-"""`odradek transaction describe-producers`: the producers that have written to a partition (`kafka-transactions describe-producers`)."""
+"""`odradek transaction describe-producers`: lists the active producers of a partition (`kafka-transactions describe-producers`)."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def run(options: argparse.Namespace) -> int:
 
 
 def producer_row(producer: ProducerDescription, *, is_json: bool) -> dict[str, object]:
-    """A producer as these commands show it."""
+    """Return the output row for a producer."""
     last_ms = producer.last_timestamp_ms
     return {
         "producer_id": producer.producer_id,

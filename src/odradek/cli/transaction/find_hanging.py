@@ -1,5 +1,6 @@
-"""`odradek transaction find-hanging`: open transactions that no coordinator will end, and that block `read_committed` consumers
-(`kafka-transactions find-hanging`).
+"""`odradek transaction find-hanging`: lists open transactions that no coordinator will end (`kafka-transactions find-hanging`).
+
+Such transactions block `read_committed` consumers.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ from odradek.client.admin.admin_client import AdminClient
 from odradek.client.connection.core.cluster import Cluster
 from odradek.client.errors import UnknownBroker
 
-# `transaction.max.timeout.ms`: the producer of a younger transaction may still end it.
+# The default of `transaction.max.timeout.ms`. A younger transaction may still be completed by its producer.
 MAX_TRANSACTION_TIMEOUT_DEFAULT: Final = "15m"
 _COLUMNS: Final = (
     "topic",
@@ -39,7 +40,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--broker-id", type=int, metavar="ID", help="look in the replicas of this broker")
     parser.add_argument(
         "--max-transaction-timeout",
-        # In minutes, as Kafka's tool takes it.
+        # A bare number means minutes, as in Kafka's tool.
         type=span_type(unit="m"),
         default=MAX_TRANSACTION_TIMEOUT_DEFAULT,
         metavar="TIME",

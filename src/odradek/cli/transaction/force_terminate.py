@@ -28,13 +28,13 @@ def run(options: argparse.Namespace) -> int:
     transactional_id: str = options.transactional_id if options.transactional_id is not None else options.named_id
 
     async def effect(admin: AdminClient) -> Report:
-        # The coordinator would create an unknown id, also for a mistyped one.
+        # Describe the id first, because fencing would create an unknown or mistyped one.
         row: dict[str, object] = {"transactional_id": transactional_id, "state": None, "producer_id": None, "producer_epoch": None}
         state = "of unknown state"
         try:
             found = (await admin.describe_transactions([transactional_id])).single()
         except UnsupportedByBroker:
-            # Before Kafka 3.0 no API says whether the id exists.
+            # Before Kafka 3.0, no API reports whether the id exists.
             pass
         except Refused as error:
             raise failed(f'transactional id "{transactional_id}" is not terminated', error) from error

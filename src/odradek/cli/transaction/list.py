@@ -1,4 +1,4 @@
-"""`odradek transaction list`: the transactional ids of the cluster (`kafka-transactions list`)."""
+"""`odradek transaction list`: lists the cluster's transactional ids (`kafka-transactions list`)."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def _duration_filter(text: str) -> int:
-    """Kafka's tool shows all transactions for any number below 0."""
+    """As in Kafka's tool, any negative number disables the filter."""
     return ANY_DURATION if text.startswith("-") and text[1:].isdecimal() else _filter_ms(text)
 
 

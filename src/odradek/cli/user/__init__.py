@@ -1,4 +1,4 @@
-"""`odradek user`: look after users and their passwords."""
+"""`odradek user`: manages SCRAM users and their passwords."""
 
 from typing import Final
 

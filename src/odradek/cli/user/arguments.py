@@ -1,4 +1,4 @@
-"""What the commands of `odradek user` have in common: the mechanisms of SCRAM by their names, and rows with what somebody has."""
+"""Arguments and output shared by the `odradek user` commands: SCRAM mechanisms and credential rows."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ COLUMNS: Final = ("user", "mechanism", "iterations")
 
 
 def user_name(text: str) -> str:
-    """The type of the name of a user, for argparse."""
+    """An argparse type for a user name."""
     name = text.removeprefix("User:")
     if not name:
         raise argparse.ArgumentTypeError("a user has a name")
@@ -25,7 +25,7 @@ def user_name(text: str) -> str:
 
 
 def add_mechanism_argument(parser: argparse.ArgumentParser) -> None:
-    """For which logins a password is."""
+    """Add `--mechanism`, which limits a command to one SCRAM mechanism."""
     parser.add_argument("--mechanism", choices=MECHANISM_BY_NAME, help="for this login alone; default: for both")
 
 
@@ -34,7 +34,7 @@ def chosen_mechanisms(options: argparse.Namespace) -> Collection[ScramMechanism]
 
 
 def credential_rows(user: str, credentials: Credentials, result: str | None = None) -> list[dict[str, object]]:
-    """A row for each mechanism."""
+    """Return one row per mechanism."""
     return [
         {"user": user, "mechanism": _NAME_OF[mechanism], "iterations": iterations} | ({} if result is None else {"result": result})
         for mechanism, iterations in sorted(credentials.items())

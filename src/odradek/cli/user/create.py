@@ -1,4 +1,4 @@
-"""`odradek user create`: somebody who can log in with SCRAM (`kafka-configs --add-config 'SCRAM-SHA-512=[...]'`)."""
+"""`odradek user create`: creates a user's SCRAM credentials (`kafka-configs --add-config 'SCRAM-SHA-512=[...]'`)."""
 
 from __future__ import annotations
 

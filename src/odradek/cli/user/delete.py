@@ -1,4 +1,4 @@
-"""`odradek user delete`: takes passwords away, so that nobody logs in with them any more. What the user may do stays written down."""
+"""`odradek user delete`: deletes SCRAM credentials, so that they can no longer authenticate. The user's ACLs are kept."""
 
 from __future__ import annotations
 

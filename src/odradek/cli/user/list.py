@@ -1,4 +1,4 @@
-"""`odradek user list`: who can log in with SCRAM, and by which mechanisms (`kafka-configs --describe --entity-type users`)."""
+"""`odradek user list`: lists SCRAM users and their mechanisms (`kafka-configs --describe --entity-type users`)."""
 
 from __future__ import annotations
 

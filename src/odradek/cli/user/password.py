@@ -1,4 +1,4 @@
-"""`odradek user password`: another password for somebody who has one. Who is logged in stays so."""
+"""`odradek user password`: changes an existing user's password. Authenticated connections stay open."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def run(options: argparse.Namespace) -> int:
         if present is None:
             help_line = f"`odradek user create {name}` makes them"
             return Report(failures=[CommandFailed(f"there is no user {name} with a password", help_line=help_line)])
-        # Whoever had a password for one login alone goes on so.
+        # By default, change only the mechanisms that the user already has.
         mechanisms = [one for one in chosen_mechanisms(options) if one in present or options.mechanism is not None]
         if not options.dry_run:
             password = given_password(options, name)
