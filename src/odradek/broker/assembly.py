@@ -105,20 +105,22 @@ class NodeRun:
         store_pool: Executor | None = None,
         large_write_bytes: int = LARGE_WRITE_BYTES,
     ) -> None:
-        """Without `pool` the node waits for its disk in threads; without `network` its sockets are the operating system's; without `store`
-        tiered storage uses the one that is set, and `store_pool` waits for it.
+        """Create a node. The optional arguments replace parts of its environment.
 
-        Metrics are to be had at `metrics`, or not at all. The process may have `descriptors_max` files and sockets open. Where `on_loaded`
-        is given, the process is the node's own: it gives back spare memory, loads what requests can need once there are many clients, and
-        calls `on_loaded` at the end of that. `before_dispatch` can put something in front of what serves the broker's clients. The loop
-        does not wait for writes of `large_write_bytes` to a log.
+        `pool` replaces the thread pools for disk I/O, `network` the operating system's sockets, `store` the configured remote store, and
+        `store_pool` the threads that call that store. Metrics are served at `metrics`, if given. `descriptors_max` is the process's file
+        descriptor limit.
+
+        Passing `on_loaded` means that the node owns the process: it returns unused memory to the system, preloads modules once it has many
+        clients, and then calls `on_loaded`. `before_dispatch` can wrap the dispatcher of the broker's listeners. Log writes of at least
+        `large_write_bytes` can run on a thread.
         """
         self._settings = settings
         self._filesystem = filesystem
         self._clock = clock
         self._rng = rng
         self._loop = asyncio.get_running_loop()
-        # A pool that was given is used for everything, so that whoever gave it decides in which order things happen.
+        # A given pool is used for everything, so that the caller controls the order of events.
         self._given_pool = pool
         self._pool: Executor = pool or disk_pool()
         self._metadata_pool: Executor = pool or disk_pool(METADATA_THREADS)
@@ -127,7 +129,7 @@ class NodeRun:
         if pool is None:
             self._large_writes = LargeWrites(self._loop, self._write_pool, WriteBack().is_under_way, bytes_min=large_write_bytes)
         else:
-            # There time stands still while the loop waits.
+            # With a given pool, the clock does not advance while the event loop blocks.
             self._large_writes = LargeWrites(self._loop, pool, lambda: True, bytes_min=large_write_bytes, patience_s=0)
         self._turn = Turn(self._loop.call_soon)
         self._purgatory = Purgatory(clock, self._loop.call_later)
@@ -155,20 +157,20 @@ class NodeRun:
 
     @property
     def waiting_count(self) -> int:
-        """Requests that wait for something to happen to a partition."""
+        """The number of requests in the purgatory."""
         return self._purgatory.statistics()["parked"]
 
     async def run(self, stop: asyncio.Event, ready: Callable[[ReadyReport], None], on_recovery: ProgressListener | None = None) -> None:
-        """Start, serve until `stop` is set, and stop in good order. `on_recovery` gets the progress of opening the logs.
+        """Start, serve until `stop` is set, and shut down gracefully. `on_recovery` receives the progress of opening the logs.
 
         Raises:
             StartRefused: the node cannot start.
-            BaseExceptionGroup: a part of the node failed for good; what could be closed was closed.
+            BaseExceptionGroup: a component failed fatally; everything that could be closed was closed.
         """
         if self._store is None and self._settings[REMOTE_LOG_STORAGE_SYSTEM_ENABLE]:
             self._store = self._remote_store()
         if self._entrance is not None:
-            # A login that cannot work is found out before anything is touched.
+            # Detect invalid authentication settings before anything is modified.
             self._entrance.check()
         ports = self._server.bind()
         try:
@@ -187,7 +189,7 @@ class NodeRun:
                 self._server.listen(for_controllers=True)
                 await self._run_with(logs, ports, stop, ready, on_recovery)
             finally:
-                # After a clean stop everything is closed already, and this does nothing more.
+                # Does nothing after a clean shutdown, which has already closed everything.
                 logs.release()
         finally:
             self._server.close()
@@ -209,14 +211,14 @@ class NodeRun:
         was_clean = logs.directories.was_clean(metadata_log_directory(self._settings))
         previous_broker_epoch = logs.directories.previous_broker_epoch
         logs.take_into_use()
-        # Only now: a directory that would not give up the mark of its clean stop must not be written to.
+        # This must come second: a directory whose clean shutdown marker could not be removed must not be written to.
         foundation = self._lay_foundation(logs, ports, was_clean=was_clean, previous_broker_epoch=previous_broker_epoch)
         refusal: Exception | None = None
         is_opened = False
         try:
             async with asyncio.TaskGroup() as group:
                 tasks = Background(group)
-                # The other controllers have to reach this one before anybody can lead.
+                # The other controllers must be able to reach this one before a leader can be elected.
                 self._server.open(self._behind_logins(self._dispatcher(foundation.node, {}, tasks)), for_controllers=True)
                 try:
                     is_opened = await self._open_node(foundation, tasks, stop, on_recovery)
@@ -226,7 +228,7 @@ class NodeRun:
                     run = self._run_broker if is_broker(self._settings) else self._run_controller
                     await run(foundation, tasks, stop, ready)
                 else:
-                    # What is not open yet would be taken for clean, or fall out of the checkpoints: everything stays as a crash leaves it.
+                    # Leave everything as a crash would. Otherwise unopened logs would be marked as clean, or dropped from the checkpoints.
                     self._server.close()
                     foundation.controller.raft.abandon()
                     self._control.cancel()
@@ -260,18 +262,18 @@ class NodeRun:
     async def _open_node(
         self, foundation: Foundation, tasks: Background, stop: asyncio.Event, on_recovery: ProgressListener | None
     ) -> bool:
-        """Replay the metadata, and open the logs of a broker; False if `stop` came first."""
+        """Replay the metadata and, on a broker, open the logs. Returns False if `stop` was set first."""
         logs = foundation.logs
         if not await self._until(stop, foundation.controller.start()):
             return False
-        # From here on the settings stored in the metadata hold, for the logs too.
+        # Dynamic configs apply from here on, including to the logs.
         self._publisher.add(self._configuration)
         if not is_broker(self._settings):
             return True
         if self._store is None:
             require_no_tiered_topics(self._publisher.image)
         if not foundation.controller.raft.node.is_whole_quorum:
-            # Logs may take minutes after a crash. The others may elect this node meanwhile, and need a controller that decides.
+            # Log recovery can take minutes. This node may be elected meanwhile, so its controller must already be running.
             self._control.begin(foundation, tasks)
         logs.producer_id_expiration_ms = self._configuration[setting.PRODUCER_ID_EXPIRATION_MS]
         image = self._publisher.image
@@ -286,7 +288,7 @@ class NodeRun:
     async def _run_controller(
         self, foundation: Foundation, tasks: Background, stop: asyncio.Event, ready: Callable[[ReadyReport], None]
     ) -> None:
-        """Take part in the quorum and decide while leading it, until `stop` is set: what a node without the role of a broker does."""
+        """Run a controller-only node until `stop` is set."""
         self._control.begin(foundation, tasks)
         ready(self._report(foundation))
         await stop.wait()
@@ -296,7 +298,7 @@ class NodeRun:
     async def _run_broker(
         self, foundation: Foundation, tasks: Background, stop: asyncio.Event, ready: Callable[[ReadyReport], None]
     ) -> None:
-        """Register, serve until `stop` is set, and leave."""
+        """Register the broker, serve until `stop` is set, and perform a controlled shutdown."""
         node = foundation.node
         self._publisher.add(node.partitions)
         if self._store is not None:
@@ -334,8 +336,8 @@ class NodeRun:
         await upkeep.close()
 
     async def _close(self, foundation: Foundation) -> None:
-        """Close everything that is open on disks. The quorum's log first: the mark of a clean stop, which comes last, speaks for it too."""
-        # Where the node ends because a part of it has failed, clients are still connected.
+        """Close all logs. The metadata log is closed first, because the clean shutdown marker, which is written last, covers it too."""
+        # Clients are still connected if the node is stopping because of a failure.
         self._server.close()
         logs = foundation.logs
         directory = metadata_log_directory(self._settings)
@@ -345,12 +347,12 @@ class NodeRun:
             log.error("metadata log could not be closed", extra={"directory": directory, "reason": str(error)})
             logs.directories.leave_unclean(directory)
         if not is_broker(self._settings):
-            # Logs that an earlier run as a broker has left were not opened: checkpoints and marks stay as they are for the next one.
+            # Logs from an earlier run as a broker were not opened, so their checkpoints and markers stay unchanged.
             return
         await self._log_threads.close_all(logs, broker_epoch=foundation.lifecycle.epoch)
 
     async def _until(self, stop: asyncio.Event, work: Coroutine[None, None, object]) -> bool:
-        """Do `work`, which may wait for other nodes for long; False if `stop` came first."""
+        """Run `work`, which may wait a long time for other nodes. Returns False if `stop` was set first."""
         working, stopping = asyncio.ensure_future(work), asyncio.ensure_future(stop.wait())
         try:
             await asyncio.wait([working, stopping], return_when=asyncio.FIRST_COMPLETED)
@@ -390,7 +392,7 @@ class NodeRun:
         self._publisher.add(node.auto_topics)
         self._publisher.add(node.groups)
         self._publisher.add(node.transactions)
-        # Whoever gave the pool decides on time too: there nobody sleeps.
+        # A caller that supplies the pool also controls time, so conversions must not sleep.
         pausing = pause if self._given_pool is None else do_not_pause
         conversions = Conversions(self._loop, self._conversion_pool, pausing, self._settings[OPENED_BATCH_MAX_BYTES])
         paths = frame_paths(node, parts, conversions)
@@ -406,12 +408,12 @@ class NodeRun:
         if self._before_dispatch is not None:
             dispatcher = self._before_dispatch(dispatcher)
         self._server.open(self._behind_logins(dispatcher), for_controllers=False)
-        # What was set in an earlier run of the node holds from the start.
+        # Apply the dynamic configs stored by earlier runs.
         self._apply(self._configuration.current, node)
         self._configuration.on_change(lambda change: self._on_settings_changed(change, node))
 
     def _remote_store(self) -> SegmentStore | None:
-        # A node without tiered storage does not load what it needs.
+        # A node without tiered storage never imports this module.
         from odradek.broker.tiering.assembly import remote_store
 
         return remote_store(self._settings, self._filesystem)
@@ -443,10 +445,10 @@ class NodeRun:
     def _secured_entrance(self, network: Network) -> Entrance | None:
         if not has_secured_listeners(self._settings):
             return None
-        # A node whose listeners are open does not load what the others need.
+        # A node with only plaintext listeners never imports this module.
         from odradek.broker.authentication.entrance import Entrance
 
-        # A login must not have to open files: clients may hold all descriptors by then.
+        # Authentication must not need to open files, because clients may hold all file descriptors by then.
         load_now(*PASSWORD_MODULES)
         entrance = Entrance(
             lambda: self._configuration.current, lambda: self._publisher.image, self._clock, self._loop, network, self._readiness
@@ -458,20 +460,20 @@ class NodeRun:
         return dispatcher if self._entrance is None else self._entrance.before(dispatcher)
 
     async def _leave(self, foundation: Foundation) -> None:
-        """Stop in the order of a controlled shutdown: no metrics and coordinators, no new connections, no leaderships, no controller."""
+        """Shut down in order: stop metrics and coordinators, stop accepting connections, hand over leaderships, stop the controller."""
         self._metrics.close()
         foundation.node.groups.close()
         foundation.node.transactions.close()
         log.info("stopping", extra={"node": self._settings[setting.NODE_ID]})
         await self._server.drain()
         self._publisher.add(Farewell(self._settings[setting.NODE_ID], self._server.fall_silent))
-        # Without a majority of the controllers nobody can let this broker go.
+        # Controlled shutdown cannot complete without a majority of the controllers.
         await self._until(foundation.controller.raft.without_majority, foundation.lifecycle.leave())
         await self._server.say_goodbye()
         await self._leave_quorum(foundation)
 
     async def _leave_quorum(self, foundation: Foundation) -> None:
-        """Stop deciding. The other controllers reach this one until then, because commits may depend on that."""
+        """Stop the controller, then close its listeners. They stay open until then because commits may depend on them."""
         await foundation.controller.stop()
         await self._server.say_goodbye(for_controllers=True)
         self._server.close()
@@ -483,7 +485,7 @@ class NodeRun:
         node.partitions.configure_all(change.image)
 
     def _apply(self, settings: Settings, node: Node) -> None:
-        """Hand what can change while running to those who do not ask for it each time."""
+        """Push dynamic settings to the components that cache them."""
         self._server.configure(settings)
         node.logs.producer_id_expiration_ms = settings[setting.PRODUCER_ID_EXPIRATION_MS]
 

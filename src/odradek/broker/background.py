@@ -1,11 +1,11 @@
-"""What runs on its own in a node, and what the failure of each part means: one table, and the piece that acts by it.
+"""A node's background tasks and callbacks: tables of what each failure means, and the task runner that applies them.
 
-A task has its row by the name it is started under, a callback of the event loop by the function that asks for it. The event loop itself
-goes on after a callback that failed, and `report_failed_callback` has it logged; so a row for a callback says what is lost with that one
-call, and whoever has to be called again asks for that before anything can fail. A test looks through the sources for what has no row.
+A task is listed by the name under which it is started, and an event loop callback by the function that schedules it. The event loop
+survives a failed callback, which `report_failed_callback` logs. A callback's row therefore describes what that one call loses, and a
+recurring callback reschedules itself before anything can fail. A test scans the sources for tasks and callbacks without a row.
 
-A node ends by itself only when it cannot keep its promises any more: its metadata log is lost, or all of its log directories are, or the
-controller could not be informed of a lost one in time (`log.dir.failure.timeout.ms`). Whoever finds that out raises `NodeMustEnd`.
+A node stops itself only when it can no longer keep its guarantees: it has lost its metadata log or all its log directories, or it could not
+report a failed directory to the controller in time (`log.dir.failure.timeout.ms`). The code that detects this raises `NodeMustEnd`.
 """
 
 from __future__ import annotations
@@ -22,12 +22,12 @@ from odradek.base.quick_dataclass import dataclass
 
 log = logging.getLogger("odradek.broker.background")
 
-# Between a failure and the next beginning. What fails at once, over and over, costs a traceback a second and no more.
+# The delay before a restart. A task that keeps failing logs at most one traceback per second.
 PAUSE_S: Final = 1.0
 
 
 class Consequence(Enum):
-    """What follows when a part fails that should not."""
+    """What happens when a task or callback fails unexpectedly."""
 
     NODE_ENDS = "the node ends"
     BEGINS_AGAIN = "it is logged, and done again"
@@ -38,7 +38,7 @@ class Consequence(Enum):
 @final
 @dataclass(frozen=True, slots=True)
 class Failure:
-    """A row: the consequence, and what that means to users of the node."""
+    """A table row: the consequence, and its impact on users."""
 
     consequence: Consequence
     costs: str
@@ -131,14 +131,14 @@ CALLBACKS: Final[Mapping[str, Failure]] = {
 
 
 class Tasks(Protocol):
-    """Who owns tasks. `name` is one of `TASKS`."""
+    """An owner of tasks. `name` is a key of `TASKS`."""
 
     def create_task(self, work: Coroutine[object, None, None], /, *, name: str) -> asyncio.Task[None]: ...
 
 
 @final
 class Background:
-    """The tasks of one node, each held to its row of `TASKS`. They live in `group`."""
+    """Runs a node's tasks in `group`, and handles their failures as `TASKS` specifies."""
 
     __slots__ = ("_group",)
 
@@ -146,20 +146,20 @@ class Background:
         self._group = group
 
     def create_task(self, work: Coroutine[object, None, None], /, *, name: str) -> asyncio.Task[None]:
-        """Do `work` once. When it fails, it is given up and nobody else suffers. A node that is ending begins nothing."""
+        """Run `work` once. A failure is logged and affects nothing else. A node that is stopping starts no new work."""
         kept = _once(work, name)
         try:
             task = self._group.create_task(kept, name=name)
-        except RuntimeError:  # a task has failed for good, and the group waits for the others to end
+        except RuntimeError:  # a task has failed fatally, and the group is shutting down
             kept.close()
             work.close()
             return asyncio.get_running_loop().create_task(asyncio.sleep(0), name=name)
-        # A task that is cancelled before its first step has never looked at `work`, and Python would complain that nobody awaited it.
+        # A task cancelled before its first step never starts `work`, and Python would warn that it was never awaited.
         task.add_done_callback(lambda _: work.close())
         return task
 
     def keep(self, work: Callable[[], Coroutine[object, None, None]], *, name: str) -> asyncio.Task[None]:
-        """Do `work` until it returns or is cancelled, from its beginning again after each failure, unless its row ends the node."""
+        """Run `work` until it returns or is cancelled. It is restarted after each failure, unless its row stops the node."""
         if TASKS[name].consequence is Consequence.NODE_ENDS:
             return self._group.create_task(work(), name=name)
         return self._group.create_task(_again_and_again(work, name), name=name)
@@ -170,7 +170,7 @@ async def _once(work: Coroutine[object, None, None], name: str) -> None:
         await work
     except NodeMustEnd:
         raise
-    except Exception as error:  # by the row of this name it costs what the task was for, and nothing else
+    except Exception as error:  # the task is abandoned, as its row specifies
         log.error("background work failed and is given up", extra={"work": name}, exc_info=error)
 
 
@@ -180,7 +180,7 @@ async def _again_and_again(work: Callable[[], Coroutine[object, None, None]], na
             await work()
         except NodeMustEnd:
             raise
-        except Exception as error:  # by the row of this name it begins again
+        except Exception as error:  # the task is restarted, as its row specifies
             log.error("background work failed and begins again", extra={"work": name}, exc_info=error)
             end_if_cancelled(error)
             await asyncio.sleep(PAUSE_S)
@@ -189,7 +189,7 @@ async def _again_and_again(work: Callable[[], Coroutine[object, None, None]], na
 
 
 def report_failed_callback(_: asyncio.AbstractEventLoop, context: dict[str, object]) -> None:
-    """The exception handler of a node's event loop, which goes on."""
+    """The event loop's exception handler: log the failure and keep running."""
     error = context.get("exception")
     log.error(
         "callback failed",

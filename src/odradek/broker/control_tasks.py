@@ -1,4 +1,4 @@
-"""What a node does for the quorum in the background, from the moment on at which it knows the committed metadata."""
+"""A node's background tasks for the quorum, which start once it has loaded the committed metadata."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 @final
 class ControlTasks:
-    """Every node follows the metadata log. A controller also decides while it is active, introduces itself, and watches the brokers."""
+    """Every node runs the controller driver. A controller also registers itself, watches the brokers and runs unclean recovery."""
 
     __slots__ = ("_audit", "_brokers", "_dialler", "_publisher", "_tasks")
 
@@ -35,7 +35,7 @@ class ControlTasks:
         self._audit: AuditTrail | None = None
 
     def begin(self, foundation: Foundation, tasks: Background) -> None:
-        """Begin, if that was not done earlier."""
+        """Start the tasks, unless they are already running."""
         if self._tasks:
             return
         self._tasks.append(tasks.keep(foundation.controller.run, name="controller"))
@@ -59,7 +59,7 @@ class ControlTasks:
         ]
 
     def _begin_audit(self, node: Node, access: Access, tasks: Background) -> None:
-        # A node without an audit does not load what it needs.
+        # A node without an audit log never imports these modules.
         from odradek.broker.access.audit import AuditTrail
         from odradek.broker.quorum.topic_writer import TopicWriter
 
@@ -69,11 +69,10 @@ class ControlTasks:
         self._tasks.append(tasks.keep(self._audit.run, name="audit"))
 
     def cancel(self) -> None:
-        """End all of it."""
         for task in self._tasks:
             task.cancel()
 
     async def write_last_lines(self) -> None:
-        """The node ends, and has nothing more to decide."""
+        """Flush and close the audit log at the end of the shutdown."""
         if self._audit is not None:
             await self._audit.close()

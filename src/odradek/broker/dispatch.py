@@ -1,11 +1,11 @@
-"""From a frame to the code that serves it, and back.
+"""Dispatches request frames to their handlers and sends the responses.
 
-The requests that make up almost all traffic go to a path of their own and never become objects (`broker/frame_paths.py`). Every other
-request is decoded by the generated codec and given to its handler (`broker/handlers/by_key.py`), which is loaded by the first request. A
-mistake of the peer closes its connection with one logged sentence; a mistake of ours is UNKNOWN_SERVER_ERROR in the response, and logged
-with its trace. Exceptions become error codes here and nowhere else.
+The APIs that make up almost all traffic have fast paths that create no message objects (`broker/frame_paths.py`). Other requests are
+decoded by the generated codec and passed to their handler (`broker/handlers/by_key.py`), which is imported on first use. A protocol error
+by the peer closes its connection with one log line. A bug in a handler returns UNKNOWN_SERVER_ERROR and is logged with its traceback. This
+is the only place that turns exceptions into error codes.
 
-mypyc compiles this module; it also runs as it stands.
+mypyc compiles this module.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ UNENCODABLE = "the response does not exist in the version of the request"
 
 @final
 class ServedApi:
-    """One API as a listener serves it, and how often it was asked for. `path` sees its frames first, where it has one."""
+    """An API that a listener serves, with its request count. `path`, if set, gets its frames first."""
 
     __slots__ = ("name", "path", "requests_count", "version_max", "version_min")
 
@@ -62,7 +62,7 @@ class ServedApi:
 
 
 def served_apis(paths: Mapping[int, FramePath], *, is_controller: bool) -> list[ServedApi | None]:
-    """What a listener of the broker, or of the controller, serves; the index is the key, as it is in `paths`."""
+    """Return the APIs of a broker or controller listener, indexed by API key."""
     served: list[ServedApi | None] = [None] * (max(apis.API_BY_KEY) + 1)
     for key, entry in apis.API_BY_KEY.items():
         if entry.is_on_controller if is_controller else entry.is_on_broker:
@@ -72,12 +72,12 @@ def served_apis(paths: Mapping[int, FramePath], *, is_controller: bool) -> list[
 
 @final
 class Dispatcher:
-    """Responds to frames. One per node; `tasks` owns the requests that wait for something."""
+    """The dispatcher of one node. `tasks` owns the tasks of delayed requests."""
 
     __slots__ = ("_handlers", "_names_limit", "_node", "_on_broker", "_on_controller", "_tasks", "controller_listeners")
 
     def __init__(self, node: Node, paths: Mapping[int, FramePath], tasks: Tasks, controller_listeners: frozenset[str]) -> None:
-        """`paths` has, by API key, those that serve the broker's clients without message objects."""
+        """`paths` are the fast paths for the broker's listeners, by API key."""
         self._node = node
         self._tasks = tasks
         self._names_limit = NamesLimit(node.settings[REQUEST_MAX_NAMES], REQUEST_MAX_NAMES.default)
@@ -87,15 +87,15 @@ class Dispatcher:
         self.controller_listeners = controller_listeners
 
     def handler_for(self, listener_name: str) -> FrameHandler:
-        """What decides the frames of a listener."""
+        """Return the frame handler for a listener."""
         return self.on_controller_frame if listener_name in self.controller_listeners else self.on_broker_frame
 
     def on_broker_frame(self, connection: FrameConnection, data: bytes, start: int, end: int) -> None:
-        """Decide the frame `data[start:end]` of a client."""
+        """Serve the frame `data[start:end]` from a broker listener."""
         self._on_frame(connection, data, start, end, self._on_broker)
 
     def on_controller_frame(self, connection: FrameConnection, data: bytes, start: int, end: int) -> None:
-        """Decide the frame `data[start:end]` that came in on a listener of the controller."""
+        """Serve the frame `data[start:end]` from a controller listener."""
         self._on_frame(connection, data, start, end, self._on_controller)
 
     def _on_frame(self, connection: FrameConnection, data: bytes, start: int, end: int, served: list[ServedApi | None]) -> None:
@@ -122,23 +122,23 @@ class Dispatcher:
         except ProtocolViolation as error:
             connection.close(f"{api.name} version {api_version} cannot be read: {error}")
             return
-        except Exception as error:  # a mistake of ours on a path without a handler: its connection ends, everybody else goes on
+        except Exception as error:  # a bug in a fast path: close only this connection
             request_log.error("request failed", extra={"api": api.name, "version": api_version}, exc_info=error)
             connection.close(f"{api.name} version {api_version} failed without a response")
             return
         self._handle(connection, context, request)
 
     def use_paths(self, paths: Mapping[int, FramePath]) -> None:
-        """From now on `paths` see the frames of the broker's clients first."""
+        """Replace the fast paths of the broker's listeners."""
         for key, api in enumerate(self._on_broker):
             if api is not None:
                 api.path = paths.get(key)
 
     def serve_by_handler(self, connection: FrameConnection, frame: bytes) -> None:
-        """Have the handler of its API decide a whole frame.
+        """Serve a frame with its API's general handler.
 
         Raises:
-            ProtocolViolation: it cannot be read.
+            ProtocolViolation: the frame is malformed.
         """
         context, request = _read(connection, frame, int(read_i16_be(frame, 0)), int(read_i16_be(frame, 2)))
         self._handle(connection, context, request)
@@ -149,16 +149,16 @@ class Dispatcher:
         if api_key != API_VERSIONS:
             connection.close(f"{name} version {api_version} is not served")
             return
-        # KIP-511: whatever version a client tries first, it learns from a version 0 response which ones there are.
+        # KIP-511: a client that tries an unsupported version learns the supported range from a version 0 response.
         correlation_id = int(read_i32_be(data, start + 4))
         context = context_of(connection, api_key, 0, correlation_id, None)
         handler_module = importlib.import_module("odradek.broker.handlers.api_versions")
         connection.send(encode_response(context, handler_module.unsupported_version_response()))
 
-    # Everything else
+    # General handlers
 
     def _handle(self, connection: FrameConnection, context: RequestContext, request: Message) -> None:
-        """Call the handler; a response that takes time holds up this connection, so that responses stay in order, and no other."""
+        """Call the handler. A delayed response blocks only this connection, which keeps its responses in order."""
         try:
             outcome = self._handler(context.api_key)(self._node, request, context)
         except Exception as error:  # the boundary where every failure becomes an error code
@@ -177,12 +177,12 @@ class Dispatcher:
         connection.is_blocked = True
         task = self._tasks.create_task(self._finish_later(connection, context, request, outcome, held), name="response")
         if inspect.iscoroutine(outcome):
-            # A node that ends can cancel the task before its first step: nobody has looked at the handler's coroutine then.
+            # During shutdown the task can be cancelled before its first step, which leaves the handler's coroutine unstarted.
             handling = outcome
             task.add_done_callback(lambda _: handling.close())
 
     def _finish_in_turn(self, connection: FrameConnection, context: RequestContext, request: Message, handling: Handling) -> None:
-        """As below, for requests to coordinators: the response leaves with this turn, unless it waits for more than the turn's writes."""
+        """Drive a coordinator request without a task, so that it can respond in this turn if it waits only for this turn's writes."""
         is_over = False
         held: HeldResponse | None = None
 
@@ -226,16 +226,16 @@ class Dispatcher:
 
 
 def _read(connection: FrameConnection, frame: bytes, api_key: int, api_version: int) -> tuple[RequestContext, Message]:
-    """The request in `frame`, which ends with it: the codec reads to the end of what it is given."""
+    """Decode a request. `frame` must end with it, because the codec reads to the end of its input."""
     header, position = decode_request_header(frame, 0)
     context = context_of(connection, api_key, api_version, header.correlation_id, header.client_id)
-    # What stands after the last field is ignored, as Kafka does: librdkafka leaves three bytes there when it asks for all topics.
+    # Trailing bytes are ignored, as in Kafka: librdkafka sends three when it requests all topics.
     request, _ = apis.request_type(api_key).decode(frame, position, api_version)
     return context, request
 
 
 def refusal_for(error: Exception, request: Message, context: RequestContext) -> Message:
-    """The response that carries `error`."""
+    """Return the error response for `error`."""
     if isinstance(error, RequestRefused):
         return refusals.refusal(request, context, error.code, error.message)
     request_log.error("request failed", extra={"api": type(request).__name__, "version": context.api_version}, exc_info=error)
@@ -243,9 +243,9 @@ def refusal_for(error: Exception, request: Message, context: RequestContext) -> 
 
 
 def _encoded(response: Message, request: Message, context: RequestContext) -> bytes | None:
-    """`response` as bytes. If its version cannot carry it, that is a mistake of ours, and the request gets a refusal instead.
+    """Encode `response`. If its version cannot represent it, which is a bug, encode an error response instead.
 
-    None where the version cannot carry the refusal either; the connection has to be closed then.
+    Returns None if that fails too, and the connection must then be closed.
     """
     try:
         return encode_response(context, response)

@@ -1,8 +1,8 @@
-"""Makes directories into those of a node, as `kafka-storage format` does: who they are, what a new cluster starts with, who votes.
+"""Formats a node's log directories as `kafka-storage format` does: their identity, the bootstrap metadata and the initial voters.
 
-Every log directory gets `meta.properties` and `bootstrap.checkpoint`; the one of the metadata log also gets, for a quorum whose voters
-can change, the snapshot at 0-0 that names them (KIP-853). `meta.properties` comes last: a directory is formatted
-when it has one, so a format that was interrupted is simply done again.
+Every log directory gets `meta.properties` and `bootstrap.checkpoint`. For a dynamic quorum, the metadata log directory also gets the
+snapshot at 0-0 that lists the voters (KIP-853). `meta.properties` is written last and marks a directory as formatted, so an interrupted
+format can simply be repeated.
 """
 
 from __future__ import annotations
@@ -33,13 +33,12 @@ from odradek.raft.voters import VoterSet
 from odradek.storage.directories.meta_properties import META_PROPERTIES, MetaProperties, read_meta_properties, write_meta_properties
 from odradek.storage.files.filesystem import FileSystem, RealFileSystem
 
-# What may lie in a directory that nobody has used yet: a mount point has the first, a start that was refused leaves the second, git keeps
-# an empty folder by one of the next two, and macOS notes in the last how it is shown.
+# Files that an unused directory may contain: from a mount point, a failed start, git (two names) and macOS.
 HARMLESS_NAMES = frozenset({"lost+found", ".lock", ".gitkeep", ".gitignore", ".DS_Store"})
 
 
 class InitialQuorum(Enum):
-    """Who votes in the cluster that a formatted node belongs to."""
+    """How a formatted node determines the quorum's voters."""
 
     STANDALONE = "this node alone"
     NAMED = "the nodes of --initial-controllers"
@@ -49,10 +48,10 @@ class InitialQuorum(Enum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FormatRequest:
-    """What to format for. Directories that are formatted already are refused unless `ignore_formatted`.
+    """The options of a format. Directories that are already formatted are an error unless `ignore_formatted` is set.
 
-    `features` are levels other than those that follow from `metadata_version`; `voters` are those of a NAMED quorum; `users` can log in
-    from the beginning.
+    `features` override the default levels of `metadata_version`. `voters` are those of a NAMED quorum. `users` are the initial SCRAM
+    credentials.
     """
 
     cluster_id: str
@@ -67,10 +66,10 @@ class FormatRequest:
 def format_directories(
     settings: Settings, request: FormatRequest, *, filesystem: FileSystem, clock: Clock, rng: random.Random
 ) -> list[str]:
-    """Format every log directory that is not; one sentence for each that was, for the operator.
+    """Format every unformatted log directory, and return a message for each.
 
     Raises:
-        StartRefused: a directory is formatted, or belongs to another cluster or node, or the settings do not fit the quorum.
+        StartRefused: a directory is already formatted or belongs to another cluster or node, or the settings do not fit the quorum.
     """
     _check_quorum(settings, request.quorum)
     if not request.cluster_id or request.cluster_id.strip() != request.cluster_id:
@@ -95,11 +94,12 @@ def format_if_empty(
     clock: Clock | None = None,
     rng: random.Random | None = None,
 ) -> str | None:
-    """Make a new cluster of one node where nothing is yet, or a member of the cluster `joined`; its id, or None where the directories are
-    formatted.
+    """Format empty directories for a new single-node cluster, or to join the cluster `joined`.
+
+    Returns the cluster id, or None if the directories are already formatted.
 
     Raises:
-        StartRefused: a directory is not formatted but holds something.
+        StartRefused: a directory is neither formatted nor empty.
     """
     filesystem = filesystem or RealFileSystem()
     directories = _all_directories(settings)
@@ -120,7 +120,7 @@ def _may_be_formatted(filesystem: FileSystem, directory: str) -> bool:
     try:
         return filesystem.exists(f"{directory}/{META_PROPERTIES}")
     except OSError:
-        # Nobody makes a new cluster of a disk that cannot be looked at. The start says what is wrong with it, or does without it.
+        # Never create a new cluster over an unreadable disk. Startup either reports the error or continues without that directory.
         return True
 
 
@@ -133,7 +133,7 @@ def _identity_of(filesystem: FileSystem, directory: str) -> MetaProperties | Non
 
 @dataclass(frozen=True, slots=True)
 class DirectoriesReport:
-    """What `storage info` says: the directories, their common identity, and what is wrong with them."""
+    """The output of `storage info`: the directories, their common identity, and any problems."""
 
     directories: Sequence[str]
     meta: MetaProperties | None
@@ -141,7 +141,7 @@ class DirectoriesReport:
 
 
 def inspect_directories(settings: Settings, filesystem: FileSystem) -> DirectoriesReport:
-    """Look at the log directories of a node without touching them."""
+    """Inspect a node's log directories without modifying them."""
     directories = _all_directories(settings)
     problems: list[str] = []
     found: MetaProperties | None = None
@@ -166,7 +166,7 @@ def inspect_directories(settings: Settings, filesystem: FileSystem) -> Directori
 
 
 def _all_directories(settings: Settings) -> list[str]:
-    # The metadata log may have a directory of its own, which is then formatted like the others.
+    # The metadata log may have a separate directory, which is formatted like the others.
     return list(dict.fromkeys([*log_directories(settings), metadata_log_directory(settings)]))
 
 
@@ -242,7 +242,7 @@ def _write(directory: str, settings: Settings, request: FormatRequest, *, filesy
 
 
 def _voters_of(settings: Settings, request: FormatRequest, directory_id: Uuid) -> VoterSet | None:
-    """The voters that the log names from its beginning; None where the settings do, or nobody yet."""
+    """Return the initial voter set for the log, or None if the quorum is static or its voters are not known yet."""
     if request.quorum is not InitialQuorum.STANDALONE:
         return request.voters
     return VoterSet.of([local_voter(settings, directory_id, registered_endpoints(settings, controller_listeners(settings), {}))])

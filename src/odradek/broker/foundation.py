@@ -1,7 +1,6 @@
-"""What every node stands on before it serves anybody: its logs, its replica of the metadata log, and the way to the active controller.
+"""The components that every node needs before it serves: its logs, its replica of the metadata log, and its link to the controller.
 
-The parts are the same whatever `process.roles` says, because requests on a controller's listener find the same `Node` as a broker's. Which
-of them are set to work is decided in `assembly`.
+They are the same for all `process.roles`, because broker and controller listeners share one `Node`. `assembly` decides which of them run.
 """
 
 from __future__ import annotations
@@ -60,7 +59,7 @@ def lay_foundation(
     was_clean: bool,
     previous_broker_epoch: int,
 ) -> Foundation:
-    """Make the parts; the metadata log is opened here. `was_clean` says whether its last user stopped in good order.
+    """Create the components and open the metadata log. `was_clean` is whether the last shutdown was clean.
 
     Raises:
         StorageFailure: the log directory that holds the metadata log cannot be used.
@@ -115,7 +114,7 @@ def lay_foundation(
 
 
 def _access(settings: Settings, publisher: MetadataPublisher) -> Access | None:
-    """The access control that is set; None where everybody may do everything."""
+    """Create the authorizer, or return None if none is configured."""
     if not settings[setting.AUTHORIZER_CLASS_NAME]:
         return None
     access = Access(super_users_of(settings[SUPER_USERS]), settings[ALLOW_EVERYONE_IF_NO_ACL_FOUND])

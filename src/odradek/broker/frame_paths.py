@@ -1,6 +1,6 @@
-"""Which APIs are served from the frame, without message objects, and by what: almost all of a node's traffic.
+"""The table of fast paths, which serve almost all of a node's traffic directly from the frame, without message objects.
 
-Whoever adds a path adds a row. Frames of any other API, and those that a path leaves alone, go to `broker/handlers/<api>.py`.
+Register new paths here. Frames of other APIs, and those that a path declines, go to `broker/handlers/<api>.py`.
 """
 
 from __future__ import annotations
@@ -40,10 +40,10 @@ if TYPE_CHECKING:
 
 
 def frame_paths(node: Node, parts: CoordinatorParts, conversions: Conversions) -> dict[int, FramePath]:
-    """The paths of `node`, whose coordinators are there already, by API key."""
+    """Return the fast paths by API key. The coordinators of `node` must already exist."""
     produce, fetch = _produce_path(node, parts, conversions), _fetch_path(node, parts)
     if node.access is not None:
-        # The others know no rights: their frames go to the handlers, which have a guard.
+        # The other fast paths do not check ACLs, so their requests go to the guarded handlers.
         return {api_keys.PRODUCE: GuardedProducePath(produce, node.access), api_keys.FETCH: fetch}
     return {
         api_keys.PRODUCE: produce,
@@ -58,7 +58,7 @@ def frame_paths(node: Node, parts: CoordinatorParts, conversions: Conversions) -
 def metered_paths(
     paths: Mapping[int, FramePath], quotas: ClientQuotas, serve: Callable[[FrameConnection, bytes], None], call_later: CallLater
 ) -> dict[int, FramePath]:
-    """The same for every API while clients have quotas. `serve` takes the frames that have no path."""
+    """Wrap every API with quota accounting, for use while client quotas are set. `serve` handles frames without a fast path."""
     silence = Silence(call_later)
     produce = paths[api_keys.PRODUCE]
     assert isinstance(produce, ProducePath | GuardedProducePath), "it has to take frames that were read"
@@ -105,7 +105,7 @@ def _fetch_path(node: Node, parts: CoordinatorParts) -> FetchPath:
 
 
 def _remote_access(node: Node, tiered: TieredStorage, parts: CoordinatorParts) -> RemoteAccess:
-    # A node without tiered storage does not load what it needs.
+    # A node without tiered storage never imports this module.
     from odradek.broker.fetch.remote_access import remote_access
 
     directory = next(iter(node.logs.directories.online()))

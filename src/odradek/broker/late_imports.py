@@ -1,10 +1,9 @@
-"""What a request can need and a start does not: loaded once many clients are there, while the node has nothing better to do.
+"""Preloads the modules that requests need but startup does not, in idle time, once the node has many clients.
 
-A node is up in a second because handlers, coordinators and codecs are imported by the first request that needs them, and one that few
-clients use stays small. Where there are many, the first member of a group would hold up all others for as long as that takes. Besides, an
-import opens files, and a node whose clients hold all of its file descriptors could not serve the request. So from `CLIENTS_COUNT`
-connections on everything is loaded ahead, a module at a time. A request that is faster than this loads its own. Only RE2
-and snappy, which would be half of it all, wait for their first use (`base.large_library`).
+Handlers, coordinators and codecs are imported on first use, so that a node starts in a second and stays small with few clients. With many
+clients, such an import would delay all the others. An import also opens files, which fails if clients hold all file descriptors. From
+`CLIENTS_COUNT` connections on, the modules are therefore preloaded one at a time; a request that arrives earlier still imports what it
+needs. Only RE2 and snappy, which would be half of the total, always wait for their first use (`base.large_library`).
 """
 
 from __future__ import annotations
@@ -17,14 +16,14 @@ from odradek.base.large_library import keep_descriptors
 from odradek.base.lazy_imports import NOT_FOR_START, load_now
 from odradek.protocol import apis
 
-# More than the other nodes of a usual cluster and somebody who tries something have together.
+# More connections than the other nodes of a typical cluster and an occasional user open together.
 CLIENTS_COUNT: Final = 16
-# One module is loaded in some milliseconds, so requests hardly notice one in so many seconds.
+# A module loads in a few milliseconds, so one per interval barely affects requests.
 STEP_S: Final = 0.02
-# A node that never rests is not waited for longer than so many steps.
+# On a node that is never idle, the next module is loaded after this many steps.
 BUSY_STEPS_MAX: Final = 10
 
-# Beside handlers and messages: what functions of the node import when they are called.
+# Modules other than handlers and messages that the node's functions import lazily.
 OTHERS: Final = (
     "ctypes",
     "odradek.broker.coordinators.driver",
@@ -54,7 +53,7 @@ OTHERS: Final = (
 
 
 def late_modules() -> Iterator[str]:
-    """The names of the modules. Produce, Fetch and their like have the lowest keys."""
+    """Yield the module names in API key order, which puts Produce and Fetch first."""
     for module in (entry.module for entry in apis.API_BY_KEY.values()):
         yield f"odradek.protocol.messages.{module}"
         yield f"odradek.broker.handlers.{module}"
@@ -65,12 +64,12 @@ def late_modules() -> Iterator[str]:
 async def load_late(
     when_clients: Callable[[int, Callable[[], None]], None], turns_count: Callable[[], int], on_loaded: Callable[[], None]
 ) -> None:
-    """Load everything, between turns: `turns_count` shows whether there were any. Then call `on_loaded`.
+    """Import all modules, preferring times when `turns_count` shows no activity, and then call `on_loaded`.
 
-    `when_clients` calls back once there are so many.
+    `when_clients(count, callback)` calls back once there are `count` connections.
 
     Raises:
-        OSError: there is no file descriptor for it now.
+        OSError: no file descriptor is available.
     """
     are_many = asyncio.Event()
     when_clients(CLIENTS_COUNT, are_many.set)
@@ -87,7 +86,7 @@ async def load_late(
 
 
 def load(name: str) -> None:
-    """Import `name` if there is such a module: not every API has a handler, nor every machine each codec or `_ctypes`."""
+    """Import `name` if it exists. Not every API has a handler, and not every machine has each codec or `_ctypes`."""
     try:
         load_now(name)
     except ModuleNotFoundError as error:

@@ -1,6 +1,6 @@
-"""`localhost` is two addresses, and a node listens on both: a client that takes the first one it is given finds the node either way.
+"""Loopback addresses. A node that listens on `localhost` binds both the IPv4 and the IPv6 address.
 
-Which comes first differs from machine to machine, and some clients (those on Node 17 to 19) try no other.
+The order in which they resolve differs between machines, and some clients (on Node.js 17 to 19) try only the first.
 """
 
 from __future__ import annotations
@@ -13,17 +13,17 @@ LOOPBACK_IPV6 = "::1"
 
 
 def is_loopback(host: str) -> bool:
-    """Whether only its own machine reaches an address with this host."""
+    """Whether `host` is reachable only from its own machine."""
     return host.startswith(_LOOPBACK)
 
 
 def hosts_to_bind(host: str) -> tuple[str, ...]:
-    """The addresses that a listener on `host` has; those after the first only where the machine has them."""
+    """Return the addresses to bind for `host`. Those after the first are optional, because the machine may lack them."""
     return (LOOPBACK_IPV4, LOOPBACK_IPV6) if host == LOCALHOST else (host,)
 
 
 def dialable(host: str) -> str:
-    """How somebody on this machine writes `host`, where the node listens, in front of a port."""
+    """Return the host that a local client should use in `host:port` to reach a listener on `host`."""
     if host == LOCALHOST:
         return LOOPBACK_IPV4
     if host in ("", "0.0.0.0", "::"):

@@ -1,4 +1,4 @@
-"""Runs one node in this process: the real clock, random numbers, disk and signals, and nothing else."""
+"""Runs one node in this process with the real clock, random numbers, disk and signals."""
 
 from __future__ import annotations
 
@@ -28,9 +28,9 @@ if sys.platform == "linux":
 
 log = logging.getLogger("odradek.broker.main")
 
-# The last is for a terminal whose window was closed.
+# SIGHUP is sent when the terminal is closed.
 STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
-# What a shell reports of a process that a signal ended.
+# Shells report 128 plus the signal number for a process killed by a signal.
 SIGNAL_EXIT_CODE_BASE = 128
 
 
@@ -42,15 +42,13 @@ def serve(
     on_interrupt: Callable[[], None] | None = None,
     metrics: MetricsAddress | None = None,
 ) -> int:
-    """Run the node of `settings` until a signal stops it; returns the exit code. `ready` is called once, when clients can connect.
+    """Run a node until a signal stops it, and return the exit code.
 
-    `on_interrupt` is called when that signal is the Ctrl-C of a terminal.
-
-    `on_recovery` gets the progress of opening the logs several times a second; without it, the log every ten seconds.
-    Metrics are served at `metrics`, or not at all.
+    `ready` is called once, when clients can connect. `on_interrupt` is called on SIGINT (Ctrl-C). `on_recovery` receives the progress of
+    opening the logs several times per second; without it, progress is logged every ten seconds. Metrics are served at `metrics`, if given.
 
     Raises:
-        StartRefused: the node cannot start; the sentence says why.
+        StartRefused: the node cannot start.
     """
     with asyncio.Runner(loop_factory=_new_loop) as runner:
         return runner.run(_serve(settings, ready, on_recovery, on_interrupt, metrics))
@@ -71,27 +69,27 @@ async def _serve(
 ) -> int:
     loop = asyncio.get_running_loop()
     stop = asyncio.Event()
-    # Nearly everything that a start makes is kept, so collections would only look at it again and again.
+    # Nearly all objects created during startup stay alive, so garbage collections would only rescan them.
     gc.disable()
 
     def on_signal(number: signal.Signals) -> None:
         if number == signal.SIGINT and on_interrupt is not None:
             on_interrupt()
-        # The kernel and the shell both signal a closed window: that is one request to stop.
+        # Both the kernel and the shell send SIGHUP when a terminal closes, which counts as one request to stop.
         if stop.is_set() and number != signal.SIGHUP:
-            # The second one means now: nothing is flushed, the next start recovers.
+            # A second signal exits immediately. Nothing is flushed, and the next start recovers the logs.
             os._exit(SIGNAL_EXIT_CODE_BASE + number)
         stop.set()
 
     def on_ready(report: ReadyReport) -> None:
-        # What was made until now is kept as long as the node runs: no collection need ever look at it again. What there is of cycles that
-        # nobody needs is little, and looking for it would take as long as opening a thousand partitions.
+        # Startup objects live as long as the node, so exclude them from garbage collection. Few of them are unreachable cycles, and finding
+        # those would take as long as opening a thousand partitions.
         gc.freeze()
         gc.enable()
         ready(report)
 
     loop.set_exception_handler(report_failed_callback)
-    # Who starts a node with nohup wants it to outlive the terminal.
+    # A node started with nohup must outlive the terminal.
     signals = [number for number in STOP_SIGNALS if number != signal.SIGHUP or signal.getsignal(number) != signal.SIG_IGN]
     for number in signals:
         loop.add_signal_handler(number, on_signal, number)
@@ -114,7 +112,7 @@ async def _serve(
         log.critical("node failed", exc_info=failures)
         return 1
     finally:
-        # A start that is refused has not come to it, and whoever called goes on living.
+        # A failed start never reaches `on_ready`, and the calling process keeps running.
         gc.enable()
         for number in signals:
             loop.remove_signal_handler(number)
@@ -122,7 +120,7 @@ async def _serve(
 
 
 def _single_refusal(failures: BaseExceptionGroup[BaseException]) -> OdradekError | None:
-    """The first error, if all are of ours: it was written for the operator. A broken disk can fail several parts of the node at once."""
+    """Return the first error if all are OdradekErrors, which are written for operators. One disk failure can cause several."""
     if failures.split(OdradekError)[1] is not None:
         return None
     first: BaseException = failures

@@ -1,6 +1,6 @@
-"""What a request handler sees of the node it runs in: the parts, already assembled, and nothing about how they were made.
+"""The assembled components of a node, as request handlers see them.
 
-Handlers translate a request, call one of these parts, and translate the result. They keep nothing.
+Handlers are stateless: they translate a request, call one of these components, and translate the result.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ if TYPE_CHECKING:
 
 @dataclass(slots=True, kw_only=True, eq=False)
 class Node:
-    """One node's parts. `settings` are the static ones; `configuration` has what changes while running."""
+    """One node's components. `settings` are the static settings, and `configuration` includes the dynamic ones."""
 
     node_id: NodeId
     cluster_id: str
@@ -53,7 +53,7 @@ class Node:
     controller: ControllerChannel
     quorum: RaftDriver
     producer_ids: ProducerIdSource
-    # Set as soon as the node serves.
+    # Set when the broker starts serving.
     groups: GroupCoordinator = field(init=False)
     transactions: TransactionCoordinator = field(init=False)
     moves: ReplicaMoves = field(init=False)
@@ -62,10 +62,10 @@ class Node:
     pool: Executor
     endpoints: ClientEndpoints
     auto_topics: AutoTopicCreation
-    # Looks up times in the remote store, if the node has one.
+    # Looks up timestamps in remote storage, if the node has it.
     remote_times: RemoteTimes | None = None
     mutations: MutationQuotas
-    # None without `authorizer.class.name`: then everybody may do everything.
+    # None without `authorizer.class.name`, in which case all requests are allowed.
     access: Access | None = None
     encoded_topics: EncodedTopics = field(default_factory=EncodedTopics)
     # Metrics that clients push.

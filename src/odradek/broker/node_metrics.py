@@ -1,6 +1,6 @@
-"""The metrics of a whole node on a port of their own: bound at its start, filled while it serves, gone before it leaves.
+"""A node's metrics endpoint and its sources. The port is bound at startup, served while the broker runs, and closed first at shutdown.
 
-A node without them loads nothing of what they need.
+A node without a metrics address does not import the endpoint or its sources.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 @final
 class NodeMetrics:
-    """Does nothing where `address` is None."""
+    """Does nothing if `address` is None."""
 
     def __init__(self, address: MetricsAddress | None) -> None:
         self._address = address
@@ -42,7 +42,7 @@ class NodeMetrics:
             self._endpoint = MetricsEndpoint(self._address)
 
     def timed(self, dispatcher: FrameDispatcher, turn: Turn) -> FrameDispatcher:
-        """`dispatcher`, whose requests count from now on."""
+        """Wrap `dispatcher` so that its requests are counted and timed."""
         if self._endpoint is None:
             return dispatcher
         from odradek.broker.metrics.request_times import RequestTimes
@@ -53,7 +53,7 @@ class NodeMetrics:
         return times
 
     async def open(self, node: Node, server: Server, upkeep: Upkeep, tasks: Background) -> None:
-        """Serve what the parts of the node know of themselves."""
+        """Register the metrics sources and start serving."""
         if self._endpoint is None:
             return
         from odradek.broker.metrics.cleaner import CleanerMetrics

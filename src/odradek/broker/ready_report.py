@@ -1,4 +1,4 @@
-"""What a node says of itself once it serves: the seam between `broker.main`, which runs it, and `cli`, which prints."""
+"""The report of a node that has started serving. `broker.main` produces it, and `cli` prints it."""
 
 from __future__ import annotations
 
@@ -7,9 +7,9 @@ from odradek.base.quick_dataclass import dataclass
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReadyReport:
-    """`client_addresses` are host:port of every listener for clients, with the ports that were bound in place of 0.
+    """`client_addresses` has the host:port of every client listener, with the bound port in place of port 0.
 
-    `metrics_address` is that of the metrics, where they are switched on.
+    `metrics_address` is the metrics URL, if metrics are enabled.
     """
 
     node_id: int

@@ -1,4 +1,4 @@
-"""The node's sockets: every listener, the limits they share, and the dispatcher behind them."""
+"""The node's listeners, their shared connection limits, and their connection to the dispatcher."""
 
 from __future__ import annotations
 
@@ -45,14 +45,14 @@ from odradek.security.quotas import AddressRates
 
 log = logging.getLogger("odradek.broker.server")
 
-# Half of the descriptors is for files; of the rest, one address gets at most this part of all.
+# One address may use at most a quarter of the file descriptors, half of which are reserved for files.
 ADDRESS_PART = 4
-# How long responses that are on their way may take when the node stops.
+# How long a stopping node waits for pending responses to be sent.
 DRAIN_STEP_S = 0.01
 DRAIN_STEPS_MAX = 50
-# How long clients that are at work get to take their last responses and to close their ends; milliseconds, if the machine has time.
+# How long active clients get to read their last responses and close. On an unloaded machine, this takes milliseconds.
 GOODBYE_STEPS_MAX = 500
-# A step may take long on a machine without time; whoever stops the node waits no longer than this.
+# The overall limit, because steps can be slow on an overloaded machine.
 GOODBYE_S_MAX = 10.0
 
 
@@ -71,14 +71,14 @@ class Server:
         *,
         descriptors_max: int = UNLIMITED,
     ) -> None:
-        """The process may have `descriptors_max` open files and connections."""
+        """`descriptors_max` is the process's limit on open files and connections."""
         self._settings = settings
         self._loop = loop
         self._network = network
         self._addresses: dict[str, list[str]] = {}
-        # Whatever is set, a single address cannot take the descriptors that all others need. A negative number is no limit.
+        # Whatever the settings, one address cannot exhaust the file descriptors. A negative number means no limit.
         self._per_address_max = max(1, descriptors_max // ADDRESS_PART) if descriptors_max > 0 else UNLIMITED
-        # Controllers have connections of their own: clients that use up their limit do not keep a quorum apart.
+        # Controller listeners have separate limits, so that clients cannot break up the quorum by exhausting theirs.
         self._counters = {is_controller: ConnectionCounter(ConnectionLimits()) for is_controller in (False, True)}
         for counter in self._counters.values():
             counter.on_excess = partial(self._close_excess, counter)
@@ -107,10 +107,10 @@ class Server:
         ]
 
     def bind(self) -> dict[str, int]:
-        """Bind every listener; returns the ports by listener name.
+        """Bind every listener, and return the ports by listener name.
 
         Raises:
-            StartRefused: an address cannot be bound, or a limit names a machine that nobody knows. What was bound is closed.
+            StartRefused: an address cannot be bound, or a host in a connection limit cannot be resolved. Bound sockets are closed.
         """
         self._look_up(limited_hosts(self._settings))
         self._limit(self._settings)
@@ -148,7 +148,7 @@ class Server:
             listener.listen()
 
     def open(self, dispatcher: FrameDispatcher, *, for_controllers: bool) -> None:
-        """Begin to accept, on the listeners of the controller or on those of the broker; frames go to `dispatcher`."""
+        """Start accepting on the controller's or the broker's listeners, and pass their frames to `dispatcher`."""
         for listener in self._of(for_controllers=for_controllers):
             listener.open(dispatcher.handler_for(listener.options.name))
 
@@ -158,18 +158,18 @@ class Server:
         return [listener for listener in self._listeners if (listener.options.name in names) == for_controllers]
 
     def configure(self, settings: Settings) -> None:
-        """Limits changed while running: they hold for what is open, too."""
+        """Apply changed connection limits, including to open connections."""
         self._settings = settings
         unknown = [host for host in limited_hosts(settings) if host not in self._addresses]
         self._addresses |= {host: [number] for host in unknown if (number := number_of(host)) is not None}
         self._limit(settings)
         names = [host for host in unknown if host not in self._addresses]
         if names:
-            # A name server may take seconds, and the loop has other things to do.
+            # DNS lookups can take seconds, so they run on a thread.
             self._loop.run_in_executor(None, self._look_up, names).add_done_callback(self._on_looked_up)
 
     def limit_addresses(self, rates: AddressRates) -> None:
-        """How fast clients may connect from one address; controllers have connections of their own."""
+        """Set the per-address connection rate limits of the broker's listeners. Controller listeners are not affected."""
         self._counters[False].limit_addresses(rates)
 
     def when_clients(self, count: int, then: Callable[[], None]) -> None:
@@ -200,7 +200,7 @@ class Server:
             )
 
     def _close_excess(self, counter: ConnectionCounter) -> None:
-        """Close connections that nothing went through for the longest time, until no more are open than may be."""
+        """Close the least recently active connections until the count is within the limit."""
         limits = counter.limits
         candidates = [
             transport
@@ -213,7 +213,7 @@ class Server:
             transport.abort_over_limit(f"more connections are open than {MAX_CONNECTIONS.name}={limits.connections_max} allows")
 
     async def drain(self) -> None:
-        """Accept no client any more, and give responses that are on their way a moment to leave. The controller's listeners stay open."""
+        """Stop accepting clients, and wait briefly for pending responses to be sent. The controller's listeners stay open."""
         listeners = self._of(for_controllers=False)
         for listener in listeners:
             listener.prepare_goodbye()
@@ -223,12 +223,12 @@ class Server:
             await asyncio.sleep(DRAIN_STEP_S)
 
     def fall_silent(self, *, for_controllers: bool = False) -> None:
-        """Take no request any more, on the listeners of the broker or on those of the controller; what was taken gets its response."""
+        """Stop reading requests on the broker's or the controller's listeners. Requests already read still get their responses."""
         for listener in self._of(for_controllers=for_controllers):
             listener.say_goodbye()
 
     async def say_goodbye(self, *, for_controllers: bool = False) -> None:
-        """As `fall_silent`, and see to it that every response that is owed arrives. Connections that are left then are ended."""
+        """Like `fall_silent`, then wait for the outstanding responses to be delivered and close the remaining connections."""
         self.fall_silent(for_controllers=for_controllers)
         listeners = self._of(for_controllers=for_controllers)
         await until_parted(lambda: any(listener.is_parting for listener in listeners))
@@ -236,7 +236,7 @@ class Server:
             listener.close()
 
     def close(self) -> None:
-        """End every connection and every listener."""
+        """Close every connection and listener."""
         for listener in self._listeners:
             listener.close()
 
@@ -245,7 +245,7 @@ class Server:
         return self._budget.drop_unused()
 
     def connections_by_listener(self) -> dict[str, int]:
-        """Connections open now, by the name of their listener."""
+        """Return the number of open connections by listener name."""
         counts: dict[str, int] = {}
         for listener in self._listeners:
             counts[listener.options.name] = counts.get(listener.options.name, 0) + listener.connections_count
@@ -253,23 +253,23 @@ class Server:
 
     @property
     def connections_count(self) -> int:
-        """Connections open now, on all listeners."""
+        """The number of open connections on all listeners."""
         return sum(counter.count for counter in self._counters.values())
 
 
 async def until_parted(is_parting: Callable[[], bool]) -> None:
-    """Wait until clients have taken their last responses, as long as that may take."""
+    """Wait until clients have read their last responses, or until the time limit."""
     clock = asyncio.get_running_loop().time
     end_s = clock() + GOODBYE_S_MAX
     for _ in range(GOODBYE_STEPS_MAX):
-        # At least once: what was on its way when the goodbye was said has come by then.
+        # Sleep at least once, so that data that was already in flight can arrive.
         await asyncio.sleep(DRAIN_STEP_S)
         if clock() > end_s or not is_parting():
             return
 
 
 def listener_options(settings: Settings, endpoint: Endpoint) -> ListenerOptions:
-    """The options of one listener: its own settings (`listener.name.<name>.`) over the node's."""
+    """Return a listener's options. Its own settings (`listener.name.<name>.`) override the node's."""
     return ListenerOptions(
         name=endpoint.name,
         host=endpoint.host,
@@ -277,7 +277,7 @@ def listener_options(settings: Settings, endpoint: Endpoint) -> ListenerOptions:
         backlog=settings[SOCKET_LISTEN_BACKLOG_SIZE],
         send_buffer_size=settings[SOCKET_SEND_BUFFER_BYTES],
         receive_buffer_size=settings[SOCKET_RECEIVE_BUFFER_BYTES],
-        # Of somebody who has not logged in yet less is taken.
+        # Unauthenticated clients have a lower request size limit.
         frame_size_max=settings[SASL_SERVER_MAX_RECEIVE_SIZE]
         if endpoint.security_protocol.has_sasl
         else settings[SOCKET_REQUEST_MAX_BYTES],
@@ -289,7 +289,7 @@ def listener_options(settings: Settings, endpoint: Endpoint) -> ListenerOptions:
 
 
 def connection_limits(settings: Settings, addresses: Mapping[str, Sequence[str]], *, is_controller: bool) -> ConnectionLimits:
-    """The limits of the broker's listeners, or of the controller's, as they are now. `addresses` are those of hosts by name."""
+    """Return the connection limits of the broker's or the controller's listeners. `addresses` maps host names to IP addresses."""
     endpoints = controller_listeners(settings) if is_controller else broker_listeners(settings)
     inter_broker = inter_broker_listener_name(settings)
     return ConnectionLimits(
@@ -313,5 +313,5 @@ def connection_limits(settings: Settings, addresses: Mapping[str, Sequence[str]]
 
 
 def limited_hosts(settings: Settings) -> Iterable[str]:
-    """The names and numbers of machines that have a limit of their own."""
+    """Return the host names and IP addresses that have a connection limit override."""
     return connections_per_address(settings[MAX_CONNECTIONS_PER_IP_OVERRIDES])

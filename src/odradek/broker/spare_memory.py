@@ -1,8 +1,8 @@
-"""Gives memory back to the system when the load that needed it has gone: a node does not stay as large as its busiest hour.
+"""Returns memory to the operating system after a load peak, so that a node does not stay at its peak size.
 
-Python and the C library keep what is freed for the next time. That is right while the load lasts, so nothing is done then. Two things
-say that it is over: most of many connections have closed, or buffers for large requests have lain unused from one look to the next.
-A start with many partitions is such a load, too.
+Python and the C library keep freed memory for reuse, which is right while the load lasts. Two signs show that it has ended: most of a large
+number of connections have closed, or the buffers for large requests stayed unused between two checks. A startup with many partitions counts
+as a peak too.
 """
 
 from __future__ import annotations
@@ -16,15 +16,15 @@ from typing import Final, Protocol, final
 from odradek.net.listener import forget_hosts
 
 LOOK_INTERVAL_S: Final = 5.0
-# A connection with a request in process takes some 4 KB: fewer than these are not worth a collection, for which everybody waits.
+# A connection with a request in progress takes about 4 KB. Fewer than this do not justify a collection, which blocks the node.
 CONNECTIONS_GONE_MIN: Final = 250
 BUFFER_BYTES_MIN: Final = 1 << 20
-# What a start reads for so many leaves more than the mebibyte that it takes to be able to give it back (`ctypes`).
+# Opening this many partitions leaves more free memory than the 1 MiB that importing `ctypes` costs.
 OPENED_PARTITIONS_MIN: Final = 4_000
 
 
 class MemoryUser(Protocol):
-    """What grows with the load: `broker.server.Server`."""
+    """The component whose memory grows with the load: `broker.server.Server`."""
 
     @property
     def connections_count(self) -> int: ...
@@ -33,14 +33,14 @@ class MemoryUser(Protocol):
 
 
 def collect_leftovers() -> None:
-    """Free what connections leave behind: their addresses, cycles, and Python's lists of free objects."""
+    """Free what closed connections leave: cached addresses, reference cycles, and Python's free lists."""
     forget_hosts()
     gc.collect()
 
 
 def return_free_pages() -> None:
-    """Have glibc give back the free pages in the midst of its heap (malloc_trim(3)); other C libraries have no such call."""
-    # Clients may hold every descriptor, and then no module can be loaded.
+    """Release the free pages inside glibc's heap (malloc_trim(3)). Other C libraries have no such call."""
+    # The import fails if clients hold all file descriptors.
     with suppress(ImportError, OSError, AttributeError):
         import ctypes
 
@@ -49,7 +49,7 @@ def return_free_pages() -> None:
 
 @final
 class SpareMemory:
-    """Watches one node. `collect` frees small things, each of which holds on to a mebibyte around it."""
+    """Monitors one node. `collect` frees small objects, each of which can pin 1 MiB around it."""
 
     __slots__ = ("_collect", "_connections_max", "_is_start_left", "_return_pages", "_user")
 
@@ -61,22 +61,22 @@ class SpareMemory:
         *,
         opened_count: int = 0,
     ) -> None:
-        """`opened_count` is how many partitions the start has opened."""
+        """`opened_count` is the number of partitions opened at startup."""
         self._is_start_left = opened_count >= OPENED_PARTITIONS_MIN
         self._user = user
         self._collect = collect
         self._return_pages = return_pages
-        # The most that a look has seen since the last collection.
+        # The highest connection count seen since the last collection.
         self._connections_max = 0
 
     async def run(self) -> None:
-        """Look until cancelled."""
+        """Check periodically until cancelled."""
         while True:
             await asyncio.sleep(LOOK_INTERVAL_S)
             self.look()
 
     def look(self) -> None:
-        """Give back what the load has left since the last look."""
+        """Release memory if the load has dropped since the last check."""
         count = self._user.connections_count
         self._connections_max = max(self._connections_max, count)
         have_most_gone = self._connections_max - count >= max(CONNECTIONS_GONE_MIN, count)

@@ -1,10 +1,10 @@
-"""What becomes of the nodes of a cluster on this machine: which are started, which again and when, and when all of it is over.
+"""The supervision policy for a local cluster: when to start and restart its nodes, and when the run is over.
 
-A node that ends by itself is started again, after a pause that doubles with each end and is short again once the node has served for
-`STEADY_MS`. Where so many nodes end before the cluster has ever served that no majority is left, nobody can use it, and the
-start is given up: what is wrong then does not pass by itself.
+A node that exits unexpectedly is restarted after a backoff, which doubles with each exit and resets once the node has served for
+`STEADY_MS`. If no majority is left before the cluster has ever served, the start is abandoned, because such a problem does not resolve
+itself.
 
-Plain decisions: processes, signals and the clock belong to `cluster_run`.
+The decisions are pure: `cluster_run` owns the processes, the signals and the clock.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ class StartNode:
 @final
 @dataclass(frozen=True, slots=True)
 class StopNodes:
-    """Send the processes of these nodes the signal to stop."""
+    """Send the stop signal to these nodes."""
 
     node_ids: tuple[int, ...]
 
@@ -37,7 +37,7 @@ class StopNodes:
 @final
 @dataclass(frozen=True, slots=True)
 class SayServing:
-    """The cluster serves for the first time, with these nodes."""
+    """Report that the cluster is serving for the first time, with these nodes."""
 
     node_ids: tuple[int, ...]
 
@@ -45,7 +45,7 @@ class SayServing:
 @final
 @dataclass(frozen=True, slots=True)
 class SayServingAgain:
-    """A node serves that had ended."""
+    """Report that a restarted node is serving again."""
 
     node_id: int
 
@@ -53,7 +53,7 @@ class SayServingAgain:
 @final
 @dataclass(frozen=True, slots=True)
 class SayEnded:
-    """A node has ended by itself, and is started again after the pause; with None it is not."""
+    """Report that a node has exited. It restarts after `pause_ms`, or not at all if that is None."""
 
     node_id: int
     exit_code: int
@@ -70,13 +70,13 @@ class _Node:
     is_running: bool = False
     start_at_ms: int | None = None
     serving_since_ms: int | None = None
-    # Ends since it has last served for long.
+    # The number of exits since the node last served for `STEADY_MS`.
     ends_count: int = 0
 
 
 @final
 class NodeSupervision:
-    """Call `begin`, then the method for whatever happens, and `on_time` at `deadline_ms`, until `is_over`."""
+    """Call `begin`, then the `on_` method for each event and `on_time` at `deadline_ms`, until `is_over`."""
 
     def __init__(self, node_ids: Iterable[int]) -> None:
         self._nodes = {node_id: _Node() for node_id in node_ids}
@@ -90,25 +90,25 @@ class NodeSupervision:
 
     @property
     def deadline_ms(self) -> int | None:
-        """When the next node is to be started; None while none waits."""
+        """The time of the next restart, or None if none is scheduled."""
         return min((node.start_at_ms for node in self._nodes.values() if node.start_at_ms is not None), default=None)
 
     def begin(self) -> list[Effect]:
         return [self._start(node_id) for node_id in self._nodes]
 
     def on_time(self, now_ms: int) -> list[Effect]:
-        """Start the nodes whose pause is over."""
+        """Start the nodes whose backoff has elapsed."""
         return [
             self._start(node_id) for node_id, node in self._nodes.items() if node.start_at_ms is not None and node.start_at_ms <= now_ms
         ]
 
     def on_serving(self, node_id: int, now_ms: int) -> list[Effect]:
-        """Clients can connect to a node."""
+        """Handle a node becoming ready for clients."""
         self._nodes[node_id].serving_since_ms = now_ms
         return [SayServingAgain(node_id)] if self._has_served else self._first_serving()
 
     def on_ended(self, node_id: int, exit_code: int, now_ms: int) -> list[Effect]:
-        """The process of a node has ended; below 0, `exit_code` is the signal that ended it."""
+        """Handle the exit of a node's process. A negative `exit_code` is the signal that killed it."""
         node = self._nodes[node_id]
         has_been_steady = node.serving_since_ms is not None and now_ms - node.serving_since_ms >= STEADY_MS
         node.is_running = False
@@ -124,7 +124,7 @@ class NodeSupervision:
         return [SayEnded(node_id, exit_code, pause_ms), *self._first_serving()]
 
     def stop(self) -> list[Effect]:
-        """Stop all nodes, and start none again. A second call tells them once more, which means at once."""
+        """Stop all nodes and cancel restarts. A second call signals them again, which makes them exit immediately."""
         self._is_stopping = True
         for node in self._nodes.values():
             node.start_at_ms = None
@@ -139,7 +139,7 @@ class NodeSupervision:
         return sum(node.ends_count > 0 and node.serving_since_ms is None for node in self._nodes.values())
 
     def _first_serving(self) -> list[Effect]:
-        """The cluster serves once every node does that has not failed at first."""
+        """Report the cluster as serving once every node is either serving or has failed to start."""
         serving = tuple(node_id for node_id, node in self._nodes.items() if node.serving_since_ms is not None)
         if self._has_served or self._is_stopping or not serving or len(serving) + self._ended_count() < len(self._nodes):
             return []

@@ -1,6 +1,6 @@
-"""What a broker does beside serving clients: it copies from leaders, looks after its logs, and tells the controller of both.
+"""A broker's background work: replication, log maintenance, and reporting both to the controller.
 
-`begin` needs the logs alone. What concerns other nodes waits for `begin_registered`, when the controller knows this broker.
+`begin` needs only the logs. Work that involves other nodes starts in `begin_registered`, once the broker is registered.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 
 @final
 class Upkeep:
-    """The parts that do it, for one broker. `node.tiered` is set already where segments go to a remote store."""
+    """The background components of one broker. With tiered storage, `node.tiered` must already be set."""
 
     def __init__(
         self,
@@ -47,7 +47,7 @@ class Upkeep:
         *,
         cleaner_pool: Executor | None,
     ) -> None:
-        """Without `cleaner_pool` logs are compacted in threads of their own."""
+        """Without `cleaner_pool`, the log cleaner uses dedicated threads."""
         self._foundation = foundation
         self._tasks = tasks
         self._running: list[asyncio.Task[None]] = []
@@ -75,7 +75,7 @@ class Upkeep:
         logs.on_directory_failure = self._watch.on_failure
 
     def begin(self) -> None:
-        """Look after the logs."""
+        """Start log maintenance."""
         node = self._foundation.node
         self._cordon(node.configuration.current)
         node.configuration.on_change(self._on_settings_changed)
@@ -88,7 +88,7 @@ class Upkeep:
         ]
 
     def begin_registered(self) -> None:
-        """Copy from leaders, and tell the controller what becomes of replicas and directories."""
+        """Start replication, heartbeats, and the reports of ISR and directory changes to the controller."""
         foundation, node = self._foundation, self._foundation.node
         self._running += [
             self._tasks.keep(foundation.lifecycle.run, name="heartbeats"),
@@ -103,7 +103,7 @@ class Upkeep:
             self._running.append(self._tasks.keep(node.tiered.run, name="tiered storage"))
 
     async def close(self) -> None:
-        """End all of it; a log that is being compacted stays as it was."""
+        """Stop all background work. A compaction in progress is abandoned, and its log stays unchanged."""
         self.fetchers.close()
         for task in self._running:
             task.cancel()
@@ -119,10 +119,10 @@ class Upkeep:
 
 
 def _tiered_start(node: Node, brokers: BrokerPeers) -> TieredStart | None:
-    """What a follower needs to begin behind the segments that are in the remote store."""
+    """Create the initializer for followers of tiered partitions, if the node has tiered storage."""
     if node.tiered is None:
         return None
-    # A node without tiered storage does not load what it needs.
+    # A node without tiered storage never imports this module.
     from odradek.broker.replicas.tiered_start import TieredStart
 
     return TieredStart(

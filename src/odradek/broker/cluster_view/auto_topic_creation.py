@@ -1,7 +1,7 @@
-"""Topics that are made because somebody asked for them: by a client's Metadata request, or by a coordinator for its own state.
+"""Automatic topic creation, for clients' Metadata requests and for the coordinators' internal topics.
 
-The controller decides as it does for CreateTopics. Internal topics get the numbers of their coordinator's settings
-(`AutoTopicCreationManager`). The log says who had a topic made, and warns where it is one that was deleted before.
+The controller handles it as a CreateTopics request. Internal topics use their coordinator's settings (`AutoTopicCreationManager`). The
+broker logs which client caused a topic to be created, with a warning if that topic had been deleted.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ if TYPE_CHECKING:
 log = logging.getLogger("odradek.broker.auto_topic_creation")
 
 USE_DEFAULT = -1
-# Where the replication factor of an internal topic comes from.
+# The replication factor setting of each internal topic.
 FACTOR_SETTINGS: Final = {
     "__consumer_offsets": OFFSETS_TOPIC_REPLICATION_FACTOR,
     "__transaction_state": TRANSACTION_STATE_LOG_REPLICATION_FACTOR,
@@ -64,7 +64,7 @@ FACTOR_SETTINGS: Final = {
 
 @final
 class AutoTopicCreation:
-    """Has topics made for clients of one node, and says in the log when a client brings a deleted one back."""
+    """Creates topics for one node's clients, and logs a warning when a client recreates a deleted topic."""
 
     __slots__ = ("_controller", "_deleted_topics", "_metadata", "_refused_topics", "_settings")
 
@@ -80,15 +80,15 @@ class AutoTopicCreation:
         self._deleted_topics.note(topic.name for topic in delta.topics.deleted_topics.values())
 
     async def ensure(self, internal_topic: str, context: RequestContext) -> None:
-        """Have the topic of a coordinator made if nobody has needed it before; it may be there a moment later, or not at all.
+        """Try to create a coordinator's topic if it does not exist. It may appear only after this returns, or not at all.
 
-        The node asks for it, and not the client, who may have no right to make topics.
+        The request is sent as the node, because the client may lack the permission to create topics.
         """
         if internal_topic not in self._metadata.image.topics.by_name:
             await self._create([internal_topic], context, lambda request: self._controller.decide(request, request.VERSION_MAX))
 
     async def create(self, names: Sequence[str], context: RequestContext) -> dict[str, ErrorCode]:
-        """Have `names`, all of them legal, made; what Metadata says of those that could not be."""
+        """Create the topics `names`, which must be valid. Returns the Metadata error code of each topic that failed."""
         topics_max = self._settings[AUTO_CREATE_TOPICS_MAX]
         if len(self._metadata.image.topics.by_name) + len(names) > topics_max:
             if self._refused_topics.is_news(AUTO_CREATE_TOPICS_MAX.name, ""):
@@ -116,7 +116,7 @@ class AutoTopicCreation:
         return {topic.name: _metadata_error(ErrorCode(topic.error_code)) for topic in response.topics if topic.error_code != ErrorCode.NONE}
 
     def _log_refused(self, refused: CreatableTopicResult, context: RequestContext) -> None:
-        """The log is the only place with the reason: the client gets a retriable error, and waits."""
+        """Log the reason, because the client only gets a retriable error and keeps waiting."""
         extra: dict[str, object] = {"topic": refused.name, "error": ErrorCode(refused.error_code).name}
         if refused.error_code == ErrorCode.INVALID_REPLICATION_FACTOR:
             setting = FACTOR_SETTINGS.get(refused.name, DEFAULT_REPLICATION_FACTOR)
@@ -198,7 +198,7 @@ def _topic(name: str, partition_count: int, replication_factor: int, configs: di
 
 
 def _metadata_error(code: ErrorCode) -> ErrorCode:
-    # Who made the topic first does not matter to the one who asks; what else went wrong is said in words a Metadata client knows.
+    # A client that lost a race to create the topic just retries. Other errors are mapped to codes that Metadata clients expect.
     if code is ErrorCode.INVALID_TOPIC_EXCEPTION:
         return code
     return ErrorCode.UNKNOWN_TOPIC_OR_PARTITION

@@ -1,4 +1,4 @@
-"""Where a client reaches the brokers of the cluster, on the listener that it uses."""
+"""Resolves the broker addresses to advertise to a client, for the listener that it uses."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ if TYPE_CHECKING:
 
 @final
 class ClientEndpoints:
-    """The addresses that one node gives to its clients.
+    """The addresses that one node advertises to its clients.
 
-    `advertised` has the listeners whose advertised host is configured, by name. Where none is, clients of a node that `is_alone` get the
-    address they dialled: the one that is known to work from there. Several brokers have to say the same of each other, because some
-    clients close a connection whose broker has got another address.
+    `advertised` holds the listeners with a configured advertised host, by name. For other listeners, a single broker (`is_alone`)
+    advertises the address that the client connected to, which is known to work. In a larger cluster all brokers must advertise the same
+    addresses, because some clients close a connection when its broker's address changes.
     """
 
     __slots__ = ("_advertised", "_is_alone", "_node_id")
@@ -30,7 +30,7 @@ class ClientEndpoints:
         self._is_alone = is_alone
 
     def of(self, broker: BrokerRegistration, context: RequestContext) -> tuple[str, int] | None:
-        """Host and port of `broker` for the client of `context`; None where that broker does not have the client's listener."""
+        """Return the host and port of `broker` for this client, or None if the broker lacks the client's listener."""
         endpoint = broker.listeners.get(context.listener_name)
         if broker.node_id == self._node_id and self._is_alone():
             advertised = self._advertised.get(context.listener_name)

@@ -1,17 +1,17 @@
-"""The names of topics that were deleted last, so that it can be said when a client brings one back without meaning to."""
+"""Remembers recently deleted topics, so that the broker can warn when a client unintentionally recreates one."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable
 from typing import Final, final
 
-# Some 100 bytes each. A client that knew a topic asks for it again within minutes.
+# About 100 bytes each. A client that used a topic requests it again within minutes.
 NAMES_MAX: Final = 1_000
 
 
 @final
 class DeletedTopics:
-    """The names of one node's cluster."""
+    """A bounded set of recently deleted topic names."""
 
     __slots__ = ("_names",)
 
@@ -19,7 +19,7 @@ class DeletedTopics:
         self._names: dict[str, None] = {}
 
     def note(self, names: Iterable[str]) -> None:
-        """These topics were deleted."""
+        """Record that these topics were deleted."""
         for name in names:
             self._names.pop(name, None)
             self._names[name] = None
@@ -27,7 +27,7 @@ class DeletedTopics:
             del self._names[next(iter(self._names))]
 
     def take_out(self, name: str) -> bool:
-        """Whether a topic of this name was deleted and is not back yet, which it is from now on."""
+        """Remove `name`, and return whether it was in the set."""
         if name not in self._names:
             return False
         del self._names[name]

@@ -1,8 +1,8 @@
-"""Topics of Metadata responses as bytes, kept until the topic or a broker changes.
+"""Caches the encoded topics of Metadata responses until the topic or a broker changes.
 
-Clients ask for the same topics again and again, and a response about thousands of partitions takes tens of milliseconds to build and to
-encode. Images are values: the same object means that nothing in it has changed, so the cache needs no notification. The topics of one
-version on one listener look the same to every client.
+Clients request the same topics repeatedly, and a response with thousands of partitions takes tens of milliseconds to build and encode.
+Images are immutable, so an identical object means unchanged content and the cache needs no invalidation. For a given version and listener,
+a topic is encoded identically for every client.
 """
 
 from __future__ import annotations
@@ -16,12 +16,12 @@ from odradek.metadata.cluster import ClusterImage
 from odradek.metadata.topics import TopicImage
 from odradek.protocol.messages.metadata import MetadataResponseTopic
 
-# What may be kept, in bytes of encoded topics; over it everything is forgotten and gathers again.
+# The cache size limit in bytes. When it is exceeded, the whole cache is cleared.
 ENCODED_TOPICS_BYTES: Final = 16 * 1024 * 1024
 
 
 class View(NamedTuple):
-    """What the bytes of a topic depend on beside its image and the brokers."""
+    """What a topic's encoding depends on besides its image and the brokers."""
 
     listener_name: str
     version: int
@@ -29,7 +29,7 @@ class View(NamedTuple):
 
 
 class EncodedTopic(MetadataResponseTopic):
-    """A topic whose bytes are known, for one version. Its fields are not filled in."""
+    """A topic that is already encoded for one version. Its fields are not set."""
 
     __slots__ = ("encoded",)
 
@@ -38,7 +38,7 @@ class EncodedTopic(MetadataResponseTopic):
         self.encoded = encoded
 
     def encode(self, out: bytearray, version: int) -> None:
-        """Append the bytes; `version` is the one they were made for."""
+        """Append the cached bytes. `version` must be the one they were encoded for."""
         out += self.encoded
 
 
@@ -50,13 +50,13 @@ class EncodedTopics:
     def __init__(self) -> None:
         self._cluster: ClusterImage | None = None
         self._by_view: dict[tuple[View, Uuid], tuple[TopicImage, EncodedTopic]] = {}
-        # What is kept, of `ENCODED_TOPICS_BYTES`.
+        # The current cache size.
         self.bytes_kept = 0
 
     def topic(
         self, view: View, topic: TopicImage, cluster: ClusterImage, build: Callable[[TopicImage], MetadataResponseTopic]
     ) -> MetadataResponseTopic:
-        """`topic` as `view` shows it while the brokers are those of `cluster`; made with `build` where it is not known yet."""
+        """Return the encoded `topic` for `view` and `cluster`, calling `build` on a cache miss."""
         if cluster is not self._cluster:
             self._forget()
             self._cluster = cluster

@@ -1,4 +1,4 @@
-"""Who leads a partition, for a client that came to the wrong node: naming the leader saves the client a Metadata request (KIP-951)."""
+"""Leader hints for clients that contacted the wrong broker, which save them a Metadata request (KIP-951)."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 class LeaderEndpoint(NamedTuple):
-    """Where the client reaches the leader, on the listener it used."""
+    """The leader's address on the client's listener."""
 
     host: str
     port: int
@@ -22,7 +22,7 @@ class LeaderEndpoint(NamedTuple):
 
 
 class LeaderHint(NamedTuple):
-    """The leader and its epoch, -1 where nobody leads; no endpoint where the leader is fenced or not on the client's listener."""
+    """The leader (-1 if none) and its epoch. `endpoint` is None if the leader is fenced or lacks the client's listener."""
 
     leader_id: int
     leader_epoch: int
@@ -35,7 +35,7 @@ NO_HINT = LeaderHint(-1, -1, None)
 def leader_hint(
     cluster: ClusterImage, endpoints: ClientEndpoints, context: RequestContext, registration: PartitionRegistration | None
 ) -> LeaderHint:
-    """What the metadata says of the partition of `registration`; nothing for one that it does not know."""
+    """Return the hint for a partition, or `NO_HINT` if it is not in the metadata."""
     if registration is None:
         return NO_HINT
     broker = cluster.brokers.get(registration.leader)

@@ -1,13 +1,13 @@
-"""Topics that clients need and that cannot be made: said once, and again when the reason is another one.
+"""Deduplicates log lines about topics that cannot be auto-created: each is logged once, and again if the reason changes.
 
-A consumer asks for its coordinator several times a second for as long as `__consumer_offsets` cannot be made, and hears of no reason.
+While `__consumer_offsets` cannot be created, a consumer looks up its coordinator several times per second and receives no reason.
 """
 
 from __future__ import annotations
 
 from typing import Final, final
 
-# Some 200 bytes each; a client that asks for other names all the time has earlier ones said again.
+# About 200 bytes each. Evicted names are logged again.
 NAMES_MAX: Final = 1_000
 
 
@@ -21,7 +21,7 @@ class RefusedTopics:
         self._reasons: dict[str, str] = {}
 
     def is_news(self, name: str, reason: str) -> bool:
-        """Note that `name` could not be made; whether that has not been said yet."""
+        """Record that `name` could not be created, and return whether this reason has yet to be logged."""
         if self._reasons.get(name) == reason:
             return False
         self._reasons[name] = reason
@@ -30,5 +30,5 @@ class RefusedTopics:
         return True
 
     def forget(self, name: str) -> None:
-        """It was made."""
+        """Forget a topic that has been created."""
         self._reasons.pop(name, None)

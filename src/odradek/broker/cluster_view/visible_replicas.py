@@ -1,7 +1,7 @@
-"""What a client sees of the brokers behind a partition, through the listener it came in on (`KRaftMetadataCache.java`).
+"""A partition's leader and replicas as seen through the client's listener (`KRaftMetadataCache.java`).
 
-A broker that does not have the listener cannot be reached from there: a leader without it is no leader for this client, a replica without
-it is offline for it. A fenced broker is not shown, and its replicas are offline.
+A broker without that listener is unreachable: the client sees no leader if it is the leader, and its replicas as offline. A fenced broker
+is not listed, and its replicas are offline.
 """
 
 from __future__ import annotations
@@ -26,11 +26,11 @@ class VisibleReplicas:
         self._endpoints = endpoints
         self._image = image
         self._context = context
-        # A topic has thousands of partitions on a handful of brokers: whether a broker can be reached is found out once.
+        # Cached because a topic can have thousands of partitions on a few brokers.
         self._reachable: dict[int, BrokerRegistration | None] = {}
 
     def brokers(self) -> list[tuple[BrokerRegistration, str, int]]:
-        """The brokers in service, fenced ones too, with the host and port for this client."""
+        """Return the brokers that have the client's listener, including fenced ones, with their host and port."""
         reachable = []
         for broker in self._image.cluster.brokers.values():
             endpoint = self._endpoints.of(broker, self._context)
@@ -43,7 +43,7 @@ class VisibleReplicas:
         return NO_LEADER if self._reached(partition.leader) is None else partition.leader
 
     def offline(self, partition: PartitionRegistration) -> list[int]:
-        """The replicas that are down for this client."""
+        """Return the replicas that are offline for this client."""
         return [broker_id for broker_id in partition.replicas if self._is_offline(partition, broker_id)]
 
     def _is_offline(self, partition: PartitionRegistration, broker_id: int) -> bool:
@@ -51,7 +51,7 @@ class VisibleReplicas:
         return broker is None or broker.is_fenced or not broker.has_online_directory(partition.directory_of(broker_id))
 
     def _reached(self, broker_id: int) -> BrokerRegistration | None:
-        """The broker, fenced or not, if this client has a way to it."""
+        """Return the broker, fenced or not, if it has the client's listener."""
         if broker_id in self._reachable:
             return self._reachable[broker_id]
         broker = self._image.cluster.brokers.get(broker_id)

@@ -1,8 +1,8 @@
-"""What DescribeConfigs says of one resource: every setting with its value, where that comes from, and what it would be otherwise.
+"""Builds the DescribeConfigs entries of one resource: each config's value, source and synonyms.
 
-The synonyms of a setting are the values it could have, the one that acts first: set for this broker, set for all brokers, from the file,
-the default; before them what is set for the topic or the group itself. A setting under several names lists only those from its own name
-on. What has no type is taken for a secret and has no value in the response (`ConfigHelper`).
+Synonyms are listed in order of precedence: the topic's or group's override, the per-broker dynamic config, the cluster-wide dynamic
+default, the static config, and the default. For a config with several names, the list starts at its own name. A config of unknown type is
+treated as sensitive, and its value is omitted (`ConfigHelper`).
 """
 
 from __future__ import annotations
@@ -29,19 +29,19 @@ from odradek.protocol.messages.describe_configs import DescribeConfigsResourceRe
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Wanted:
-    """What the client asked for; no keys means all."""
+    """The request's options. An empty `keys` selects all configs."""
 
     keys: frozenset[str] = frozenset()
     synonyms: bool = False
     documentation: bool = False
 
     def names(self, names: Iterable[str]) -> list[str]:
-        """Those of `names` that were asked for, in alphabetical order."""
+        """Return the requested subset of `names`, sorted."""
         return sorted(name for name in set(names) if not self.keys or name in self.keys)
 
 
 def describe_broker(configuration: DynamicConfiguration, wanted: Wanted, brokers_count: int = 1) -> list[DescribeConfigsResourceResult]:
-    """Every setting of this broker, and whatever else was given to it. Automatic replication settings follow `brokers_count`."""
+    """Describe all broker configs, including unknown ones that were set. Automatic replication settings follow `brokers_count`."""
     visible = [name for name, setting in BROKER_SETTINGS.items() if not setting.is_internal]
     automatic = automatic_values(configuration.current, brokers_count)
     entries = [
@@ -56,7 +56,7 @@ def describe_broker(configuration: DynamicConfiguration, wanted: Wanted, brokers
 
 
 def describe_cluster(configuration: DynamicConfiguration, wanted: Wanted) -> list[DescribeConfigsResourceResult]:
-    """What is set for all brokers."""
+    """Describe the cluster-wide dynamic defaults."""
 
     def only_own(synonyms: list[DescribeConfigsSynonym]) -> list[DescribeConfigsSynonym]:
         return [synonym for synonym in synonyms if synonym.source == ConfigSource.DYNAMIC_DEFAULT_BROKER]
@@ -73,7 +73,7 @@ def describe_cluster(configuration: DynamicConfiguration, wanted: Wanted) -> lis
 def describe_topic(
     configuration: DynamicConfiguration, overrides: Mapping[str, str], wanted: Wanted
 ) -> list[DescribeConfigsResourceResult]:
-    """Every setting of a topic for which `overrides` are set."""
+    """Describe all configs of a topic with the given `overrides`."""
 
     def inherited(name: str) -> list[DescribeConfigsSynonym]:
         # The first only: the others are synonyms of that one.
@@ -89,7 +89,7 @@ def describe_topic(
 def describe_group(
     configuration: DynamicConfiguration, overrides: Mapping[str, str], wanted: Wanted
 ) -> list[DescribeConfigsResourceResult]:
-    """Every setting of a group for which `overrides` are set."""
+    """Describe all configs of a group with the given `overrides`."""
 
     def inherited(name: str) -> list[DescribeConfigsSynonym]:
         setting = GROUP_SETTINGS.get(name)
@@ -104,7 +104,7 @@ def describe_group(
 
 
 def describe_client_metrics(overrides: Mapping[str, str], wanted: Wanted) -> list[DescribeConfigsResourceResult]:
-    """Every setting of a client metrics subscription for which `overrides` are set."""
+    """Describe all configs of a client metrics subscription with the given `overrides`."""
     values = Settings.of(CLIENT_METRICS_SETTINGS, overrides)
     return _entries(CLIENT_METRICS_SETTINGS, values, overrides, ConfigSource.CLIENT_METRICS, lambda _: [], wanted)
 
@@ -125,7 +125,7 @@ def _entries(
     inherited: Callable[[str], list[DescribeConfigsSynonym]],
     wanted: Wanted,
 ) -> list[DescribeConfigsResourceResult]:
-    """The entries of a resource that has settings of its own over those of its broker."""
+    """Return the entries of a resource whose overrides take precedence over the broker's configs."""
     visible = [name for name, setting in table.items() if not setting.is_internal]
     entries = []
     for name in wanted.names([*visible, *overrides]):
@@ -196,7 +196,7 @@ def _documentation(setting: Setting[object] | None) -> str | None:
 
 
 def _broker_synonyms(configuration: DynamicConfiguration, name: str, *, is_sensitive: bool) -> list[DescribeConfigsSynonym]:
-    """What `name` is or could be on this broker, the value that acts first."""
+    """Return the synonyms of `name` on this broker, in order of precedence."""
     names = _names_of_one_thing(name)
     layers = (
         (configuration.own, ConfigSource.DYNAMIC_BROKER),
@@ -210,7 +210,7 @@ def _broker_synonyms(configuration: DynamicConfiguration, name: str, *, is_sensi
         for synonym in names
         if synonym in layer
     ]
-    # Other names in front of the first occurrence of its own do not speak for it.
+    # Drop the synonyms that precede the first entry with the config's own name.
     first = next((position for position, synonym in enumerate(synonyms) if synonym.name == name), len(synonyms))
     return synonyms[first:]
 

@@ -1,11 +1,11 @@
-"""The settings of this node as they are now: the file it was started with, and what was set for brokers while it runs.
+"""The node's current settings: its static properties merged with the dynamic broker configs.
 
-Follows the metadata: whenever something is set for all brokers or for this one, the layers are merged again, and who subscribed hears
-of the change. A stored value that this node cannot take (a name that cannot change while running, a value a newer node wrote) is logged
-and left out; if what remains contradicts itself, the node keeps what it had. So the log never brings a running node down.
+Whenever the cluster-wide or per-broker configs change in the metadata, the layers are merged again and subscribers are notified. A stored
+value that this node cannot apply (a setting that is not dynamic, or a value written by a newer node) is logged and ignored. If the
+remaining values conflict, the node keeps its previous settings. A stored config therefore never brings down a running node.
 
-What acts on a change subscribes with `on_change`; what only reads a setting when it needs it asks `configuration[SETTING]` and needs
-nothing else. Handlers never read the static settings of something that can change.
+Components that react to changes subscribe with `on_change`; others read `configuration[SETTING]` when they need it. Handlers never read a
+dynamic setting from the static settings.
 """
 
 from __future__ import annotations
@@ -35,19 +35,19 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class SettingsChange:
-    """The settings before and after, and the metadata they came with."""
+    """The settings before and after a change, and the image that caused it."""
 
     before: Settings
     after: Settings
     image: MetadataImage
 
     def has_changed(self, *settings: Setting[object]) -> bool:
-        """Whether one of `settings` has another value than before."""
+        """Whether any of `settings` has changed."""
         return any(self.before[setting] != self.after[setting] for setting in settings)
 
 
 class DynamicConfiguration:
-    """What is set for this node. A subscriber of the metadata (`broker.quorum.metadata_publisher`)."""
+    """The current settings of this node; a metadata subscriber (`broker.quorum.metadata_publisher`)."""
 
     __slots__ = ("_checks", "_cluster", "_current", "_node_id", "_own", "_static", "_subscribers")
 
@@ -65,26 +65,26 @@ class DynamicConfiguration:
 
     @property
     def static(self) -> Settings:
-        """What the node was started with."""
+        """The settings that the node was started with."""
         return self._static
 
     @property
     def current(self) -> Settings:
-        """What holds now; a later change makes another value of it."""
+        """A snapshot of the effective settings. A change replaces it with a new object."""
         return self._current
 
     @property
     def cluster(self) -> Mapping[str, str]:
-        """What is set for all brokers, as far as this node takes it."""
+        """The cluster-wide dynamic defaults that this node accepts."""
         return self._cluster
 
     @property
     def own(self) -> Mapping[str, str]:
-        """What is set for this broker alone, as far as it takes it."""
+        """The per-broker dynamic configs that this node accepts."""
         return self._own
 
     def derived(self, read: Callable[[], T]) -> Callable[[], T]:
-        """What gives the value that `read` makes of the settings, which is made anew only after they have changed."""
+        """Return a cached version of `read`, which is recomputed only after the settings change."""
         made_of: Settings | None = None
         made: T
 
@@ -97,20 +97,20 @@ class DynamicConfiguration:
         return current
 
     def on_change(self, subscriber: Callable[[SettingsChange], None]) -> None:
-        """From now on `subscriber` is called after each change, in the order of subscription."""
+        """Call `subscriber` after each change, in order of subscription."""
         self._subscribers.append(subscriber)
 
     def before_change(self, check: Callable[[Settings], None]) -> None:
-        """From now on `check` can refuse what somebody wants to set, by a SettingError."""
+        """Register a validator, which rejects a proposed change by raising SettingError."""
         self._checks.append(check)
 
     def check(self, wanted: Settings) -> None:
-        """Raises SettingError where this node cannot work with `wanted`."""
+        """Raises SettingError if a validator rejects `wanted`."""
         for check in self._checks:
             check(wanted)
 
     def log_configuration(self, topic: str, image: MetadataImage) -> LogConfiguration:
-        """How the logs of `topic` behave here. A stored override that this node cannot take is logged and left out."""
+        """Return the log configuration of `topic`. A stored override that this node cannot parse is logged and ignored."""
         overrides = image.configs.of_topic(topic)
         if topic == REMOTE_LOG_METADATA_TOPIC:
             # Local retention deletes a segment once its copy is recorded here, so that record must survive a power loss.
@@ -122,7 +122,7 @@ class DynamicConfiguration:
         return topic_log_configuration({name: text for name, text in overrides.items() if _is_readable(name, text)}, self._current)
 
     def on_metadata_update(self, delta: MetadataDelta, image: MetadataImage) -> None:
-        """Take in what was set since the last call, and notify subscribers when that changed anything."""
+        """Apply changed broker configs, and notify subscribers if the effective settings differ."""
         for topic in delta.configs.changed_topics:
             _warn_of_inert(TOPIC_SETTINGS, image.configs.of_topic(topic), f"topic {topic}")
         is_cluster_changed = delta.configs.is_changed(ResourceType.BROKER, CLUSTER_DEFAULT)
@@ -149,7 +149,7 @@ class DynamicConfiguration:
             try:
                 subscriber(change)
             except Exception:
-                # The others have to hear of it all the same; the settings are as `current` says.
+                # The other subscribers must still be notified, and the new settings remain in effect.
                 log.exception("change of settings was not carried out", extra={"settings": ",".join(names)})
 
 

@@ -1,7 +1,7 @@
-"""The levels of this node's loggers as a resource, BROKER_LOGGER: seen and changed by clients, never stored (KIP-412).
+"""The BROKER_LOGGER config resource: this node's log levels, which clients can read and change but which are never stored (KIP-412).
 
-Loggers are those of `base.structured_log`, named after modules; `root` is the one above them all. A level that is deleted is the parent's
-again. All of a request is checked before any of it is done.
+The loggers are those of `base.structured_log`, named after modules, with `root` as their common parent. Deleting a level makes the logger
+inherit its parent's again. A resource's changes are all validated before any is applied.
 """
 
 from __future__ import annotations
@@ -21,14 +21,14 @@ ROOT = "root"
 
 
 def levels() -> dict[str, str]:
-    """Kafka's name of the level at which each logger acts now."""
+    """Return each logger's effective level, using Kafka's level names."""
     by_logger = level_by_logger()
     by_logger[ROOT] = by_logger.pop(ROOT_LOGGER_NAME)
     return by_logger
 
 
 def change_levels(node_id: int, resource_name: str, changes: Sequence[AlterableConfig], *, is_validation: bool) -> None:
-    """Carry out `changes`, all of them or none.
+    """Apply `changes` atomically.
 
     Raises:
         RequestRefused: the resource is another node, a logger does not exist, or a level or an operation is not allowed.

@@ -1,7 +1,7 @@
-"""What a broker does with a change of settings before the controller sees it (`ConfigAdminManager`).
+"""A broker's preprocessing of config changes before it forwards them to the controller (`ConfigAdminManager`).
 
-It refuses what is malformed, checks what is set for itself or for all brokers, because only it knows the file it was started with, and
-carries out changes of log levels, which are never stored. Whatever it has an outcome for goes no further.
+The broker rejects malformed resources, validates its own and the cluster-wide broker configs (only it knows its properties file), and
+applies log level changes, which are never stored. A resource that gets an outcome here is not forwarded.
 """
 
 from __future__ import annotations
@@ -45,14 +45,14 @@ class Resource(Protocol):
 
 AnyResource = TypeVar("AnyResource", bound=Resource)
 
-# What became of a resource: None when all is well, or why it is refused.
+# A resource's outcome: None for success, or the error.
 Outcome = RequestRefused | None
 
 
 class Preprocessing:
-    """One request's way through this broker, or with `is_at_controller` through the controller of this node.
+    """Preprocesses one request on this broker or, with `is_at_controller`, on this node's controller.
 
-    What another broker forwards to a controller it has checked itself: nobody else knows its file.
+    The controller does not revalidate the configs of another broker, which has checked them against its own properties file.
     """
 
     __slots__ = ("_configuration", "_image", "_is_at_controller", "_node_id")
@@ -64,7 +64,7 @@ class Preprocessing:
         self._image = image
 
     def of_incremental(self, request: incremental_alter_configs.IncrementalAlterConfigsRequest) -> dict[int, Outcome]:
-        """The outcome of every resource, by its position, that the controller need not see."""
+        """Return the outcomes, by position, of the resources that need not be forwarded."""
 
         def settle(resource: incremental_alter_configs.AlterConfigsResource) -> bool:
             absent = [c.name for c in resource.configs if c.config_operation != AlterOperation.DELETE and c.value is None]
@@ -79,7 +79,7 @@ class Preprocessing:
         return _outcomes(request.resources, settle)
 
     def of_legacy(self, request: alter_configs.AlterConfigsRequest) -> dict[int, Outcome]:
-        """The outcome of every resource, by its position, that the controller need not see."""
+        """Return the outcomes, by position, of the resources that need not be forwarded."""
 
         def settle(resource: alter_configs.AlterConfigsResource) -> bool:
             _refuse_absent([config.name for config in resource.configs if config.value is None])
@@ -118,7 +118,7 @@ class Preprocessing:
             raise RequestRefused(ErrorCode.INVALID_REQUEST, str(error)) from error
 
     def _after(self, resource: incremental_alter_configs.AlterConfigsResource) -> dict[str, str]:
-        """All that would be set for the broker."""
+        """Return the resource's dynamic configs as they would be after the change."""
         stored = self._image.configs.of(ResourceType.BROKER, resource.resource_name)
         after, _ = applicable(stored, is_per_broker=resource.resource_name != CLUSTER_DEFAULT)
         for config in resource.configs:
@@ -152,7 +152,7 @@ def _changed_list(config: incremental_alter_configs.AlterableConfig, before: str
 
 
 def _outcomes(resources: Sequence[AnyResource], settle: Callable[[AnyResource], bool]) -> dict[int, Outcome]:
-    """`settle` raises its refusal, or returns whether the controller need not see the resource."""
+    """`settle` either raises an error, or returns whether it has fully handled the resource."""
     counts = Counter((resource.resource_type, resource.resource_name) for resource in resources)
     outcomes: dict[int, Outcome] = {}
     for position, resource in enumerate(resources):

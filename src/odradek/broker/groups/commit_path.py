@@ -1,7 +1,9 @@
-"""OffsetCommit, from the frame to the coordinator's log and back: read in place, decided, written in bytes; no message objects on the way.
+"""Fast path for OffsetCommit: parses the frame in place, calls the coordinator, and encodes the response without message objects.
 
-`handlers.offset_commit` asks the same coordinator, for what takes more than its decision: a topic or partition that does not exist, a
-coordinator that is not here. mypyc compiles this module; it also runs as it stands.
+`handlers.offset_commit` serves the remaining cases with the same coordinator: unknown topics or partitions, and a coordinator that is not
+on this node.
+
+mypyc compiles this module.
 """
 
 from __future__ import annotations
@@ -23,7 +25,7 @@ from odradek.protocol.field_versions import OFFSET_COMMIT_TOPIC_ID_SINCE
 
 @final
 class CommitPath(FramePath):
-    """Decides plain commits for one node."""
+    """Serves the simple OffsetCommit requests of one node."""
 
     __slots__ = ("_groups", "_metadata")
 
@@ -32,10 +34,10 @@ class CommitPath(FramePath):
         self._metadata = metadata
 
     def handle(self, connection: FrameConnection, data: bytes, start: i64, end: i64) -> bool:
-        """Decide the frame `data[start:end]`; False, and nothing is done, where that is for the handler.
+        """Serve the frame `data[start:end]`. Returns False, without side effects, if the general handler must serve it.
 
         Raises:
-            ProtocolViolation: the frame cannot be read.
+            ProtocolViolation: the frame is malformed.
         """
         request = read_commit_request(data, start, end)
         if request is None or not complete_topics(request, self._metadata.image.topics):
@@ -51,7 +53,7 @@ class CommitPath(FramePath):
 
 
 def complete_topics(request: CommitRequest, topics: TopicsImage) -> bool:
-    """Give each topic the name or the id that the request does not say; False where a topic or partition does not exist."""
+    """Fill in each topic's name or id. Returns False if a topic or partition does not exist."""
     has_topic_ids = request.version >= OFFSET_COMMIT_TOPIC_ID_SINCE
     for topic in request.topics:
         found = topics.by_id.get(topic.topic_id) if has_topic_ids else topics.by_name.get(topic.name)

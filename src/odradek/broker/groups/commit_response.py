@@ -1,6 +1,6 @@
-"""The response to OffsetCommit, written straight into bytes. Compiled by mypyc.
+"""Encodes OffsetCommit responses directly as bytes. Compiled by mypyc.
 
-A test holds it to the bytes of the generated `OffsetCommitResponse`.
+A test compares the output with the generated `OffsetCommitResponse`.
 """
 
 from __future__ import annotations

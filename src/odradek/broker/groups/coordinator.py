@@ -1,6 +1,6 @@
 """The group coordinator of this node.
 
-What is decided stands in `coordinator.group`; here it meets the node's settings and its `coordinator_driver`.
+The logic is in `coordinator.group`. This module connects it to the node's settings and to a `CoordinatorDriver`.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from odradek.metadata.image import MetadataImage
 
 MS_PER_MINUTE = 60_000
-# What all members of a classic group say of their protocols, of which one will be written: so many times what fits into a batch.
+# The protocol metadata of a classic group's members may total this many batches, although only one protocol's is written.
 PROTOCOLS_EXPECTED_MAX = 8
 METADATA_BYTES_MAX_MIN = 16 << 20
 ASSIGNOR_BY_CLASS = {
@@ -42,22 +42,22 @@ log = logging.getLogger("odradek.broker.coordinator")
 
 @final
 class GroupCoordinator(LazyCoordinator["GroupShard"]):
-    """The groups whose partition of `__consumer_offsets` is led here."""
+    """Coordinates the groups whose `__consumer_offsets` partition this node leads."""
 
     def __init__(self, parts: CoordinatorParts) -> None:
         super().__init__(GROUP_METADATA_TOPIC, parts)
 
     def partition_index_of(self, group_id: str) -> int | None:
-        """The partition of `__consumer_offsets` that keeps a group; None while there is no such topic."""
+        """Return the group's `__consumer_offsets` partition, or None while the topic does not exist."""
         return None if self._driver is None else self._driver.partition_index_of(group_id)
 
     def runner_at(self, partition_index: int) -> ShardRunner[GroupShard] | None:
-        """The runner of a partition of `__consumer_offsets`; None where nobody can be asked now."""
+        """Return the runner of a `__consumer_offsets` partition, or None if its shard is not active here."""
         runner = None if self._driver is None else self._driver.runner_at(partition_index)
         return None if runner is None or runner.peek() is None else runner
 
     def on_metadata_update(self, delta: MetadataDelta, image: MetadataImage) -> None:
-        """As any coordinator; and say what is set for a group and cannot be as it is, which is so after the bounds were changed."""
+        """Also warn about group configs that are out of bounds, which happens when the bounds change."""
         super().on_metadata_update(delta, image)
         for resource, overrides in delta.configs.changed.items():
             if resource.type == ResourceType.GROUP and overrides:
@@ -96,7 +96,7 @@ class GroupCoordinator(LazyCoordinator["GroupShard"]):
 
 
 def _settings_of(configuration: DynamicConfiguration) -> Callable[[], GroupSettings]:
-    """What the coordinator has to know, as it is set now: read anew only when something was set, and not for every offset (11 µs)."""
+    """Return a getter for the current group settings. It is cached because reading them for every offset would cost 11 µs."""
     from odradek.coordinator.group.settings import GroupSettings, MigrationPolicy
 
     def read() -> GroupSettings:
@@ -138,7 +138,7 @@ def _settings_of(configuration: DynamicConfiguration) -> Callable[[], GroupSetti
 
 
 def _assignors(names: Sequence[str]) -> tuple[str, ...]:
-    """The assignors that are chosen, under their short names; Kafka's classes are known by theirs, others cannot run here."""
+    """Return the configured assignors by short name. Kafka's built-in class names are mapped, and other classes are dropped."""
     from odradek.coordinator.group.consumer.steps import ASSIGNORS
 
     short = [ASSIGNOR_BY_CLASS.get(name, name) for name in names]

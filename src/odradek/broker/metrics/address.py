@@ -1,4 +1,4 @@
-"""Where a node serves its metrics: the command line reads the address, the endpoint binds it."""
+"""The address of a node's metrics endpoint, shared by the command line and the endpoint."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from odradek.base.quick_dataclass import dataclass
 @final
 @dataclass(frozen=True, slots=True)
 class MetricsAddress:
-    """An address of this machine; port 0 takes any free one."""
+    """A local address. Port 0 selects any free port."""
 
     host: str
     port: int

@@ -1,4 +1,4 @@
-"""Compaction as metrics, under the names that JMX exporters give those of Apache Kafka's `LogCleaner` and `LogCleanerManager`."""
+"""Log cleaner metrics, under the names that JMX exporters give Apache Kafka's `LogCleaner` and `LogCleanerManager` metrics."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ DELAY: Final = Metric(
 
 
 class CleanerFigures(Protocol):
-    """What is read of `broker.logs.cleaner.LogCleaner`."""
+    """The attributes of `broker.logs.cleaner.LogCleaner` that the metrics read."""
 
     statistics: CleaningStatistics
     dirtiest_ratio: float
@@ -49,14 +49,11 @@ class CleanerFigures(Protocol):
 
 @final
 class CleanerMetrics:
-    """The compactions of one node."""
-
     def __init__(self, cleaner: CleanerFigures, clock: Clock) -> None:
         self._cleaner = cleaner
         self._clock = clock
 
     async def families(self) -> AsyncIterator[Family]:
-        """Each metric with its values."""
         cleaner, statistics = self._cleaner, self._cleaner.statistics
         logs, sizes = Counter[str](), Counter[str]()
         for held in cleaner.uncleanable():

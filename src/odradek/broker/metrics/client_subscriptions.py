@@ -1,8 +1,8 @@
-"""Which of their metrics clients push, and when they may: the subscriptions of the cluster as each client sees them (KIP-714).
+"""Client metrics subscriptions: which metrics each client pushes, and how often (KIP-714).
 
-A subscription is a resource of settings: prefixes of names, an interval, and which clients it is about. A client asks for what holds for
-it, and pushes with the id of that: a checksum over names and interval, mixed with the id of the client, so that a change of subscriptions
-shows at the next push. Who comes before the interval is over is refused (`ClientMetricsManager`).
+A subscription is a config resource with metric name prefixes, an interval, and patterns that match clients. A client requests its effective
+subscription and pushes with its id. That id is a checksum of the names and the interval, mixed with the client instance id, so that a
+changed subscription is detected at the next push. A request before the interval has elapsed is rejected (`ClientMetricsManager`).
 """
 
 from __future__ import annotations
@@ -19,18 +19,18 @@ from odradek.config.client_metrics.table import CLIENT_METRICS_SETTINGS, INTERVA
 from odradek.config.settings import Settings
 from odradek.wire.checksum import crc32c
 
-# Clients that are known at a time; the one that was silent the longest has to ask again.
+# The most clients tracked. The least recently active one is evicted and must request its subscription again.
 CLIENTS_MAX: Final = 16_384
 EVERYTHING: Final = "*"
 _RESERVED_IDS: Final = (ZERO_UUID, Uuid(bytes(15) + b"\x01"))
-# After these a client may ask again at once.
+# After these errors, a client may request its subscription again immediately.
 _TO_BE_MENDED: Final = (ErrorCode.UNKNOWN_SUBSCRIPTION_ID, ErrorCode.UNSUPPORTED_COMPRESSION_TYPE)
 _CODEC_MAX: Final = 4
 
 
 @dataclass(frozen=True, slots=True)
 class Subscription:
-    """What one client is asked for; `metrics` are prefixes of names."""
+    """One client's effective subscription. `metrics` are name prefixes."""
 
     subscription_id: int
     metrics: tuple[str, ...]
@@ -39,7 +39,7 @@ class Subscription:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Push:
-    """What a client says with its metrics. `size` is that of the metrics as they came."""
+    """The metadata of a push. `size` is the size of the payload as received."""
 
     subscription_id: int
     codec: int
@@ -55,7 +55,7 @@ class _Client:
     version: int
     asked_at_ms: int | None = None
     pushed_at_ms: int | None = None
-    # Whether it has asked since its last push.
+    # Whether the client has requested its subscription since its last push.
     has_asked: bool = False
     has_ended: bool = False
     last_error: ErrorCode = ErrorCode.NONE
@@ -65,13 +65,13 @@ class _Client:
         return bool(times) and now_ms - max(times) < self.subscription.interval_ms
 
     def may_push(self, now_ms: int) -> bool:
-        # The first push after a question comes at any time within the interval, because clients spread theirs.
+        # Clients add jitter, so the first push after a subscription request may come at any time within the interval.
         return self.has_asked or not self.is_early(now_ms)
 
 
 @final
 class ClientSubscriptions:
-    """Times are of one clock that never goes back."""
+    """The subscription state of all clients. Times are monotonic."""
 
     def __init__(self) -> None:
         self._settings: Mapping[str, Mapping[str, str]] = {}
@@ -80,14 +80,14 @@ class ClientSubscriptions:
         self._clients: OrderedDict[Uuid, _Client] = OrderedDict()
 
     def use(self, settings_by_name: Mapping[str, Mapping[str, str]]) -> None:
-        """The subscriptions of the cluster from now on, by name."""
+        """Set the cluster's subscriptions, by name."""
         if settings_by_name != self._settings:
             self._settings = settings_by_name
             self._subscriptions = [Settings.of(CLIENT_METRICS_SETTINGS, given) for given in settings_by_name.values()]
             self._version += 1
 
     def ask(self, client_id: Uuid, attributes: Mapping[str, str], connection_id: int, now_ms: int) -> Subscription | ErrorCode:
-        """What a client is asked for, or why it is told nothing. `attributes` are what `match` can name."""
+        """Return the client's subscription, or an error. `attributes` are the values that `match` patterns test."""
         client = self._known(client_id, attributes, connection_id)
         if client.is_early(now_ms) and client.last_error not in _TO_BE_MENDED:
             return ErrorCode.THROTTLING_QUOTA_EXCEEDED
@@ -98,7 +98,7 @@ class ClientSubscriptions:
     def push(
         self, client_id: Uuid, push: Push, attributes: Mapping[str, str], connection_id: int, now_ms: int, *, size_max: int
     ) -> Subscription | ErrorCode:
-        """The subscription that the metrics of a client are for, or why they are not taken."""
+        """Validate a push, and return the client's subscription or an error."""
         if client_id in _RESERVED_IDS:
             return ErrorCode.INVALID_REQUEST
         client = self._known(client_id, attributes, connection_id)
@@ -107,7 +107,7 @@ class ClientSubscriptions:
         return client.subscription if client.last_error is ErrorCode.NONE else client.last_error
 
     def failed(self, client_id: Uuid, error: ErrorCode) -> None:
-        """What was taken could not be read."""
+        """Record that an accepted push could not be decoded."""
         if client_id in self._clients:
             self._clients[client_id].last_error = error
 
@@ -151,7 +151,7 @@ def _is_about(patterns: tuple[str, ...], attributes: Mapping[str, str]) -> bool:
 
 
 def _subscription_id(client_id: Uuid, names: list[str], interval_ms: int) -> int:
-    """A signed number of 32 bits. That of Kafka where there is one name at most: its order of several is that of Java's sets."""
+    """Return the signed 32-bit id. It equals Kafka's only for up to one name, because Kafka uses Java's set order."""
     checksum = crc32c(f"[{', '.join(names)}]{interval_ms}".encode())
     mixed = int.from_bytes(client_id[:8], "big") ^ int.from_bytes(client_id[8:], "big")
     unsigned = (checksum ^ (mixed >> 32) ^ mixed) & 0xFFFF_FFFF

@@ -1,7 +1,7 @@
-"""What clients say of themselves: their software, and metrics that they push (KIP-714).
+"""Client telemetry: each client's software name and version, and the metrics that it pushes (KIP-714).
 
-Without `--metrics-port` nobody asks for metrics, and what comes all the same is dropped. Few clients push any: what that needs is loaded
-with the first one that asks what it should push.
+Without `--metrics-port`, no metrics are requested and any that arrive are dropped. Few clients push metrics, so that code is imported on
+the first subscription request.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ SOFTWARE_MAX: Final = 16_384
 
 @final
 class ClientTelemetry:
-    """`is_receiving` is set once somebody can read the metrics. Times are monotonic."""
+    """`is_receiving` is set once the metrics endpoint is open. Times are monotonic."""
 
     def __init__(self) -> None:
         self.is_receiving = False
@@ -46,20 +46,20 @@ class ClientTelemetry:
         return PushedMetrics()
 
     def remember_software(self, connection_id: int, name: str, version: str) -> None:
-        """What a client has said of itself when it asked for versions."""
+        """Store the software name and version from a client's ApiVersions request."""
         if self.is_receiving:
             self._software[connection_id] = (name, version)
             if len(self._software) > SOFTWARE_MAX:
                 self._software.popitem(last=False)
 
     def software_of(self, connection_id: int) -> tuple[str, str]:
-        """Name and version, empty where they were not said."""
+        """Return the software name and version, which are empty if unknown."""
         return self._software.get(connection_id, ("", ""))
 
     def push(
         self, client: Uuid, push: Push, attributes: Mapping[str, str], connection_id: int, metrics: bytes, now_ms: int, *, size_max: int
     ) -> ErrorCode:
-        """Take what a client has pushed, or say why not."""
+        """Accept a client's pushed metrics, or return an error."""
         subscription = self.subscriptions.push(client, push, attributes, connection_id, now_ms, size_max=size_max)
         if isinstance(subscription, ErrorCode):
             return subscription
@@ -73,5 +73,5 @@ class ClientTelemetry:
         return ErrorCode.NONE
 
     def families(self, now_ms: int) -> Iterator[Family]:
-        """Every metric, with its values of all clients."""
+        """Return the metrics of all clients."""
         return self._pushed.families(now_ms)

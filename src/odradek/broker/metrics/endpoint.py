@@ -1,7 +1,7 @@
-"""`GET /metrics` on a port of its own, for Prometheus: as much of HTTP/1.1 as that takes.
+"""A minimal HTTP/1.1 server for Prometheus that serves `GET /metrics` on a dedicated port.
 
-One request a connection, which ends with the response. Requests are bounded in size and time; of those at the same time, `SCRAPES_MAX` get
-the metrics and the others 503, because Kafka's clients share the loop with this work.
+Each connection serves one request, which is limited in size and time. Scrapes share the event loop with Kafka clients, so at most
+`SCRAPES_MAX` run concurrently and the others get 503.
 """
 
 from __future__ import annotations
@@ -24,14 +24,14 @@ PATH: Final = "/metrics"
 SCRAPES_MAX: Final = 4
 # Scrapes beyond `SCRAPES_MAX` get 503; connections beyond this are closed unread.
 CONNECTIONS_MAX: Final = 16
-# For a peer that connects and sends nothing, or does not take the response.
+# The timeout for a peer that sends nothing or does not read the response.
 EXCHANGE_S_MAX: Final = 30.0
 HEAD_BYTES_MAX: Final = 8 << 10
 
 
 @final
 class MetricsEndpoint:
-    """Bound when it is made, serves from `open` on, gone after `close`."""
+    """Binds its port on construction, and serves between `open` and `close`."""
 
     def __init__(self, address: MetricsAddress) -> None:
         """Raises StartRefused when the address cannot be bound."""
@@ -53,7 +53,7 @@ class MetricsEndpoint:
         return f"http://{host}:{self._socket.getsockname()[1]}{PATH}"
 
     async def open(self, tasks: Tasks, text: Callable[[], AsyncIterator[bytes]]) -> None:
-        """Serve what `text` gives from now on, in tasks of `tasks`."""
+        """Start serving the output of `text`, in tasks owned by `tasks`."""
 
         def begin(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
             if self._is_closed or len(self._exchanges) >= CONNECTIONS_MAX:
@@ -73,7 +73,7 @@ class MetricsEndpoint:
         self._is_closed = True
         for exchange, writer in list(self._exchanges.items()):
             exchange.cancel()
-            # One that is cancelled before it has begun does nothing more.
+            # A task cancelled before its first step would not close its connection.
             writer.transport.abort()
 
     async def _exchange(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, text: Callable[[], AsyncIterator[bytes]]) -> None:
@@ -87,14 +87,14 @@ class MetricsEndpoint:
                     async for piece in text():
                         writer.write(piece)
                         await writer.drain()
-            # What the socket has not taken yet it takes by itself.
+            # The transport flushes its buffer before it closes.
             writer.close()
         except (OSError, TimeoutError) as error:
             log.debug("client did not take the metrics", extra={"reason": str(error) or type(error).__name__})
             writer.transport.abort()
 
     async def _asked(self, reader: asyncio.StreamReader) -> tuple[HTTPStatus, bool]:
-        """The status of the response, and whether it has a body."""
+        """Read the request, and return the response status and whether to send a body."""
         try:
             head = await reader.readuntil(b"\r\n\r\n")
         except asyncio.LimitOverrunError:

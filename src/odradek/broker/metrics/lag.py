@@ -1,10 +1,10 @@
-"""Lag as metrics: what this node knows of its groups and its partitions, under the names that users of kafka_exporter know.
+"""Consumer lag metrics, under kafka_exporter's names.
 
-A node reports the groups that it coordinates and the partitions that it leads, and nothing else: in a larger cluster the metrics of all
-nodes together have all groups, and a lag is known only where coordinator and leader are the same node.
+A node reports only the groups that it coordinates and the partitions that it leads. In a larger cluster, the nodes together cover all
+groups, but a lag is reported only if the coordinator is also the partition's leader.
 
-The cost is bounded. Everything is read and written in slices, between which requests have their turn; partitions of groups beyond
-`GROUP_PARTITIONS_MAX` appear in the sums by topic only, and a metric says how many those are.
+The cost is bounded. Metrics are read and written in slices, and requests are served in between. Group partitions beyond
+`GROUP_PARTITIONS_MAX` appear only in the per-topic sums, and a metric counts them.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from odradek.broker.replicas.registry import PartitionRegistry
     from odradek.coordinator.group.shard import GroupShard
 
-# Twenty partitions for each of ten thousand groups. Some 40 MB of text: what Prometheus takes in ten seconds, its usual limit.
+# Twenty partitions for each of 10,000 groups. That is about 40 MB of text, which Prometheus ingests in its usual 10-second timeout.
 GROUP_PARTITIONS_MAX: Final = 200_000
 
 CURRENT_OFFSET: Final = Metric(
@@ -71,14 +71,13 @@ OMITTED: Final = Metric(
 
 @final
 class LagMetrics:
-    """The metrics of one node, each time as they are. `loaded_shards()` are those of its groups that can be read now."""
+    """The lag metrics of one node. `loaded_shards()` returns its active group shards."""
 
     def __init__(self, partitions: PartitionRegistry, loaded_shards: Callable[[], list[GroupShard]]) -> None:
         self._partitions = partitions
         self._loaded_shards = loaded_shards
 
     async def families(self) -> AsyncIterator[Family]:
-        """Each metric with its values."""
         groups = [group async for group in self._groups()]
         shown, omitted_count = _within_limit(groups)
         families: list[Family] = [
@@ -115,7 +114,7 @@ class LagMetrics:
 
 
 def _within_limit(groups: Iterable[GroupLag]) -> tuple[list[GroupLag], int]:
-    """As many groups as may be shown with all their partitions, and how many partitions the others have."""
+    """Return the groups whose partitions fit within the limit, and the number of partitions of the others."""
     shown: list[GroupLag] = []
     shown_count = omitted_count = 0
     for group in groups:

@@ -1,7 +1,7 @@
-"""Numbers out of OpenTelemetry's `MetricsData`, in which clients push their metrics (KIP-714).
+"""Parses OpenTelemetry's `MetricsData`, the format in which clients push metrics (KIP-714).
 
-Read here and not by a library: of Protobuf's many messages this takes six, and a broker has no Protobuf. Gauges and sums are what Kafka's
-clients send; histograms are passed over. Whatever is not known is skipped, as Protobuf wants it.
+The parser is hand-written because it needs only six message types and the broker does not depend on Protobuf. Kafka clients send gauges and
+sums; histograms are skipped. Unknown fields are skipped, as Protobuf requires.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ _BYTES: Final = 2
 _FIXED32: Final = 5
 _VARINT_BITS_MAX: Final = 70
 _DELTA: Final = 1
-# Numbers of fields, by message.
+# Protobuf field numbers.
 _GAUGE: Final = 5
 _SUM: Final = 7
 _AS_DOUBLE: Final = 4
@@ -31,7 +31,7 @@ Field = tuple[int, int | bytes]
 
 @dataclass(frozen=True, slots=True)
 class Point:
-    """One number. `labels` are in order; a delta is what has come since the last push."""
+    """One data point. `labels` are sorted. A delta is the change since the last push."""
 
     name: str
     labels: tuple[tuple[str, str], ...]
@@ -41,10 +41,10 @@ class Point:
 
 
 def points_of(data: bytes) -> Iterator[Point]:
-    """Every number in `data`.
+    """Yield every gauge and sum point in `data`.
 
     Raises:
-        ProtocolViolation: it is no such message.
+        ProtocolViolation: `data` is not a valid message.
     """
     for resource in _messages(data, 1):
         for scope in _messages(resource, 2):
@@ -95,7 +95,7 @@ def _number(field: int, raw: int | bytes) -> float:
 
 
 def _fields(data: bytes) -> Iterator[Field]:
-    """Number and value of each field; fixed numbers come as their bits."""
+    """Yield the number and value of each field. Fixed-width values are returned as raw bits."""
     position = 0
     while position < len(data):
         key, position = _varint(data, position)

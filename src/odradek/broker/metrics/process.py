@@ -1,7 +1,7 @@
-"""The process of a node as metrics: processor, memory, files, disk, connections, and how busy its event loop is.
+"""Process metrics: CPU, memory, file descriptors, disk I/O, connections, and event loop utilization.
 
-The first have the names that every client library of Prometheus gives them, the others those that JMX exporters give the metrics of Apache
-Kafka. What the system does not say (`/proc` exists on Linux) is left out.
+The first three use the standard names of Prometheus client libraries, and the others the names that JMX exporters give Apache Kafka's
+metrics. Metrics that need Linux's `/proc` are omitted if it is unavailable.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ DISK_READ: Final = Metric("kafka_server_kafkaserver_linux_disk_read_bytes", (), 
 DISK_WRITTEN: Final = Metric("kafka_server_kafkaserver_linux_disk_write_bytes", (), "Bytes that the node has had written to disks.")
 CONNECTIONS: Final = Metric("kafka_server_socket_server_metrics_connection_count", ("listener",), "Connections that are open, by listener.")
 OFFLINE_DIRECTORIES: Final = Metric("kafka_log_logmanager_offlinelogdirectorycount", (), "Log directories whose disk has failed.")
-# One loop does what Apache Kafka has two kinds of threads for, and dashboards have a panel for each.
+# One event loop replaces both of Apache Kafka's thread pools, and dashboards have a panel for each.
 IDLE: Final = (
     Metric(
         "kafka_network_socketserver_networkprocessoravgidle_percent",
@@ -34,14 +34,14 @@ IDLE: Final = (
     Metric("kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent", (), "The same: requests are handled in the event loop."),
 )
 
-# Where the metrics are read more often, the part of the time before holds on.
+# The shortest measurement interval. More frequent scrapes repeat the previous value.
 IDLE_MEASURED_S_MIN: Final = 1.0
 _PROC: Final = Path("/proc/self")
 
 
 @final
 class ProcessMetrics:
-    """Made and read in the event loop, whose thread it measures."""
+    """Must be created and read on the event loop's thread, which it measures."""
 
     def __init__(self, connections: Callable[[], Mapping[str, int]], directories: DirectorySet) -> None:
         self._connections = connections
@@ -51,7 +51,6 @@ class ProcessMetrics:
         self._idle_part = 1.0
 
     def families(self) -> Iterator[Family]:
-        """Each metric with its values."""
         yield CPU, _single(time.process_time())
         try:
             yield MEMORY, _single(int((_PROC / "statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE"))
@@ -60,7 +59,7 @@ class ProcessMetrics:
             yield DISK_READ, _single(int(disk["read_bytes"]))
             yield DISK_WRITTEN, _single(int(disk["write_bytes"]))
         except OSError:
-            # Another system than Linux, or a container that hides it.
+            # Not Linux, or a container that hides `/proc`.
             pass
         yield CONNECTIONS, [((escaped(listener),), count) for listener, count in self._connections().items()]
         yield OFFLINE_DIRECTORIES, _single(len(self._directories) - len(self._directories.online()))

@@ -1,8 +1,8 @@
-"""Metrics that clients have pushed, as Prometheus shows them beside those of the node (KIP-714).
+"""Stores the metrics that clients push, and exposes them to Prometheus alongside the node's own (KIP-714).
 
-`org.apache.kafka.producer.record.send.total` is shown as `kafka_client_producer_record_send_total`, with the client's id, and stays until
-the client has missed three pushes. Names and labels are a stranger's: they are cut to what Prometheus takes, and there is a limit to
-everything.
+`org.apache.kafka.producer.record.send.total` becomes `kafka_client_producer_record_send_total`, labelled with the client id, and is kept
+until the client has missed three pushes. Names and labels are untrusted: they are sanitized for Prometheus, and every count and size is
+limited.
 """
 
 from __future__ import annotations
@@ -48,10 +48,10 @@ class PushedMetrics:
         self._kinds: dict[str, str] = {}
 
     def take(self, client: Uuid, client_id: str, subscription: Subscription, metrics: bytes, now_ms: int) -> None:
-        """Show what a client has pushed for `subscription`: `metrics` are those of OpenTelemetry.
+        """Store a client's push for `subscription`. `metrics` is an OpenTelemetry `MetricsData` message.
 
         Raises:
-            ProtocolViolation: they are none.
+            ProtocolViolation: `metrics` is malformed.
         """
         points = list(points_of(metrics))
         self._forget(now_ms)
@@ -71,7 +71,7 @@ class PushedMetrics:
                 shown.numbers[key] = point.value + (shown.numbers.get(key, 0.0) if point.is_delta else 0.0)
 
     def _forget(self, now_ms: int) -> None:
-        """Clients that push no more, and names that no client has."""
+        """Drop the clients that have stopped pushing, and the metric names that no client uses any more."""
         gone = [client for client, shown in self._shown.items() if shown.ends_at_ms <= now_ms]
         for client in gone:
             del self._shown[client]
@@ -80,7 +80,7 @@ class PushedMetrics:
             self._kinds = {name: kind for name, kind in self._kinds.items() if name in names}
 
     def families(self, now_ms: int) -> Iterator[Family]:
-        """Every metric, with its values of all clients."""
+        """Yield the metrics of all clients."""
         self._forget(now_ms)
         values_by_name: dict[str, list[tuple[dict[str, str], float]]] = {name: [] for name in self._kinds}
         for client, shown in self._shown.items():
@@ -88,7 +88,7 @@ class PushedMetrics:
             for (name, labels), value in shown.numbers.items():
                 values_by_name[name].append(({label: escaped(text) for label, text in labels} | own, value))
         for name, values in values_by_name.items():
-            # A label without a value is, to Prometheus, a label that is not there.
+            # Prometheus treats a label with an empty value as absent.
             names = sorted({label for found, _ in values for label in found})
             metric = Metric(name, names, "What clients have pushed (KIP-714).", self._kinds[name])
             yield metric, _lines(values, names)
@@ -100,6 +100,6 @@ def _lines(values: list[tuple[dict[str, str], float]], labels: list[str]) -> Ite
 
 
 def _fit(name: str) -> str:
-    """`name` as Prometheus takes it behind a letter."""
+    """Convert `name` to a valid Prometheus identifier."""
     fitting = _UNFIT.sub("_", name[:LABEL_SIZE_MAX])
     return f"_{fitting}" if not fitting or fitting[0].isdigit() else fitting

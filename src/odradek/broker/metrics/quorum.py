@@ -1,6 +1,6 @@
-"""The controller and the quorum as metrics, under the names that JMX exporters give those of Apache Kafka.
+"""Controller and KRaft metrics, under the names that JMX exporters give Apache Kafka's.
 
-What the cluster consists of is the same on every node, as in the newest metadata that it has; who looks at several nodes takes the maximum.
+Every node reports the cluster-wide counts from its latest metadata, so aggregate them across nodes with max, not sum.
 """
 
 from __future__ import annotations
@@ -36,15 +36,12 @@ OBSERVER: Final = "observer"
 
 @final
 class QuorumMetrics:
-    """What one node knows of its cluster, each time as it is."""
-
     def __init__(self, quorum: RaftDriver, metadata: MetadataPublisher, node_id: int) -> None:
         self._quorum = quorum
         self._metadata = metadata
         self._node_id = node_id
 
     async def families(self) -> AsyncIterator[Family]:
-        """Each metric with its values."""
         image = self._metadata.image
         partitions_count = offline_count = others_count = 0
         for topic in image.topics.by_id.values():

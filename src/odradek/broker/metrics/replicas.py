@@ -1,6 +1,6 @@
-"""Partitions and their traffic as metrics, under the names that JMX exporters give those of Apache Kafka, so that its dashboards work.
+"""Partition and traffic metrics, under the names that JMX exporters give Apache Kafka's, so that Kafka dashboards work.
 
-A node reports the replicas that it holds. Traffic is counted since the node opened the partition, and begins at 0 again after a restart.
+A node reports the replicas that it hosts. Traffic counters start when the node opens a partition, and reset on restart.
 """
 
 from __future__ import annotations
@@ -75,21 +75,18 @@ FETCHES: Final = Metric(
     "kafka_server_brokertopicmetrics_totalfetchrequests_total", BY_TOPIC, "Responses to fetches that had news of a partition.", COUNTER
 )
 
-# The name under which Kafka's replicas ask their leaders.
+# The `clientId` label of Kafka's replica fetcher metrics.
 REPLICA_CLIENT: Final = "Replica"
 
 
 @final
 class ReplicaMetrics:
-    """The replicas of one node, each time as they are."""
-
     def __init__(self, partitions: PartitionRegistry, fetchers: FollowerFetchers, proposals: InSyncProposals) -> None:
         self._partitions = partitions
         self._fetchers = fetchers
         self._proposals = proposals
 
     async def families(self) -> AsyncIterator[Family]:
-        """Each metric with its values."""
         led = [partition for partition in self._partitions if partition.is_leader]
         lags = [(partition, lag) for partition, lag in self._fetchers.lags()]
         yield PARTITIONS, [((), len(self._partitions))]

@@ -1,9 +1,9 @@
-"""How many requests of each API came, and how long they took from their frame to the last byte of their response.
+"""Request counts and latencies by API, measured from the request frame to the last byte of the response.
 
-Stands before the dispatcher of a node that serves metrics, and is not there in any other. All requests are counted; timed is the first of
-each API in a turn, because those of one turn have their responses at the same moment.
+This wraps the dispatcher only on nodes that serve metrics. All requests are counted, but only the first of each API per turn is timed,
+because the responses of a turn are sent together.
 
-mypyc compiles this module; it also runs as it stands.
+mypyc compiles this module.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from odradek.net.frame_connection import FrameConnection, FrameHandler
 from odradek.net.turn import Turn
 from odradek.protocol import apis
 
-# Of each API: enough for the 99.9th percentile.
+# Samples per API: enough for the 99.9th percentile.
 TIMES_MAX: Final = 2048
 PERCENTILES: Final = ((0.5, "0.50"), (0.95, "0.95"), (0.99, "0.99"), (0.999, "0.999"))
 NS_PER_MS: Final = 1_000_000
@@ -35,14 +35,14 @@ TOTAL_TIME: Final = Metric(
 
 
 class Dispatching(Protocol):
-    """Who knows what becomes of the frames of each listener."""
+    """Provides the frame handler of each listener."""
 
     def handler_for(self, listener_name: str) -> FrameHandler: ...
 
 
 @final
 class RequestTimes:
-    """A dispatcher in front of `dispatcher`."""
+    """A dispatcher that wraps `dispatcher`."""
 
     __slots__ = ("_counts", "_dispatcher", "_timed_turns", "_times", "_turn")
 
@@ -55,7 +55,6 @@ class RequestTimes:
         self._times: list[deque[int]] = [deque(maxlen=TIMES_MAX) for _ in range(keys_count)]
 
     def handler_for(self, listener_name: str) -> FrameHandler:
-        """What decides the frames of a listener."""
         return partial(self._on_frame, self._dispatcher.handler_for(listener_name))
 
     def _on_frame(self, handler: FrameHandler, connection: FrameConnection, data: bytes, start: int, end: int) -> None:
@@ -77,7 +76,7 @@ class RequestTimes:
         self._times[api_key].append(time.perf_counter_ns() - began_ns)
 
     def families(self) -> list[Family]:
-        """Each metric with its values. Not an asynchronous generator, which mypyc cannot compile."""
+        """Return the metrics as a list, because mypyc cannot compile asynchronous generators."""
         counts: list[Value] = [((apis.API_BY_KEY[key].name,), count) for key, count in enumerate(self._counts) if count]
         return [(REQUESTS, counts), (TOTAL_TIME, self._percentiles())]
 

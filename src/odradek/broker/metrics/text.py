@@ -1,7 +1,7 @@
-"""Metrics in the text format of Prometheus, version 0.0.4: a sentence and a type for each metric, then a line for each of its values.
+"""Writes the Prometheus text format, version 0.0.4: HELP and TYPE lines for each metric, then one line per sample.
 
-The format is written here and not by a library: what `prometheus_client` takes seconds for, with ten thousand groups, is to be done in
-slices between requests. The tests read the text with its parser.
+It is hand-written because `prometheus_client` would block for seconds with 10,000 groups, while this writes in slices between requests. The
+tests parse the output with that library.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ COUNTER: Final = "counter"
 @final
 @dataclass(frozen=True, slots=True)
 class Metric:
-    """One metric: its name, its labels, the sentence that says what it is, and whether it can fall (`GAUGE`)."""
+    """A metric's name, label names, help text and type."""
 
     name: str
     labels: Sequence[str]
@@ -31,24 +31,24 @@ class Metric:
     kind: str = GAUGE
 
     def heading(self) -> str:
-        """The lines before the values."""
+        """Return the HELP and TYPE lines."""
         sentence = self.help.replace("\\", "\\\\").replace("\n", "\\n")
         return f"# HELP {self.name} {sentence}\n# TYPE {self.name} {self.kind}\n"
 
     def lines(self, values: Iterable[Value]) -> Iterator[str]:
-        """A line for each value; label values have been through `escaped`."""
+        """Yield one line per sample. Label values must already be `escaped`."""
         template = self.name + "{" + ",".join(f'{label}="%s"' for label in self.labels) + "} %s\n" if self.labels else self.name + " %s\n"
         for label_values, value in values:
             yield template % (*label_values, value)
 
 
-# The values of the labels, which have been through `escaped`, and what is measured.
+# A sample: its `escaped` label values and its value.
 Value = tuple[Sequence[str], float]
 Family = tuple[Metric, Iterable[Value]]
 
 
 def at_hand(families: Callable[[], Iterable[Family]]) -> Callable[[], AsyncIterator[Family]]:
-    """A source whose metrics need no turns of their own."""
+    """Adapt a synchronous metrics source to an asynchronous one."""
 
     async def source() -> AsyncIterator[Family]:
         for family in families():
@@ -58,7 +58,7 @@ def at_hand(families: Callable[[], Iterable[Family]]) -> Callable[[], AsyncItera
 
 
 async def exposition(sources: Iterable[Callable[[], AsyncIterator[Family]]]) -> AsyncIterator[bytes]:
-    """What all sources have now, in pieces with a turn for others after each; every metric is whole before the next begins."""
+    """Yield the text of all sources in chunks, releasing the event loop after each. A metric's lines are contiguous."""
     for families in sources:
         async for metric, values in families():
             yield metric.heading().encode()
@@ -69,5 +69,5 @@ async def exposition(sources: Iterable[Callable[[], AsyncIterator[Family]]]) -> 
 
 
 def escaped(label_value: str) -> str:
-    """A label's value as it may stand between quotation marks."""
+    """Escape a label value for use inside quotes."""
     return label_value.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n")

@@ -1,4 +1,4 @@
-"""Tiered storage as metrics, under the names that JMX exporters give those of Apache Kafka (KIP-405, KIP-963)."""
+"""Tiered storage metrics, under the names that JMX exporters give Apache Kafka's (KIP-405, KIP-963)."""
 
 from __future__ import annotations
 
@@ -38,14 +38,13 @@ REMOTE_SEGMENTS: Final = Metric(
 
 @final
 class TieringMetrics:
-    """The partitions with remote storage that this node leads, each time as they are."""
+    """Metrics for the tiered partitions that this node leads."""
 
     def __init__(self, tiered: TieredStorage, partitions: PartitionRegistry) -> None:
         self._tiered = tiered
         self._partitions = partitions
 
     def families(self) -> Iterator[Family]:
-        """Each metric with its values."""
         counts = self._tiered.parts.counts
         yield COPIES, _totals(counts.copies)
         yield COPIED_BYTES, _totals(counts.copied_bytes)
@@ -53,7 +52,7 @@ class TieringMetrics:
         yield DELETIONS, _totals(counts.deletions)
         yield FAILED_DELETIONS, _totals(counts.failed_deletions)
         led = [partition for partition in self._partitions if partition.is_leader and partition.log.configuration.remote_storage_enable]
-        # The last one is open.
+        # The last segment is the active one.
         yield COPY_LAG_BYTES, _each(led, lambda partition: sum(only_local_sizes(partition.log)[:-1]))
         yield COPY_LAG_SEGMENTS, _each(led, lambda partition: len(only_local_sizes(partition.log)[:-1]))
         yield DELETE_LAG_BYTES, _each(led, lambda partition: sum(self._leaving(partition)))

@@ -1,7 +1,7 @@
-"""Brokers and partitions under the names that users of kafka_exporter know.
+"""Broker and partition metrics, under kafka_exporter's names.
 
-That program watches a whole cluster from outside. A node reports itself and the partitions that it leads, so that the sums over all nodes
-are what the program would have said.
+kafka_exporter monitors a whole cluster from outside. Each node reports itself and the partitions that it leads, so the totals over all
+nodes match its output.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ UNDER_REPLICATED: Final = Metric(
 
 @final
 class TopicMetrics:
-    """What the broker `node_id` leads, each time as it is."""
+    """Metrics for broker `node_id` and the partitions that it leads."""
 
     def __init__(self, partitions: PartitionRegistry, metadata: MetadataPublisher, node_id: int) -> None:
         self._partitions = partitions
@@ -43,7 +43,6 @@ class TopicMetrics:
         self._node_id = node_id
 
     async def families(self) -> AsyncIterator[Family]:
-        """Each metric with its values."""
         brokers = self._metadata.image.cluster.brokers
         yield BROKERS, [((), sum(not broker.is_fenced for broker in brokers.values()))]
         own = brokers.get(self._node_id)

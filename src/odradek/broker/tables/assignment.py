@@ -1,4 +1,4 @@
-"""Which tables this node keeps current: those of the partitions that it leads, of topics that have `odradek.iceberg.enable`."""
+"""Selects the partitions whose Iceberg tables this node updates: those that it leads, of topics with `odradek.iceberg.enable`."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ TablesByTopic = Mapping[str, list[int]]
 
 
 def tables_to_keep(image: MetadataImage, node_id: int) -> TablesByTopic:
-    """What `image` gives this node to do."""
+    """Return this node's partitions by topic."""
     found = {}
-    # Few topics have settings of their own.
+    # Iterate over the topics that have overrides, which are few.
     for name in image.configs.names(ResourceType.TOPIC):
         topic = image.topics.by_name.get(name)
         if topic is None or not ODRADEK_ICEBERG_ENABLE.parse(image.configs.of_topic(name).get(ODRADEK_ICEBERG_ENABLE.name, "false")):

@@ -1,8 +1,8 @@
-"""The process that keeps a node's Iceberg tables current, as the node sees it: begun when there is something to keep, told of each change.
+"""Manages the child process that updates a node's Iceberg tables. It starts with the first table and is notified of each change.
 
-It is a process of its own because Arrow takes memory and whole cores, of which producers and consumers shall notice nothing, and because
-the node does not wait for object stores and catalogs. It reads from the node as every consumer does, and logs in as this node. Its standard
-input has how, then the partitions to keep, a line of JSON for each change, and ends with the node, however that ends.
+It is a separate process because Arrow uses a lot of memory and CPU, which must not affect producers and consumers, and because the node
+must not wait for object stores and catalogs. It reads from the node like any consumer, and authenticates as the node. Its standard input
+carries the client settings and then one JSON line for each change of its partitions. That input closes when the node exits for any reason.
 """
 
 from __future__ import annotations
@@ -35,20 +35,20 @@ log = logging.getLogger("odradek.broker.tables")
 
 LIBRARIES: Final = ("pyarrow", "pyiceberg", "sqlalchemy")
 PROGRAM: Final = "odradek.iceberg.process"
-# How often the process is looked after.
+# How often the process is checked.
 LOOK_INTERVAL_S: Final = 1.0
-# One that has ended is not begun again at once: it ends when a library is missing, say.
+# The delay before a restart, because the cause of an exit, such as a missing library, may persist.
 RESTART_PAUSE_S: Final = 60.0
 
 
 @final
 class KeeperProcess:
-    """A subscriber of the metadata. Before the first table it has no task either."""
+    """A metadata subscriber. It starts no task until there is a table to update."""
 
     def __init__(
         self, settings: Settings, node_id: int, bootstrap: str, tasks: Background, login: Callable[[], dict[str, str]] = dict
     ) -> None:
-        """`login` has the settings with which it gets in at `bootstrap`, where that takes any."""
+        """`login` returns the client security settings for `bootstrap`, if any are needed."""
         self._settings = settings
         self._node_id = node_id
         self._bootstrap = bootstrap
@@ -60,19 +60,19 @@ class KeeperProcess:
         self._task: asyncio.Task[None] | None = None
 
     def on_metadata_update(self, delta: MetadataDelta, image: MetadataImage) -> None:
-        """Settings of topics or leaderships may have changed."""
+        """Recompute the assignment when topic configs or leaders may have changed."""
         if delta.configs.changed or delta.topics.changed_topics or delta.topics.deleted_topics:
             self._wanted = tables_to_keep(image, self._node_id)
             if self._wanted and self._task is None:
                 self._task = self._tasks.keep(self._run, name="tables")
 
     def close(self) -> None:
-        """The node stops."""
+        """Stop the process."""
         if self._task is not None:
             self._task.cancel()
 
     async def _run(self) -> None:
-        """Begin the process, look after it, and end it with this task."""
+        """Start and monitor the process, and terminate it when this task ends."""
         missing = [name for name in LIBRARIES if find_spec(name) is None]
         try:
             if missing:
@@ -117,7 +117,7 @@ class KeeperProcess:
             self._told = self._wanted
 
     def _write(self, line: Mapping[str, object]) -> bool:
-        """False if it has ended, which the next look finds out."""
+        """Write one JSON line. Returns False if the process has exited, which the next check handles."""
         if self._process is None:
             return False
         assert self._process.stdin is not None

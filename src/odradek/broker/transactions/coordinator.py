@@ -1,7 +1,9 @@
 """The transaction coordinator of this node.
 
-What is decided stands in `coordinator.transaction`; here it meets the node's settings and its `coordinator_driver`. What has to be done
-once the outcome of a transaction is decided for good: `effects`. mypyc compiles this module; it also runs as it stands.
+The logic is in `coordinator.transaction`. This module connects it to the node's settings and to a `CoordinatorDriver`. `effects` does the
+work that follows a committed outcome.
+
+mypyc compiles this module.
 """
 
 from __future__ import annotations
@@ -28,18 +30,18 @@ if TYPE_CHECKING:
     from odradek.coordinator.group.shard import GroupShard
     from odradek.coordinator.transaction.shard import TransactionShard
 
-# Kafka has no setting for it: how long a decision waits for the replicas of the topic (`TransactionStateManager`, request.timeout.ms).
+# How long a state change waits for replication. Kafka has no dedicated setting (`TransactionStateManager`, request.timeout.ms).
 COMMIT_TIMEOUT_MS = 30_000
 
 
 @final
 class TransactionCoordinator(LazyCoordinator["TransactionShard"]):
-    """The transactional ids whose partition of `__transaction_state` is led here."""
+    """Coordinates the transactional ids whose `__transaction_state` partition this node leads."""
 
     def __init__(
         self, parts: CoordinatorParts, producer_ids: ProducerIdSource, groups_at: Callable[[int], ShardRunner[GroupShard] | None]
     ) -> None:
-        """`groups_at` is as `TransactionMarkers` has it."""
+        """See `TransactionMarkers` for `groups_at`."""
         super().__init__(TRANSACTION_STATE_TOPIC, parts)
         self._producer_ids = producer_ids
         self._groups_at = groups_at
@@ -51,7 +53,7 @@ class TransactionCoordinator(LazyCoordinator["TransactionShard"]):
 
     @property
     def markers(self) -> TransactionMarkers:
-        """The writer of markers."""
+        """The transaction marker writer, created on first use."""
         if self._markers is None:
             from odradek.broker.transactions.markers import TransactionMarkers
             from odradek.broker.transactions.remote_markers import RemoteMarkers
@@ -61,33 +63,33 @@ class TransactionCoordinator(LazyCoordinator["TransactionShard"]):
         return self._markers
 
     async def producer_id_for(self, transactional_id: str) -> int:
-        """A fresh producer id if deciding about `transactional_id` may take one, else -1.
+        """Return a new producer id if `transactional_id` may need one, and -1 otherwise.
 
         Raises:
-            RequestRefused: there is no coordinator here, or the controller hands out no ids now.
+            RequestRefused: its coordinator is not on this node, or the controller cannot allocate ids now.
         """
         return await self._producer_ids.next_id() if self.peek(transactional_id).needs_producer_id(transactional_id) else NO_PRODUCER_ID
 
     def ends_with_other_producer_id(self, transactional_id: str) -> bool:
-        """Whether ending a transaction in the new protocol now takes another producer id; False also where nobody can be asked."""
+        """Whether ending the transaction under transaction version 2 needs a new producer id. False if the shard is not active here."""
         shard = None if self._driver is None else self._driver.peek_or_none(transactional_id)
         transaction = None if shard is None else shard.get(transactional_id)
         return transaction is not None and transaction.is_epoch_exhausted
 
     def expect_next_step(self) -> None:
-        """A producer is in the middle of a transaction, whose requests come one upon the response to the other."""
+        """Hint that a producer is mid-transaction and will send its next request as soon as it has this response."""
         self._parts.appends.expect_request()
 
     def peek(self, transactional_id: str) -> TransactionShard:
-        """The shard that keeps `transactional_id`, for reading at once.
+        """Return the shard that owns `transactional_id`, for reading.
 
         Raises:
-            RequestRefused: it is loading, or not on this node.
+            RequestRefused: the shard is loading, or is not on this node.
         """
         return self._present_driver().peek(transactional_id)
 
     def close(self) -> None:
-        """The node stops. Markers that are under way are written by the next coordinator again."""
+        """Stop the coordinator. The next coordinator rewrites any markers that are still pending."""
         super().close()
         self._is_closed = True
         for task in self._at_work:
@@ -113,7 +115,7 @@ class TransactionCoordinator(LazyCoordinator["TransactionShard"]):
             load_bytes_max=parts.settings[setting.TRANSACTION_STATE_LOG_LOAD_BUFFER_SIZE],
             compression=Codec.NONE,
             base_sequence=NO_SEQUENCE,
-            # Kafka's coordinator stops reading there, and serves with what came before it; what comes behind is as good.
+            # Kafka's coordinator stops loading at such a record and serves with the earlier ones. The later ones are just as valid.
             skips_unreadable_records=True,
         )
 
@@ -138,7 +140,7 @@ class TransactionCoordinator(LazyCoordinator["TransactionShard"]):
         )
 
     def spawn(self, work: Coroutine[None, None, None]) -> None:
-        """Let `work` go on by itself, at most until the node stops."""
+        """Run `work` in the background, at most until the node stops."""
         task = self._parts.tasks.create_task(work, name="transaction")
         self._at_work.add(task)
         task.add_done_callback(self._at_work.discard)

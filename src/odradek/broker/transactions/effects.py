@@ -1,6 +1,6 @@
-"""What a decision of the transaction coordinator asks for, done once that is committed: markers, and a producer id to end one with.
+"""Carries out the effects of the transaction coordinator's committed decisions: writing markers and allocating producer ids.
 
-mypyc compiles this module; it also runs as it stands.
+mypyc compiles this module.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ log = logging.getLogger("odradek.broker.transaction_coordinator")
 
 @final
 class TransactionEffects:
-    """What one node does. `spawn(work)` lets `work` go on by itself, at most until the node stops."""
+    """`spawn(work)` runs `work` in the background, at most until the node stops."""
 
     __slots__ = ("_appends", "_markers", "_producer_ids", "_spawn")
 
@@ -38,10 +38,10 @@ class TransactionEffects:
         self._spawn = spawn
 
     def perform(self, runner: ShardRunner[TransactionShard], effect: object) -> None:
-        """Tell partitions the outcome of a transaction, or find a producer id to end one with."""
+        """Write a transaction's markers, or allocate the producer id that is needed to abort it."""
         if isinstance(effect, MarkersDue):
             due = effect
-            # Nobody waits for the markers but readers: the producer has its response before.
+            # Only consumers wait for the markers, so the producer's response is sent first.
             self._appends.after_responses(lambda: self._write_markers(runner, due))
         else:
             assert isinstance(effect, ProducerIdNeeded)
@@ -69,6 +69,6 @@ class TransactionEffects:
 
 
 def _is_due(runner: ShardRunner[TransactionShard], due: MarkersDue) -> bool:
-    """Whether the shard that ordered these markers still coordinates, and has not ended the transaction otherwise."""
+    """Whether the shard that ordered these markers is still active and still ending this transaction."""
     shard = runner.peek()
     return shard is not None and shard.is_ending(due)

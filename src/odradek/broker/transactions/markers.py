@@ -1,12 +1,14 @@
-"""Writes the markers that end transactions, here or by the brokers that lead the partitions (`TransactionMarkerChannelManager.scala`).
+"""Writes transaction markers, locally or through the partitions' leaders (`TransactionMarkerChannelManager.scala`).
 
-A marker counts when it is committed, which is looked at right after the writes of its turn; only what waits for replicas is parked. In
-the partition of a group's offsets the group coordinator takes up what was committed, or forgets it, at the offset of the
-marker; while it loads that partition it takes none. What cannot be written now (the partition is about to move or being loaded, its
-disk is full) is tried again until it can, or until nobody has the partition any more, or until the coordinator that ordered it has another
-say: one that was loaded anew orders its markers itself, and a late one of its predecessor would end the producer's next transaction.
+A marker is done when it is committed. That is checked right after its turn's writes, and only markers that await replication are parked. In
+`__consumer_offsets`, the group coordinator applies or discards the transaction's offsets at the marker's position, and accepts no marker
+while it loads the partition.
 
-mypyc compiles this module; it also runs as it stands.
+A marker that cannot be written now (the partition is moving or loading, or its disk is full) is retried until it succeeds, the partition is
+deleted, or its coordinator no longer needs it. A reloaded coordinator orders its own markers, and a late marker from its predecessor would
+end the producer's next transaction.
+
+mypyc compiles this module.
 """
 
 from __future__ import annotations
@@ -30,22 +32,22 @@ from odradek.records.end_marker import encode_end_marker
 from odradek.records.header import parse_header
 
 if TYPE_CHECKING:
-    # A node without groups loads nothing of them.
+    # A node without groups never imports this module.
     from odradek.coordinator.group.shard import GroupShard
 
 RETRY_S: Final = 0.1
 COMMIT_WAIT_MS: Final = 30_000
 
-# After these there is nothing to be tried again: it is written, or another coordinator has taken over.
+# These results are not retried: the marker was written, or another coordinator has taken over.
 _FINAL: Final = (NO_ERROR, ErrorCode.INVALID_PRODUCER_EPOCH, ErrorCode.TRANSACTION_COORDINATOR_FENCED)
 
 
 @final
 class TransactionMarkers:
-    """The writer of one node.
+    """The marker writer of one node.
 
-    `groups_at(index)` is who coordinates the groups of a partition of `__consumer_offsets`, None where nobody can be asked now.
-    `retry_later(delay_s, retry)` calls `retry` unless the node has stopped. `remote` has markers written by others.
+    `groups_at(index)` returns the group runner of a `__consumer_offsets` partition, or None if it is not active. `retry_later(delay_s,
+    retry)` calls `retry` unless the node has stopped. `remote` sends markers to other brokers.
     """
 
     def __init__(
@@ -60,14 +62,14 @@ class TransactionMarkers:
         self._retry_later = retry_later
         self._remote = remote
         self._node_id: int = parts.settings[NODE_ID]
-        # What was staged since the last writes.
+        # The markers staged since the last writes.
         self._staged: list[_Marker] = []
         parts.appends.add_follower(self._after_writes)
 
     def write_all(self, due: MarkersDue, coordinator_epoch: int, is_due: Callable[[], bool], then: Callable[[bool], None]) -> None:
-        """Write every marker of a transaction, then call `then`: with False if this coordinator is not the one any more that may.
+        """Write all markers of a transaction, then call `then`, with False if this coordinator has been fenced.
 
-        `is_due` is asked before each attempt; once it says no, nothing more is written and `then` is not called.
+        `is_due` is checked before each attempt. Once it returns False, nothing more is written and `then` is not called.
         """
         partitions = sorted(due.partitions)
         if not partitions:
@@ -119,7 +121,7 @@ class TransactionMarkers:
         is_commit: bool,
         transaction_version: int,
     ) -> Later[ErrorCode]:
-        """Write one marker; the result is there when it is committed or cannot be."""
+        """Write one marker. The result is set when it is committed or has failed."""
         later: Later[ErrorCode] = Later()
         self._write(
             name,
@@ -143,7 +145,7 @@ class TransactionMarkers:
         is_commit: bool,
         transaction_version: int,
     ) -> None:
-        """Stage one marker; `done` is called when it is committed or cannot be, perhaps before this returns."""
+        """Stage one marker. `done` is called when it is committed or has failed, possibly before this returns."""
         partition = self._parts.partitions.get(*name)
         if partition is None or not partition.is_leader:
             done(ErrorCode.NOT_LEADER_OR_FOLLOWER)
@@ -194,7 +196,7 @@ class TransactionMarkers:
 
 @final
 class _Ending:
-    """The markers of one transaction, until all have a result."""
+    """Collects the marker results of one transaction."""
 
     __slots__ = ("_codes", "_count", "_then")
 
@@ -211,7 +213,7 @@ class _Ending:
 
 @final
 class _Marker:
-    """A staged marker, which waits for the high watermark of its partition; in a time in which that should come."""
+    """A staged marker that waits, with a timeout, for its partition's high watermark."""
 
     __slots__ = ("_done", "_offset", "partition")
 

@@ -1,9 +1,9 @@
-"""EndTxn and AddPartitionsToTxn, from the frame to the coordinator's log and back: read in place, decided, written in bytes.
+"""Fast paths for EndTxn and AddPartitionsToTxn: parse the frame in place, call the coordinator, and encode the response directly.
 
-`handlers.end_txn` and `handlers.add_partitions_to_txn` ask the same coordinator, for what takes more than its decision: a name that no
-record can hold, a partition that does not exist or is nobody's to write to, another producer id, a coordinator that is not here.
+`handlers.end_txn` and `handlers.add_partitions_to_txn` serve the remaining cases with the same coordinator: a transactional id that cannot
+be stored, an unknown partition or internal topic, a new producer id, and a coordinator that is not on this node.
 
-mypyc compiles this module; it also runs as it stands.
+mypyc compiles this module.
 """
 
 from __future__ import annotations
@@ -25,13 +25,13 @@ from odradek.coordinator.transaction.transaction import EPOCH_BUMP_VERSION
 from odradek.net.frame_connection import FrameConnection
 from odradek.protocol.field_versions import ADD_PARTITIONS_TO_TXN_TRANSACTIONS_SINCE, END_TXN_RESPONSE_PRODUCER_ID_SINCE
 
-# The protocol of producers that name their partitions and keep their epoch.
+# The transaction version of producers that send AddPartitionsToTxn and keep their epoch across transactions.
 OLD_CLIENT_VERSION: Final = 0
 
 
 @final
 class EndTxnPath(FramePath):
-    """Decides plain EndTxn requests for one node."""
+    """Serves the simple EndTxn requests of one node."""
 
     __slots__ = ("_transactions",)
 
@@ -39,10 +39,10 @@ class EndTxnPath(FramePath):
         self._transactions = transactions
 
     def handle(self, connection: FrameConnection, data: bytes, start: i64, end: i64) -> bool:
-        """Decide the frame `data[start:end]`; False, and nothing is done, where that is for the handler.
+        """Serve the frame `data[start:end]`. Returns False, without side effects, if the general handler must serve it.
 
         Raises:
-            ProtocolViolation: the frame cannot be read.
+            ProtocolViolation: the frame is malformed.
         """
         request = read_end_request(data, start, end)
         if request is None:
@@ -73,7 +73,7 @@ class EndTxnPath(FramePath):
 
 @final
 class AddPartitionsToTxnPath(FramePath):
-    """Decides the plain AddPartitionsToTxn requests of clients for one node."""
+    """Serves the simple AddPartitionsToTxn requests that clients send to one node."""
 
     __slots__ = ("_metadata", "_transactions")
 
@@ -82,12 +82,12 @@ class AddPartitionsToTxnPath(FramePath):
         self._metadata = metadata
 
     def handle(self, connection: FrameConnection, data: bytes, start: i64, end: i64) -> bool:
-        """Decide the frame `data[start:end]`; otherwise as above.
+        """Serve the frame `data[start:end]`. Returns False, without side effects, if the general handler must serve it.
 
         Raises:
-            ProtocolViolation: the frame cannot be read.
+            ProtocolViolation: the frame is malformed.
         """
-        # The form in which brokers ask each other, for several transactions.
+        # The batched form, which only brokers send.
         if i64(read_i16_be(data, start + 2)) >= ADD_PARTITIONS_TO_TXN_TRANSACTIONS_SINCE:
             return False
         request = read_join_request(data, start, end)

@@ -1,7 +1,8 @@
-"""Asks the coordinator of a transaction, on another broker, about partitions that this one leads (KIP-890, `AddPartitionsToTxnManager`).
+"""Adds or verifies this broker's partitions with a transaction coordinator on another broker (KIP-890, `AddPartitionsToTxnManager`).
 
-Between the coordinator's response and the append here the transaction could end, and its marker come first: what is appended then would
-hang for ever. So each question leaves a guard at the partition, which the marker takes away; without it the response counts for nothing.
+The transaction could end, and its marker arrive, between the coordinator's response and the local append. That append would start a hanging
+transaction. Each request therefore places a guard on the partition, which a marker removes, and a successful response is valid only if the
+guard is still there.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ from odradek.protocol.messages.add_partitions_to_txn import (
     AddPartitionsToTxnTransaction,
 )
 
-# As Kafka's brokers wait for one another (`request.timeout.ms`).
+# Kafka's inter-broker `request.timeout.ms`.
 RESPONSE_TIMEOUT_S: Final = 30.0
 
 Name = tuple[str, int]
@@ -33,7 +34,7 @@ Name = tuple[str, int]
 
 @final
 class RemoteCoordinators:
-    """The coordinators of transactions that are not on this node."""
+    """The client for transaction coordinators on other brokers."""
 
     __slots__ = ("_brokers", "_metadata", "_node_id")
 
@@ -43,7 +44,7 @@ class RemoteCoordinators:
         self._node_id = node_id
 
     def broker_of(self, transactional_id: str) -> int | None:
-        """The other broker that coordinates `transactional_id`; None where this one does, or nobody."""
+        """Return the broker that coordinates `transactional_id`, or None if that is this broker or there is none."""
         image = self._metadata.image
         if len(image.cluster.brokers) < 2:
             return None
@@ -56,8 +57,8 @@ class RemoteCoordinators:
     async def ask(
         self, broker_id: int, transactional_id: str, producer: tuple[int, int], partitions: Sequence[Partition], *, is_to_add: bool
     ) -> dict[Name, ErrorCode]:
-        """Whether each partition is in the producer's transaction; with `is_to_add` it is added. The result holds for this turn."""
-        # Requests to coordinators are driven by hand until they wait (`requests.same_turn`); what follows has to run in a task.
+        """Verify that each partition is in the producer's transaction, or add it if `is_to_add`. The result is valid for this turn only."""
+        # Coordinator requests are driven manually until they first suspend (`requests.same_turn`), and the code below needs a task.
         await asyncio.sleep(0)
         guard = object()
         producer_id = producer[0]
@@ -105,8 +106,9 @@ class RemoteCoordinators:
 
 
 def _refusal_after_end(partition: Partition, producer: tuple[int, int]) -> ErrorCode:
-    """What a producer hears whose transaction has ended here. INVALID_TXN_STATE is the end of Java's clients, so they get it only where no
-    marker has fenced them (KAFKA-19690).
+    """Return the error for a producer whose transaction ended during verification.
+
+    INVALID_TXN_STATE is fatal for Java clients, so it is returned only if no marker has fenced the producer (KAFKA-19690).
     """
     producer_id, producer_epoch = producer
     entry = partition.log.producers.entries.get(producer_id)

@@ -1,6 +1,6 @@
-"""Has other brokers write the markers that end transactions (`TransactionMarkerChannelManager.scala`).
+"""Sends transaction markers to other brokers (`TransactionMarkerChannelManager.scala`).
 
-One request at a time is under way to each broker; what is due there meanwhile goes together into the next.
+Each broker has one request in flight. Markers that become due meanwhile are batched into the next.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ MARKERS_MAX: Final = 10_000
 
 
 class RemoteMarker(NamedTuple):
-    """A marker for the partition `name`, that another broker leads. `done` gets its result."""
+    """A marker for the partition `name`, which another broker leads. `done` receives its result."""
 
     name: tuple[str, int]
     producer_id: int
@@ -37,18 +37,18 @@ class RemoteMarker(NamedTuple):
 
 @final
 class RemoteMarkers:
-    """`spawn` lets work go on by itself, at most until the node stops."""
+    """`spawn` runs work in the background, at most until the node stops."""
 
     __slots__ = ("_brokers", "_due", "_spawn")
 
     def __init__(self, brokers: BrokerPeers, spawn: Callable[[Coroutine[None, None, None]], None]) -> None:
         self._brokers = brokers
         self._spawn = spawn
-        # By broker; one that is in here has a request under way.
+        # The queued markers by broker. A broker has an entry while a request to it is in flight.
         self._due: dict[int, list[RemoteMarker]] = {}
 
     def write(self, broker_id: int, marker: RemoteMarker) -> None:
-        """Have `broker_id` write `marker`; NETWORK_EXCEPTION where nobody knows whether it did."""
+        """Send `marker` to `broker_id`. The result is NETWORK_EXCEPTION if the outcome is unknown."""
         due = self._due.get(broker_id)
         if due is None:
             self._due[broker_id] = [marker]
@@ -72,7 +72,7 @@ class RemoteMarkers:
                 broker_id, WriteTxnMarkersRequest, lambda _: _request(due), WriteTxnMarkersResponse, RESPONSE_TIMEOUT_S
             )
         except (OSError, ProtocolViolation):
-            # The coordinator asks again, whoever leads then.
+            # The coordinator retries with the current leader.
             return {}
         return {
             (marker.producer_id, topic.name, result.partition_index): ErrorCode(result.error_code)

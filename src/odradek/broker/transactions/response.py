@@ -1,6 +1,6 @@
-"""The responses to EndTxn and AddPartitionsToTxn, written straight into bytes. Compiled by mypyc.
+"""Encodes EndTxn and AddPartitionsToTxn responses directly as bytes. Compiled by mypyc.
 
-A test holds them to the bytes of the generated classes.
+A test compares the output with the generated classes.
 """
 
 from __future__ import annotations
@@ -17,17 +17,17 @@ from odradek.coordinator.transaction.producer_requests import EndRequest, JoinRe
 from odradek.protocol.field_versions import END_TXN_FLEXIBLE_SINCE, END_TXN_RESPONSE_PRODUCER_ID_SINCE
 from odradek.wire.frame_writing import finished_frame, write_length
 
-# Of both: older clients know a fenced producer by the error of Produce.
+# In both APIs, older clients expect INVALID_PRODUCER_EPOCH for a fenced producer.
 PRODUCER_FENCED_VERSION_MIN: Final = 2
 
 
 def code_for(version: int, code: ErrorCode) -> ErrorCode:
-    """What `code` is for a client of this version of either API."""
+    """Map `code` to one that this version of either API supports."""
     return ErrorCode.INVALID_PRODUCER_EPOCH if version < PRODUCER_FENCED_VERSION_MIN and code is ErrorCode.PRODUCER_FENCED else code
 
 
 def encode_end_response(request: EndRequest, response: Response) -> bytes:
-    """The response frame to EndTxn; it says what the producer is from now on."""
+    """Encode the EndTxn response frame, which carries the producer's next id and epoch."""
     version = request.producer.version
     out = _begun(request.producer)
     write_i16_be(out, i16(int(code_for(version, code_of(response)))))
@@ -61,7 +61,7 @@ def encode_join_response(request: JoinRequest, response: Response) -> bytes:
 
 
 def _begun(request: ProducerRequest) -> BytesWriter:
-    """A frame without its size yet: the header, and that nobody is throttled."""
+    """Start a frame: a size placeholder, the header, and a throttle time of 0."""
     out = BytesWriter()
     write_i32_be(out, 0)
     write_i32_be(out, i32(request.correlation_id))

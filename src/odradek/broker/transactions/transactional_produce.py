@@ -1,11 +1,13 @@
-"""Transactional Produce: partitions join the transaction before anything is written, where the producer does not announce them (version 12
-and newer), and are verified where it does and the coordinator is on another broker.
+"""Transactional Produce: adds or verifies a request's partitions before anything is written.
 
-Usually the coordinator is here and has nothing against it: then the partitions are added, and the batches written, in the turn in which
-they came. A transaction that is just ending is given a moment. Between the look at the coordinator's state and the staging of the
-batch nothing else runs, so no marker can come between them.
+From Produce version 12, the broker adds the partitions to the transaction. For older versions, it verifies them here if the coordinator is
+on another broker.
 
-mypyc compiles this module; it also runs as it stands.
+Usually the coordinator is local and accepts, so the partitions are added and the batches written in the turn in which they arrived. If the
+previous transaction is still completing, the broker retries briefly. Nothing else runs between checking the coordinator's state and staging
+the batch, so no marker can intervene.
+
+mypyc compiles this module.
 """
 
 from __future__ import annotations
@@ -34,10 +36,10 @@ from odradek.records.header import BatchHeader
 if TYPE_CHECKING:
     from odradek.broker.transactions.coordinator import TransactionCoordinator
 
-# The transaction version of a producer that does not announce its partitions.
+# The transaction version of a producer that does not send AddPartitionsToTxn.
 CLIENT_VERSION: Final = 2
 
-# Refusals that a code alone says too little about.
+# Messages for errors whose code alone is not clear enough.
 SENTENCES: Final = {
     ErrorCode.INVALID_TXN_STATE: "The partition was not added to the transaction.",
     ErrorCode.NOT_ENOUGH_REPLICAS: "Whether the partition was added to the transaction cannot be found out now.",
@@ -48,7 +50,7 @@ Missing = list[tuple[Partition, tuple[int, int]]]
 
 @final
 class TransactionalProduce(TransactionGate):
-    """What Produce asks of the transactions of one node."""
+    """The `TransactionGate` of one node."""
 
     __slots__ = ("_clock", "_configuration", "_partitions", "_transactions")
 
@@ -61,16 +63,16 @@ class TransactionalProduce(TransactionGate):
         self._clock = clock
 
     def joins(self, connection: FrameConnection, frame: ProduceFrame, data: bytes, produce: ProduceStages) -> bool:
-        """Where the producer's transaction does not know of all partitions yet, have it know of them and decide the request then.
+        """Add or verify any partitions that may not be in the transaction yet, and then continue the request.
 
-        Its connection's next request waits so long. False where the transaction knows of all.
+        The connection is blocked meanwhile. Returns False if there is nothing to wait for.
         """
         self._transactions.expect_next_step()
         elsewhere = self._transactions.elsewhere.broker_of(frame.transactional_id or "")
         if frame.version < IMPLICIT_JOIN_VERSION_MIN and (
             elsewhere is None or not self._configuration[TRANSACTION_PARTITION_VERIFICATION_ENABLE]
         ):
-            # The producer has announced its partitions, and `refusal` can look whether it has.
+            # The producer adds its partitions itself, and `refusal` can verify that locally.
             return False
         missing = partitions_to_join(self._partitions, frame, data)
         if not missing:
@@ -101,7 +103,7 @@ class TransactionalProduce(TransactionGate):
         return True
 
     def refusal(self, frame: ProduceFrame, partition: Partition, header: BatchHeader, part: ProducedPart) -> int:
-        """Why a transactional batch may not be written, 0 if it may; with a sentence in `part` where the code needs one."""
+        """Return the error code for a transactional batch, or 0 if it may be written. May set an error message in `part`."""
         code = refusal(self._transactions, self._configuration, frame, partition, header)
         if code is not NO_ERROR:
             part.error_message = SENTENCES.get(code)
@@ -115,17 +117,17 @@ class TransactionalProduce(TransactionGate):
         data: bytes,
         produce: ProduceStages,
     ) -> None:
-        """Decide the request when the coordinator has said what it has to; `ask` gives why all of it is refused, or NONE."""
+        """Continue the request once the coordinator has responded. `ask` returns the error for the whole request, or NONE."""
         try:
             code = await ask()
-        except Exception as error:  # a bug: this connection ends, everybody else goes on
+        except Exception as error:  # a bug: close only this connection
             connection.close(f"a transactional produce request could not be decided: {error!r}")
             connection.unblock()
         else:
             _decide(connection, frame, data, produce, code)
 
     async def _ask_elsewhere(self, broker_id: int, frame: ProduceFrame, data: bytes) -> ErrorCode:
-        """Ask the coordinator, which is on another broker: what it says of each partition goes into `frame`."""
+        """Query the coordinator on another broker, and store its result for each partition in `frame`."""
         is_to_add = frame.version >= IMPLICIT_JOIN_VERSION_MIN
         deadline_ms = self._clock.monotonic_ms() + self._configuration[ADD_PARTITIONS_TO_TXN_RETRY_BACKOFF_MAX_MS]
         while missing := partitions_to_join(self._partitions, frame, data):
@@ -141,7 +143,7 @@ class TransactionalProduce(TransactionGate):
         return NO_ERROR
 
     async def _add(self, frame: ProduceFrame, data: bytes) -> ErrorCode:
-        """Add the partitions; a transaction that is just ending is given a moment, as a broker does for its clients."""
+        """Add the partitions, retrying with backoff while the previous transaction is still completing."""
         transactional_id = frame.transactional_id or ""
         missing = partitions_to_join(self._partitions, frame, data)
         if not missing:
@@ -165,7 +167,7 @@ class TransactionalProduce(TransactionGate):
 
 
 def _decide(connection: FrameConnection, frame: ProduceFrame, data: bytes, produce: ProduceStages, code: ErrorCode) -> None:
-    """Decide the request after its partitions were added or not; a refusal is the response to all of it."""
+    """Continue the request after the attempt to add its partitions. An error `code` fails the whole request."""
     try:
         if code is not NO_ERROR:
             frame.refusal_code = as_produce_says(code, frame)

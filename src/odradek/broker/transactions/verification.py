@@ -1,10 +1,9 @@
-"""Whether a batch of a transaction may be written: nothing is written to a partition of which the producer's transaction does not know
-(KIP-890).
+"""Transaction verification: a transactional batch is written only to a partition that is part of its transaction (KIP-890).
 
-A producer of the old protocol has announced the partition, which is verified; for one of the new protocol (Produce from version 12 on)
-`transactional_produce` has added it before anything is written. Where the log has the transaction open already, both have happened.
+A producer of the old protocol adds the partition itself, which is verified here. For the new protocol (Produce version 12 and later),
+`transactional_produce` has already added it. If the transaction is already open in the log, no further check is needed.
 
-mypyc compiles this module; it also runs as it stands.
+mypyc compiles this module.
 """
 
 from __future__ import annotations
@@ -47,12 +46,12 @@ def refusal(
     partition: Partition,
     header: BatchHeader,
 ) -> ErrorCode:
-    """Why the batch may not be written in its transaction, NONE if it may."""
+    """Return the error for a transactional batch, or NONE if it may be written."""
     entry = partition.log.producers.entries.get(int(header.producer_id))
     if entry is not None and entry.transaction_first_offset >= 0 and entry.epoch == header.producer_epoch:
         return NO_ERROR
     if frame.version >= IMPLICIT_JOIN_VERSION_MIN and entry is None and header.base_sequence != 0:
-        # Its state is lost here: what comes first may not be what it sent first.
+        # The partition has no state for this producer, so this may not be the first batch that it sent.
         return ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER
     name = (partition.topic, partition.index)
     if name in frame.verdicts:
@@ -75,7 +74,7 @@ def _verdict_here(
 
 
 def as_produce_says(code: ErrorCode, frame: ProduceFrame) -> ErrorCode:
-    """The coordinator's refusal in words that producers of every age understand."""
+    """Map a coordinator error to one that this Produce version supports."""
     if code is NO_ERROR:
         return code
     if code is ErrorCode.PRODUCER_FENCED:
@@ -83,13 +82,13 @@ def as_produce_says(code: ErrorCode, frame: ProduceFrame) -> ErrorCode:
     if code is ErrorCode.TRANSACTION_ABORTABLE and frame.version < ABORTABLE_VERSION_MIN:
         return ErrorCode.INVALID_TXN_STATE
     if code in _RETRIABLE or (code is ErrorCode.CONCURRENT_TRANSACTIONS and frame.version < IMPLICIT_JOIN_VERSION_MIN):
-        # Clients of every version try again after it, and do not look for another leader.
+        # Clients of all versions retry this error without looking for another leader.
         return ErrorCode.NOT_ENOUGH_REPLICAS
     return code
 
 
 def partitions_to_join(partitions: PartitionRegistry, frame: ProduceFrame, data: bytes) -> list[tuple[Partition, tuple[int, int]]]:
-    """The partitions of which the producer's transaction does not know yet, and the producer (id and epoch) that writes to them."""
+    """Return the partitions whose logs do not have this transaction open yet, each with the producer's id and epoch."""
     unknown: list[tuple[Partition, tuple[int, int]]] = []
     for part in frame.parts:
         if frame.version >= PRODUCE_TOPIC_ID_SINCE:
