@@ -1,4 +1,4 @@
-"""The node's listeners, their shared connection limits, and their connection to the dispatcher."""
+"""The node's listeners and the connection limits that they share."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ GOODBYE_S_MAX = 10.0
 
 
 class Server:
-    """Reserves the ports, accepts connections and closes them. A port refuses connections until `listen`."""
+    """Binds the ports, accepts connections and closes them. A port refuses connections until `listen`."""
 
     def __init__(
         self,

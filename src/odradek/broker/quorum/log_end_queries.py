@@ -45,7 +45,7 @@ class _EpochSearch:
         if epoch == NO_LEADER_EPOCH:
             self.high = self.middle
         elif log_start_offset >= self.end_offset:
-            # The log has no records. An epoch that a leader has opened in it says nothing about its content.
+            # The log has no records, so an epoch that a leader has opened in it does not count.
             self.high = self.low
         elif epoch_end_offset >= self.end_offset:
             self.found, self.high = epoch, self.middle

@@ -4,7 +4,7 @@ A 100 MB request can hold thirty million names, which would block the event loop
 entries than the limit, and all lists and tagged fields together no more than twice as many: one partition for each topic. A request that
 exceeds this closes its connection. Lowering the limit does not affect requests between nodes, which keep the default.
 
-mypyc compiles this module; it also runs as it stands.
+mypyc compiles this module.
 """
 
 from __future__ import annotations
