@@ -5,27 +5,39 @@ import asyncio
 import pytest
 
 from odradek.base.error_codes import ErrorCode
-from odradek.base.errors import Misuse
+from odradek.client import blocking
 from odradek.client.consumer import consumer_member
 from odradek.client.consumer.errors import CommitFailed
 from odradek.client.errors import Refused
 from odradek.protocol.messages.heartbeat import HeartbeatResponse
 from odradek.protocol.messages.leave_group import MemberIdentity
-from tests.client.consumer.groups import Group, poll_until, run
+from tests.client.consumer.groups import BOTH_PROTOCOLS, Group, poll_until, run
 
 
-def test_subscribe_after_assign_is_rejected(node):
-    group = Group(node, 1)
+@BOTH_PROTOCOLS
+def test_subscribe_replaces_a_manual_assignment(node, protocol):
+    manual, group = Group(node, 3), Group(node, 1, protocol=protocol)
 
     async def scenario():
         async with group.consumer() as consumer:
-            await consumer.assign([group.first])
-            with pytest.raises(Misuse, match="unsubscribe"):
-                await consumer.subscribe(group.name)
-            await consumer.unsubscribe()
+            await consumer.assign([manual.first])
+            await consumer.get()
             await consumer.subscribe(group.name)
+            assert not consumer.assignment
+            assert (await consumer.get()).topic == group.name
+            assert await consumer.committed([manual.first]) == {manual.first: 1}
 
     run(scenario())
+
+
+def test_blocking_subscribe_continues_where_the_manual_assignment_stopped(node):
+    group = Group(node, 3)
+    with group.consumer({"auto.offset.reset": "latest"}, kind=blocking.Consumer) as consumer:
+        consumer.assign([group.first])
+        consumer.seek(group.first, 0)
+        assert consumer.get(timeout_s=30).offset == 0
+        consumer.subscribe(group.name)
+        assert consumer.get(timeout_s=30).offset == 1
 
 
 def test_rejected_commit_evicts_before_the_next_heartbeat(node):

@@ -89,7 +89,7 @@ class Fetcher:
 
     def on_consumed(self, state: PartitionState) -> None:
         """A fetched part of this partition was used up. Planning visits every partition, so it runs only if a fetch was held back."""
-        if self._is_buffer_full or len(state.parts) == PARTS_MAX - 1:
+        if self._is_buffer_full or len(state.parts) == PARTS_MAX - 1 or state.is_prefetch_suspended:
             self._work.set()
 
     async def run(self) -> None:
@@ -286,6 +286,10 @@ class Fetcher:
                     continue
                 if topic_id in state.former_topic_ids:
                     continue
+                if data.error_code == ErrorCode.OFFSET_OUT_OF_RANGE and node_id not in self._leaders.by_leader([partition]):
+                    # A follower may lag behind its leader, so only the leader's response resets a position.
+                    state.replica_id = NO_REPLICA
+                    continue
                 if data.error_code == ErrorCode.NONE:
                     state.source_id = node_id
                     state.topic_id = state.topic_id if topic_id == ZERO_UUID else topic_id
@@ -296,16 +300,15 @@ class Fetcher:
         match data.error_code:
             case ErrorCode.NONE:
                 self._take_records(partition, state, data, leader_epoch)
-            case ErrorCode.OFFSET_OUT_OF_RANGE:
-                if state.replica_id != NO_REPLICA:
-                    # The follower may lag behind its leader.
-                    state.replica_id = NO_REPLICA
-                else:
-                    self._on_out_of_range(partition)
-                    self.arrived.set()
-            case code if error_entry(code).retriable:
+            case code if code != ErrorCode.OFFSET_OUT_OF_RANGE and error_entry(code).retriable:
                 self._look_elsewhere([partition])
                 return False
+            case _ if state.parts:
+                # The error concerns an offset after the buffered records. A reset, or a seek by the application, would skip them.
+                state.is_prefetch_suspended = True
+            case ErrorCode.OFFSET_OUT_OF_RANGE:
+                self._on_out_of_range(partition)
+                self.arrived.set()
             case code:
                 state.error = Refused(code)
                 self.arrived.set()
@@ -323,8 +326,11 @@ class Fetcher:
         try:
             part = FetchedPart(partition, _kept(data.records), state.fetch_offset, aborted, is_checked=self._is_checked)
         except CorruptRecords as error:
-            state.error = error
-            self.arrived.set()
+            if state.parts:
+                state.is_prefetch_suspended = True
+            else:
+                state.error = error
+                self.arrived.set()
             return
         if part.end_offset > state.fetch_offset:
             self.counters.bytes += len(part.data)

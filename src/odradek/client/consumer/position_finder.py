@@ -123,7 +123,7 @@ class PositionFinder:
                 "records that were read are lost",
                 extra={"partition": str(partition), "position": state.position, "next_offset": truncation.offset},
             )
-            state.seek(truncation.offset, truncation.leader_epoch)
+            state.truncate(truncation.offset, truncation.leader_epoch)
         self._on_found()
 
     async def committed(self, partitions: Collection[TopicPartition]) -> CommittedByPartition:

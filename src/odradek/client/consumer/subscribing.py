@@ -81,6 +81,8 @@ class PartitionSharing(ABC):
         The callbacks run during a poll and may be coroutine functions. `on_assigned` gets new partitions, `on_revoked` those that are
         about to move, and `on_lost` (by default `on_revoked`) those that other members may already own.
 
+        After `assign`, this first gives up the manually assigned partitions, as `unsubscribe` does.
+
         >>> await consumer.subscribe(["orders", "returns"])
         >>> await consumer.subscribe(re.compile("orders.*"))
         """
@@ -89,9 +91,11 @@ class PartitionSharing(ABC):
             raise Misuse("subscribe needs the setting group.id; use `assign` to read without a group")
         if self._is_leaving:
             await self._wait_for_rebalance("subscribe")
-        if self._member is None and self._positions:
-            raise Misuse("this consumer has manually assigned partitions, which other members may own; `unsubscribe` first")
         names = frozenset([topics] if isinstance(topics, str) else () if isinstance(topics, re.Pattern) else topics)
+        while self._member is None and self._positions:
+            # Other members may own the manually assigned partitions.
+            await self.unsubscribe()
+            self._check_open()
         self._topics.subscribe(Subscription(names, topics if isinstance(topics, re.Pattern) else None))
         callbacks = self._rebalancing
         callbacks.on_assigned, callbacks.on_revoked, callbacks.on_lost = on_assigned, on_revoked, on_lost or on_revoked

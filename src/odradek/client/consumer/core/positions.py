@@ -65,6 +65,7 @@ class PartitionState:
         "fetch_offset",
         "former_topic_ids",
         "high_watermark",
+        "is_prefetch_suspended",
         "last_stable_offset",
         "partition",
         "parts",
@@ -84,6 +85,8 @@ class PartitionState:
         self._position: int | None = None
         self.fetch_offset = 0
         self.parts: deque[FetchedPart] = deque()
+        # A prefetch has failed. It is repeated when the buffered records have been delivered.
+        self.is_prefetch_suspended = False
         # Set while a window holds records of this partition.
         self.window: Window | None = None
         self._is_paused = False
@@ -161,6 +164,14 @@ class PartitionState:
         self._indexes.unpositioned.pop(self, None)
         self._indexes.in_progress.pop(self, None)
 
+    def truncate(self, offset: int, leader_epoch: int) -> None:
+        """Seek back to where the log was truncated. Earlier records that the application is still processing stay unconfirmed."""
+        self._close_window()
+        first_offset = self._indexes.in_progress.get(self, offset)
+        self.seek(offset, leader_epoch)
+        if first_offset < offset:
+            self.mark_in_progress(first_offset)
+
     def start_at(self, offset: int, leader_epoch: int = NO_EPOCH) -> None:
         """Seek to an offset that the application chose or a lookup found. It applies to whichever topic has the name now."""
         self.seek(offset, leader_epoch)
@@ -184,6 +195,7 @@ class PartitionState:
     def add(self, part: FetchedPart, leader_epoch: int) -> None:
         """Buffer records from the leader of this epoch, or from one of its followers."""
         self.parts.append(part)
+        self.is_prefetch_suspended = False
         self.fetch_offset, self.fetch_epoch = part.end_offset, part.end_epoch
         self.checked_epoch = leader_epoch
         self._update_ready()
@@ -217,7 +229,8 @@ class PartitionState:
     @property
     def wants_records(self) -> bool:
         """Whether the partition belongs in the next fetch request."""
-        return self._position is not None and not self._is_paused and len(self.parts) < PARTS_MAX and self._error is None
+        parts_max = 1 if self.is_prefetch_suspended else PARTS_MAX
+        return self._position is not None and not self._is_paused and len(self.parts) < parts_max and self._error is None
 
     @property
     def has_records(self) -> bool:
@@ -230,6 +243,7 @@ class PartitionState:
     def _discard(self) -> None:
         self._close_window()
         self.parts.clear()
+        self.is_prefetch_suspended = False
         self.checked_epoch = NO_EPOCH
         self._update_ready()
 
