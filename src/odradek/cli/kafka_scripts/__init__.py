@@ -1,7 +1,7 @@
-"""Commands that take the flags of Apache Kafka's scripts and print what its scripts print: `odradek kafka-topics` for `kafka-topics.sh`.
+"""Commands with the same flags and output as Apache Kafka's scripts, such as `odradek kafka-topics` for `kafka-topics.sh`.
 
-Each script is a module of its name with `SCRIPT`, of which only the one that runs is imported. The decisions are those of `odradek.client`;
-here are only Kafka's flags, lines and exit codes, which `tests/system/conformance/kafka_scripts` compares with Kafka's own.
+Each script is a module that defines `SCRIPT` and is imported only when it runs. The logic is in `odradek.client`. This package has only
+Kafka's flags, output and exit codes, which `tests/system/conformance/kafka_scripts` compares with Kafka's own.
 """
 
 from typing import Final

@@ -1,4 +1,4 @@
-"""`odradek kafka-scripts`: the scripts of Apache Kafka that there are, as aliases for a shell or as executable files for all else."""
+"""`odradek kafka-scripts`: prints shell aliases for the supported Kafka scripts, or writes them as executable files."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What all of Kafka's scripts have in common: the help page, the version, and what becomes of a mistake."""
+"""Behaviour shared by all Kafka-compatible scripts: the help page, the version and error reporting."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from odradek.cli.entry import Entry
 from odradek.cli.kafka_scripts.common.script_options import HELP, VERSION, OptionMistake, Options, OptionTable
 
 KAFKA_VERSION: Final = "4.3.1"
-# Every mistake and every failure has this exit code; what Kafka's scripts print says which it was.
+# The exit code of every usage error and failure. As in Kafka's scripts, only the output distinguishes them.
 FAILED: Final = 1
 PREFIX: Final = "kafka-"
 
@@ -47,18 +47,18 @@ SCRIPTS: Final = {
 
 @final
 class Script(NamedTuple):
-    """One script. `run` gets the options; a mistake that it finds in them is an `OptionMistake`."""
+    """One script. `run` receives the parsed options and raises `OptionMistake` if they are invalid."""
 
     name: str
     summary: str
     options: OptionTable
     examples: Sequence[str]
     run: Callable[[Options], int]
-    # What Kafka says before its sentence on an option that does not exist.
+    # The prefix that Kafka's script prints before the error for an unknown option.
     unknown_option_prefix: str = ""
 
     def help_page(self) -> str:
-        """The options, and two examples."""
+        """Return the help page, with the options and two examples."""
         examples = "\n".join(f"  odradek {example}" for example in self.examples)
         return f"usage: odradek {self.name} OPTIONS\n\n{self.summary}\n\n{self.options.page}\n\nexamples:\n{examples}"
 

@@ -1,5 +1,6 @@
-"""`kafka-broker-api-versions`: which versions of each API the brokers offer, and which this client would use
-(`BrokerApiVersionsCommand`). Scripts use it to see whether a broker is up.
+"""`kafka-broker-api-versions`: prints each broker's supported API versions and the ones this client would use (`BrokerApiVersionsCommand`).
+
+Scripts use it to check whether a broker is up.
 """
 
 from __future__ import annotations
@@ -42,7 +43,7 @@ def run(options: Options) -> int:
 
 
 def _lines(offered: dict[int, tuple[int, int]]) -> Iterator[str]:
-    """A line for each API of brokers, in the order of their keys; APIs that this client does not know come with their number alone."""
+    """Yield one line per broker API, in key order. APIs that this client does not know are identified by key only."""
     known = {key: entry for key, entry in API_BY_KEY.items() if entry.is_on_broker}
     for key in sorted(known.keys() | offered.keys()):
         entry, versions = known.get(key), offered.get(key)

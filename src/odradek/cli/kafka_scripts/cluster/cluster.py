@@ -1,4 +1,4 @@
-"""`kafka-cluster`: the id of a cluster, where its brokers are, and brokers that will not come back (`ClusterTool`)."""
+"""`kafka-cluster`: prints the cluster id, lists broker endpoints and unregisters brokers (`ClusterTool`)."""
 
 from __future__ import annotations
 

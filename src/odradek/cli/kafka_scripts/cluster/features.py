@@ -1,4 +1,4 @@
-"""`kafka-features`: shows and changes the features that a cluster has agreed on, such as `metadata.version` (`FeatureCommand`)."""
+"""`kafka-features`: describes and changes the cluster's feature levels, such as `metadata.version` (`FeatureCommand`)."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def run(options: Options) -> int:
 
 
 def levels_in(options: Options, command: str) -> Mapping[str, int]:
-    """The levels that the options ask for. Raises OptionMistake."""
+    """Return the requested feature levels. Raises OptionMistake."""
     release = options.value("release-version")
     features = options.values("feature")
     if command == "disable":

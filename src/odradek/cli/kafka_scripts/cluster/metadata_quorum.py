@@ -1,4 +1,4 @@
-"""`kafka-metadata-quorum`: who keeps the metadata, and how far behind the others are (`MetadataQuorumCommand`)."""
+"""`kafka-metadata-quorum`: describes the KRaft quorum and its replication lag, and changes its voters (`MetadataQuorumCommand`)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`kafka-storage`: makes directories into those of a node, and says what is in them (`StorageTool`). `odradek storage` does the work."""
+"""`kafka-storage`: formats and inspects log directories (`StorageTool`). It delegates to `odradek storage`."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""`kafka-metadata-quorum add-controller` and `remove-controller`: who votes on the metadata (KIP-853).
+"""`kafka-metadata-quorum add-controller` and `remove-controller`: change the KRaft voters (KIP-853).
 
-A new controller is described by its own server.properties and the directory that these name, so this runs beside it.
+`add-controller` reads the new controller's server.properties and metadata directory, so it must run on that controller's host.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ _NO_CONTROLLER: Final = "Is this a valid controller configuration file?"
 
 
 def add_controller(options: Options) -> int:
-    """Have the controller vote whose settings `--command-config` has. Raises OptionMistake and ClientError."""
+    """Add the controller that `--command-config` describes as a voter. Raises OptionMistake or ClientError."""
     from odradek.broker.quorum.machine_name import registered_endpoints
     from odradek.client.admin.core.voter_calls import AddVoter, NewVoter
     from odradek.client.connection.core.address import Address
@@ -66,7 +66,7 @@ def _node_id_in(given: Mapping[str, str]) -> int:
 
 
 def remove_controller(options: Options) -> int:
-    """Take the vote of a controller away. Raises OptionMistake and ClientError."""
+    """Remove a controller from the voters. Raises OptionMistake or ClientError."""
     from odradek.client.admin.core.voter_calls import RemoveVoter
 
     for name, short in (("controller-id", "i"), ("controller-directory-id", "d")):
@@ -83,7 +83,7 @@ def remove_controller(options: Options) -> int:
     async def change(cluster: ClusterAccess) -> None:
         (await cluster.ask(RemoveVoter(directory_id), [node_id])).single()
 
-    # Two blanks, as Kafka prints it.
+    # Kafka prints two spaces here.
     told = f"  KRaft controller {node_id} with directory id {text}"
     return _changed(options, change, f"DRY RUN of removing{told}", f"Removed{told}")
 

@@ -1,4 +1,4 @@
-"""`--print-metrics`: what a client has counted, a line each. Kafka prints the metrics of its own client, which have other names."""
+"""`--print-metrics`: prints a client's counters, one per line. The names differ from those of the Java client's metrics."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""The settings of a producer or consumer on a script's command line: a file, and single ones that come before it.
+"""Reads a script's producer or consumer settings from a file and from individual options, which take precedence.
 
-Kafka 4.2 gave the options new names; the old ones work, and a line on standard error names the new one.
+Kafka 4.2 renamed these options. The old names still work and print a deprecation notice to stderr.
 """
 
 from __future__ import annotations
@@ -13,13 +13,13 @@ from odradek.cli.kafka_scripts.common.script_options import OptionMistake, Optio
 
 
 def properties_of(options: Options, files: Sequence[str], singles: Sequence[str]) -> dict[str, str]:
-    """What the file and the options say; of each the first name is the new one. Raises OptionMistake."""
+    """Merge the file's settings with the individual ones. `files` and `singles` list the new option name first. Raises OptionMistake."""
     file = options.value(renamed(options, files))
     return {**properties_in(file), **pairs(options.values(renamed(options, singles)))}
 
 
 def renamed(options: Options, names: Sequence[str]) -> str:
-    """The one of the names that is given. Raises OptionMistake where several are."""
+    """Return the name that was given, defaulting to the first. Raises OptionMistake if several were given."""
     given = options.given(reversed(names))
     if len(given) > 1:
         raise OptionMistake(f"Options --{names[0]} and --{given[0]} cannot be specified together.")
@@ -29,7 +29,7 @@ def renamed(options: Options, names: Sequence[str]) -> str:
 
 
 def pairs(given: Iterable[str]) -> Mapping[str, str]:
-    """`name=value`; the value may have further equals signs, and may be missing."""
+    """Parse `name=value` pairs. A value may be empty or contain more equals signs."""
     return {name: value for name, _, value in (one.partition("=") for one in given)}
 
 

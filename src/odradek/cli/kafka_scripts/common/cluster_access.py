@@ -1,7 +1,7 @@
-"""The way of a script to its cluster: addresses and settings from the command line, and requests.
+"""Connects a script to its cluster, using the addresses and settings on the command line, and sends its requests.
 
-Like Kafka's scripts these wait for a broker that does not listen yet, because people have them wait for one that starts. They do not wait
-for a name that nobody knows, and not where credentials are refused.
+Like Kafka's scripts, these wait for a broker that is not listening yet, because users rely on that to wait for startup. They fail
+immediately on an unresolvable host name or an authentication failure.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ _ONLY: Final = "request"
 
 @final
 class SingleRequest(Generic[ResponseType]):
-    """A request as it stands, to the controller or to one broker; the response is the outcome, whatever errors it has inside."""
+    """Sends one prebuilt request to the controller or a broker. The result is the whole response; only its top-level error is checked."""
 
     def __init__(self, request: Message, response_type: type[ResponseType], broker_id: int | None) -> None:
         self.lookup: Lookup[str] = ControllerLookup() if broker_id is None else KnownBroker(lambda _: broker_id)
@@ -65,22 +65,22 @@ class SingleRequest(Generic[ResponseType]):
 
 @final
 class ClusterAccess:
-    """Every method raises ClientError."""
+    """A script's connection to the cluster. Every method can raise ClientError."""
 
     def __init__(self, requester: Requester, timeout_s: float) -> None:
         self.requester = requester
         self.timeout_s = timeout_s
 
     async def topics(self, names: Iterable[str] | None = None) -> Cluster:
-        """The brokers, and all topics or those with these names."""
+        """Return the metadata of the brokers and of the named topics, or of all topics if `names` is None."""
         return await self.requester.cluster(names, self._deadline())
 
     async def ask(self, call: Call[K, V], keys: Iterable[K]) -> Outcomes[K, V]:
-        """The outcome for each key."""
+        """Run an admin call and return the outcome for each key."""
         return await self.requester.ask(call, keys, self._deadline())
 
     async def request(self, request: Message, response_type: type[ResponseType], *, broker_id: int | None = None) -> ResponseType:
-        """The response to one request, of the controller or of one broker, which `topics` has to have named."""
+        """Send one request to the controller, or to a broker that an earlier `topics` call has discovered."""
         call = SingleRequest(request, response_type, broker_id)
         return (await self.requester.ask(call, [_ONLY], self._deadline())).single()
 
@@ -95,13 +95,14 @@ def on_cluster(
     settings_file: str | None = None,
     has_other_settings: bool = False,
 ) -> int:
-    """Do `work` on the cluster that the options name; returns the exit code. `settings_file` is for scripts that name it otherwise.
+    """Run `work` on the cluster that the options name, and return the exit code.
 
-    With `has_other_settings` the file is that of a node, too, and nothing is said of what a client does not know.
+    `settings_file` overrides `--command-config`, for scripts that also have another option for it. With `has_other_settings`, the file is
+    also a node's configuration, so unknown settings cause no warning.
 
     Raises:
-        OptionMistake: there is no such file, or no address.
-        ClientError: the cluster cannot be reached, or refuses.
+        OptionMistake: the settings file or the address is missing.
+        ClientError: the cluster is unreachable or rejects a request.
     """
     addresses = addresses_in(options.value(BOOTSTRAP) or "")
     settings = properties_in(settings_file or options.value(COMMAND_CONFIG))
@@ -115,7 +116,7 @@ def on_cluster(
 
 
 def addresses_in(text: str) -> Sequence[Address]:
-    """The addresses of `--bootstrap-server`, each with its port; raises OptionMistake."""
+    """Parse `--bootstrap-server`, requiring a port in each address. Raises OptionMistake."""
     try:
         if any(":" not in part for part in text.split(",") if part.strip()):
             raise Misuse(f"Invalid url in bootstrap.servers: {text}")
@@ -125,7 +126,7 @@ def addresses_in(text: str) -> Sequence[Address]:
 
 
 def properties_in(name: str | None) -> Mapping[str, str]:
-    """What the file of settings says; nothing where no file is named. Raises OptionMistake where it cannot be read."""
+    """Read a properties file, or return no settings if `name` is None. Raises OptionMistake if the file is unreadable."""
     if name is None:
         return {}
     from odradek.config.properties_file import parse_properties_file
@@ -139,9 +140,9 @@ def properties_in(name: str | None) -> Mapping[str, str]:
 
 
 def known_settings(given: Mapping[str, str], table: Mapping[str, object], *, has_others: bool = False) -> dict[str, str]:
-    """Only those that this client has, with a word on the others: people share one file between all of Kafka's scripts.
+    """Return the settings that this client knows. Others cause only a warning, because users share one file among all of Kafka's scripts.
 
-    Where it `has_others` on purpose, nothing is said of them.
+    `has_others` suppresses the warning.
     """
     unknown = sorted(given.keys() - table.keys())
     if unknown and not has_others:
@@ -166,7 +167,7 @@ def _connector(given: Mapping[str, str], *, has_others: bool) -> tuple[Connector
 
 @asynccontextmanager
 async def _reached(addresses: Sequence[Address], connector: Connector, timeout_s: float) -> AsyncIterator[Requester]:
-    """A cluster of which at least one broker has responded."""
+    """Wait until at least one broker responds, and yield a requester for the cluster."""
     refused: list[ClientError] = []
 
     async def noting(address: Address) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:

@@ -1,4 +1,4 @@
-"""`version-mapping` and `feature-dependencies`, which `kafka-features` and `kafka-storage` both have: what belongs to a release."""
+"""The `version-mapping` and `feature-dependencies` subcommands, shared by `kafka-features` and `kafka-storage`."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ from odradek.metadata.feature_levels import (
 VERSION_MAPPING: Final = "version-mapping"
 FEATURE_DEPENDENCIES: Final = "feature-dependencies"
 TABLES: Final = (VERSION_MAPPING, FEATURE_DEPENDENCIES)
-# Levels that need a `metadata.version`; all others can be combined freely.
+# Feature levels that require a minimum `metadata.version`. All others have no dependencies.
 _NEEDED: Final[Mapping[tuple[str, int], int]] = {(ELIGIBLE_LEADER_REPLICAS_VERSION, 1): ELIGIBLE_LEADERS_SINCE}
 _INT16_MAX: Final = 0x7FFF
 
 
 def print_table(command: str, options: Options) -> int:
-    """Print what one of the two commands asks for; returns the exit code. Raises OptionMistake."""
+    """Run one of the two subcommands and return the exit code. Raises OptionMistake."""
     if command == VERSION_MAPPING:
         _print_levels(options.value("release-version"))
         return 0
@@ -45,7 +45,7 @@ def _print_levels(release: str | None) -> None:
 
 
 def level_of_release(release: str) -> int:
-    """The metadata.version of a release. Raises OptionMistake."""
+    """Return the `metadata.version` level of a release. Raises OptionMistake."""
     found = metadata_version_of(release)
     if found is None:
         names = METADATA_VERSION_NAMES.values()

@@ -1,4 +1,4 @@
-"""Times in the patterns of Java's SimpleDateFormat, as far as scripts use them: `yyyy-MM-dd HH:mm:ss:SSS`."""
+"""Formats times with the subset of Java's SimpleDateFormat patterns that scripts use, such as `yyyy-MM-dd HH:mm:ss:SSS`."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ _NUMBERS: Final = {"y": "year", "M": "month", "d": "day", "H": "hour", "m": "min
 
 
 def formatted(pattern: str, moment_s: float) -> str:
-    """The local time.
+    """Format a timestamp in local time.
 
     Raises:
-        OptionMistake: there is another letter in the pattern.
+        OptionMistake: the pattern has an unsupported letter.
     """
     moment = datetime.fromtimestamp(moment_s)
 

@@ -1,4 +1,4 @@
-"""Errors as Kafka's client words them, for scripts that print its exceptions: their class, and a sentence where the broker sends none."""
+"""Formats errors as the Java client does, for scripts that print its exception class and default message."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from odradek.base.errors import OdradekError
 from odradek.client.errors import Refused
 
 _PACKAGE: Final = "org.apache.kafka.common.errors."
-# Where the class is not called like the code.
+# Exception classes whose names cannot be derived from the error code's name.
 _CLASSES: Final[Mapping[int, str]] = {
     ErrorCode.NON_EMPTY_GROUP: "GroupNotEmptyException",
     ErrorCode.TOPIC_ALREADY_EXISTS: "TopicExistsException",
@@ -30,14 +30,14 @@ _SENTENCES: Final[Mapping[int, str]] = {
 
 
 def sentence(error: OdradekError) -> str:
-    """What happened: the broker's own words, or those of Kafka's client for the code."""
+    """Return the broker's error message, or else the Java client's default message for the error code."""
     if not isinstance(error, Refused):
         return str(error)
     return _SENTENCES.get(error.code, error.message) if error.message == error_entry(error.code).sentence else error.message
 
 
 def exception(error: OdradekError) -> str:
-    """The class of Kafka's exception in front of the sentence."""
+    """Return the error message prefixed with Kafka's exception class."""
     if not isinstance(error, Refused):
         return str(error)
     name = _CLASSES.get(error.code) or f"{''.join(part.capitalize() for part in error.name.split('_'))}Exception"

@@ -1,4 +1,4 @@
-"""A file of partitions as Kafka's scripts have it: `{"partitions": [{"topic": "orders", "partition": 0, ...}]}`."""
+"""Reads the JSON partition files of Kafka's scripts: `{"partitions": [{"topic": "orders", "partition": 0, ...}]}`."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _FILE_BYTES_MAX: Final = 256 << 20
 
 
 def json_in(name: str) -> object:
-    """What a file says in JSON. Raises OptionMistake where it has none."""
+    """Parse a JSON file. Raises OptionMistake if it is unreadable or invalid."""
     try:
         path = Path(name)
         if path.stat().st_size > _FILE_BYTES_MAX:
@@ -27,10 +27,10 @@ def json_in(name: str) -> object:
 
 
 def partitions_in(name: str, *, field: str | None = None, what: str) -> dict[TopicPartition, int]:
-    """The partitions, each with the number in `field` (0 without one). `what` is how Kafka calls the file.
+    """Return the partitions, each mapped to its number in `field` (0 if `field` is None). `what` is Kafka's name for the file in errors.
 
     Raises:
-        OptionMistake: the file cannot be read, or says something else.
+        OptionMistake: the file is unreadable or malformed.
     """
     data = json_in(name)
     if not isinstance(data, dict) or not isinstance(data.get("partitions"), list):

@@ -1,8 +1,7 @@
-"""Options as Kafka's scripts take them (joptsimple): `--topic x`, `--topic=x`, `-topic x`; names have to be whole.
+"""Parses options as Kafka's scripts do (joptsimple): `--topic x`, `--topic=x` or `-topic x`. Names cannot be abbreviated.
 
-An `OptionTable` is the text of the help page: every line that begins with a dash declares an option, by its names and the kind of its
-value: `N` is a whole number, `[X]` can be left out, and nothing means that the option is a switch. A mistake in a value is found
-where the value is asked for, as in Kafka, and has Kafka's sentence.
+An `OptionTable` is built from the help text. Each line that starts with a dash declares an option's names and value: `N` is an integer,
+`[X]` is optional, and no value means a flag. As in Kafka, a value is validated when it is read, with Kafka's error message.
 """
 
 from __future__ import annotations
@@ -14,12 +13,12 @@ from typing import Final, NamedTuple, final
 NUMBER: Final = "N"
 HELP: Final = "help"
 VERSION: Final = "version"
-# Two blanks or more stand between an option and its meaning.
+# Two or more spaces separate an option from its description.
 _OPTION: Final = re.compile(r"^((?:-\S+, )*-\S+)(?: (\S.*?))?(?:\s{2,}|$)")
 
 
 class OptionMistake(Exception):
-    """The command line cannot be understood, or asks for what does not go together; `why` has what Kafka's sentence leaves out."""
+    """The command line is invalid or has conflicting options. `why` adds details that Kafka's message omits."""
 
     def __init__(self, sentence: str, why: str | None = None) -> None:
         super().__init__(sentence)
@@ -28,7 +27,7 @@ class OptionMistake(Exception):
 
 @final
 class Declared(NamedTuple):
-    """One option; `value` is how the help page names its value, and empty where it takes none."""
+    """One option. `value` is its placeholder in the help text, or empty for a flag."""
 
     name: str
     value: str
@@ -40,7 +39,7 @@ class Declared(NamedTuple):
 
 @final
 class OptionTable:
-    """The options of one script, from the text of its help page."""
+    """The options of one script, parsed from its help text."""
 
     def __init__(self, text: str) -> None:
         self._text = text.strip()
@@ -49,12 +48,12 @@ class OptionTable:
             found = _OPTION.match(line)
             if found is not None:
                 names = [name.lstrip("-") for name in found[1].split(", ")]
-                # The last name is the whole one.
+                # The last name is the canonical long name.
                 self.declared.update(dict.fromkeys(names, Declared(names[-1], found[2] or "")))
 
     @property
     def page(self) -> str:
-        """The text with all meanings in one column."""
+        """The help text with the descriptions aligned in one column."""
         pairs = [
             (found[0].rstrip(), line[found.end() :]) if (found := _OPTION.match(line)) else ("", line) for line in self._text.splitlines()
         ]
@@ -62,7 +61,7 @@ class OptionTable:
         return "\n".join(f"{option:<{width}}  {meaning}" if option else meaning for option, meaning in pairs)
 
     def read(self, words: Sequence[str]) -> Options:
-        """The options that `words` give.
+        """Parse a command line.
 
         Raises:
             OptionMistake: an option is unknown or lacks its value.
@@ -99,7 +98,7 @@ class OptionTable:
 
 @final
 class Options:
-    """What a command line gives."""
+    """A parsed command line."""
 
     def __init__(self, given: Mapping[str, Sequence[str]], others: Sequence[str], words: Sequence[str], order: Sequence[str]) -> None:
         self._given = given
@@ -109,7 +108,7 @@ class Options:
 
     @property
     def in_order(self) -> Iterator[tuple[str, str | None]]:
-        """The options as they were given, each with its value; None where it takes none."""
+        """The options in command-line order, each with its value, or None if it has none."""
         values = {name: iter(found) for name, found in self._given.items()}
         return ((name, next(values[name], None)) for name in self._order)
 
@@ -117,18 +116,18 @@ class Options:
         return name in self._given
 
     def given(self, names: Iterable[str]) -> list[str]:
-        """Those of the names that are given."""
+        """Return those of `names` that were given."""
         return [name for name in names if name in self._given]
 
     def values(self, name: str) -> Sequence[str]:
-        """The values of an option that can be repeated."""
+        """Return all values of a repeatable option."""
         return self._given.get(name, ())
 
     def value(self, name: str) -> str | None:
-        """The only value.
+        """Return the option's single value, or None.
 
         Raises:
-            OptionMistake: there are several.
+            OptionMistake: the option has several values.
         """
         values = self.values(name)
         if len(values) > 1:
@@ -136,10 +135,10 @@ class Options:
         return values[0] if values else None
 
     def number(self, name: str) -> int | None:
-        """The only value as a number.
+        """Return the option's single value as an integer, or None.
 
         Raises:
-            OptionMistake: there are several, or it is none.
+            OptionMistake: the option has several values, or its value is not an integer.
         """
         value = self.value(name)
         if value is None:
@@ -148,21 +147,21 @@ class Options:
             raise OptionMistake(f"Cannot parse argument '{value}' of option {name}")
         return int(value)
 
-    # What has to be given, and what does not go together
+    # Required and conflicting options
 
     def require(self, *names: str) -> None:
-        """Raises OptionMistake where one of the names is missing."""
+        """Raise OptionMistake if any of these options is missing."""
         for name in names:
             if not self.has(name):
                 raise OptionMistake(f'Missing required argument "[{name}]"')
 
     def refuse_with(self, name: str, others: Iterable[str]) -> None:
-        """Raises OptionMistake where `name` is given together with one of the others."""
+        """Raise OptionMistake if `name` is given together with any of `others`."""
         if self.has(name):
             for other in self.given(others):
                 raise OptionMistake(f'Option "[{name}]" can\'t be used with option "[{other}]"')
 
 
 def _looks_like_option(word: str) -> bool:
-    # A lone dash is a value by convention: standard input.
+    # By convention, a lone dash is a value that means stdin.
     return word.startswith("-") and word != "-"

@@ -1,4 +1,4 @@
-"""The tables of Kafka's newer scripts (`ToolsUtils.prettyPrintTable`): columns as wide as their cells, with a tab behind each."""
+"""The table format of Kafka's newer scripts (`ToolsUtils.prettyPrintTable`): padded columns, each followed by a tab."""
 
 from __future__ import annotations
 
@@ -6,7 +6,6 @@ from collections.abc import Sequence
 
 
 def print_tab_table(headings: Sequence[str], rows: Sequence[Sequence[object]]) -> None:
-    """Print the headings and the rows."""
     lines = [list(map(str, row)) for row in (headings, *rows)]
     widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
     for line in lines:

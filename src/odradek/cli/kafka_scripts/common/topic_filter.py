@@ -1,4 +1,4 @@
-"""Topics by `--topic` or `--include`: a regular expression for the whole name, in which a comma means "or" (`IncludeList`)."""
+"""Filters topics by `--topic` or `--include`: a regular expression for the whole name, in which a comma means "or" (`IncludeList`)."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 
 
 def chosen(names: Iterable[str], pattern: str | None) -> Iterator[str]:
-    """The names that match; all without a pattern. Raises ValueError where it is no regular expression."""
+    """Return the matching names, or all if `pattern` is None. Raises ValueError if the pattern is invalid."""
     if pattern is None:
         return iter(names)
     expression = topic_expression(pattern)
@@ -15,7 +15,7 @@ def chosen(names: Iterable[str], pattern: str | None) -> Iterator[str]:
 
 
 def topic_expression(pattern: str) -> re.Pattern[str]:
-    """Raises ValueError where the pattern is no regular expression."""
+    """Compile a topic pattern. Raises ValueError if it is invalid."""
     text = "|".join(part.strip().strip("\"'") for part in pattern.strip().split(","))
     try:
         return re.compile(text)

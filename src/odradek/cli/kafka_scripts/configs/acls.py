@@ -1,4 +1,4 @@
-"""`kafka-acls`: lists, adds and removes who may do what (`AclCommand`)."""
+"""`kafka-acls`: lists, adds and removes ACLs (`AclCommand`)."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ _CONSUMER: Final[Mapping[ResourceKind, Collection[AclOperation]]] = {
 }
 _ERROR: Final = "Error while executing ACL command: "
 
-# A type, a name and how the name is meant.
+# A resource pattern: resource type, name and pattern type.
 Resource = tuple[ResourceKind, str, PatternType]
 
 
@@ -89,7 +89,7 @@ def run(options: Options) -> int:
 
 
 def _check(options: Options) -> None:
-    """Raises OptionMistake where options are missing, or do not go together."""
+    """Raise OptionMistake if options are missing or conflict."""
     if not options.has(BOOTSTRAP):
         raise OptionMistake("One of --bootstrap-server or --bootstrap-controller must be specified")
     if len(options.given(_ACTIONS)) != 1:
@@ -129,7 +129,7 @@ def _resources(options: Options) -> list[Resource]:
 
 
 def _entries(options: Options, resources: Iterable[Resource]) -> dict[Resource, list[Acl]]:
-    """What is to be added or removed, by resource. Raises OptionMistake."""
+    """Return the ACLs to add or remove, by resource. Raises OptionMistake."""
     found: dict[Resource, list[Acl]] = {}
     for resource in resources:
         operations = _operations(options, resource[0])
@@ -161,7 +161,7 @@ def _entries(options: Options, resources: Iterable[Resource]) -> dict[Resource, 
 
 
 def _operations(options: Options, kind: ResourceKind) -> set[AclOperation] | None:
-    """None where a producer or a consumer needs nothing of this kind."""
+    """Return the operations for a resource type, or None if `--producer` or `--consumer` needs none on it."""
     roles = [role for name, role in (("producer", _PRODUCER), ("consumer", _CONSUMER)) if options.has(name)]
     if not roles:
         by_name = {one.name.replace("_", "").lower(): one for one in AclOperation}

@@ -1,4 +1,4 @@
-"""`kafka-client-metrics`: which metrics clients push to the brokers, and how often (`ClientMetricsCommand`; KIP-714)."""
+"""`kafka-client-metrics`: manages client metrics subscriptions (`ClientMetricsCommand`, KIP-714)."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ OPTIONS: Final = OptionTable("""
         client_source_address, client_source_port
 """)
 ACTIONS: Final = ("alter", "delete", "describe", "list")
-# The options of --alter, and the settings that they are.
+# The setting that each option of `--alter` changes.
 SETTINGS: Final[Mapping[str, str]] = {"metrics": "metrics", "interval": "interval.ms", "match": "match"}
 _KIND: Final = ResourceType.CLIENT_METRICS
 

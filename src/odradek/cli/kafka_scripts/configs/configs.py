@@ -1,6 +1,4 @@
-"""`kafka-configs`: describes and changes the settings of topics, brokers, groups and client metrics, quotas and SCRAM passwords
-(`ConfigCommand`).
-"""
+"""`kafka-configs`: describes and alters topic, broker, group and client metrics configs, quotas and SCRAM credentials (`ConfigCommand`)."""
 
 from __future__ import annotations
 
@@ -56,7 +54,7 @@ OPTIONS: Final = OptionTable("""
 --entity-default  their default
 """)
 _NAME: Final = re.compile(r"[a-zA-Z0-9._-]*")
-# A comma, or an equals sign, that is not within brackets.
+# Matches only outside brackets. It is appended to a comma or an equals sign.
 _OUTSIDE: Final = r"(?=[^\]]*(?:\[|$))"
 _CONNECTED: Final = "--bootstrap-server or --bootstrap-controller"
 
@@ -90,14 +88,14 @@ def run(options: Options) -> int:
     try:
         return on_cluster(options, work)
     except OdradekError as error:
-        # Kafka's script repeats passwords too.
+        # Redact passwords, which Kafka's script would print.
         words = re.sub(r"password=[^\]]*", "password=...", " ".join(options.words))
         print(f"Error while executing config command with args '{words}'\n  why:  {sentence(error)}", file=sys.stderr)
         return FAILED
 
 
 def check(options: Options) -> Entities:
-    """Whose settings are meant. Raises OptionMistake where options are missing or do not go together."""
+    """Return the selected entities. Raises OptionMistake if options are missing or conflict."""
     if len(options.given(("alter", "describe"))) != 1:
         raise OptionMistake("Command must include exactly one action: --describe, --alter")
     options.refuse_with("describe", ["add-config", "delete-config"])
@@ -147,7 +145,7 @@ def _check_names(options: Options, entities: Entities) -> None:
 
 
 def _added(options: Options) -> Mapping[str, str]:
-    """The settings to set. Raises OptionMistake."""
+    """Return the settings to add. Raises OptionMistake."""
     added = dict(properties_in(options.value("add-config-file")))
     text = options.value("add-config")
     if text is not None:

@@ -1,4 +1,4 @@
-"""Whose settings `kafka-configs` means: `--topic orders`, or `--entity-type topics --entity-name orders` as before Kafka 2.5."""
+"""The entities that `kafka-configs` selects: `--topic orders`, or the pre-2.5 form `--entity-type topics --entity-name orders`."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ CLIENT_METRICS: Final = "client-metrics"
 GROUPS: Final = "groups"
 # In the order in which Kafka lists them.
 TYPES: Final = (TOPICS, CLIENTS, USERS, BROKERS, IPS, CLIENT_METRICS, GROUPS, LOGGERS)
-# The name of whoever has none of its own.
+# The name of the default entity.
 DEFAULT: Final = ""
 
 _NAMED: Final[Mapping[str, str]] = {
@@ -51,21 +51,21 @@ class Entities(NamedTuple):
         return self.types[0]
 
     def name_of(self, kind: str) -> str | None:
-        """The name of the entity of this type; None where all of them are meant."""
+        """Return the name of the entity of this type, or None if all entities of the type are selected."""
         index = self.types.index(kind)
         return self.names[index] if index < len(self.names) else None
 
     def completed_line(self) -> str:
-        """What Kafka prints after a change."""
+        """Return the line that Kafka prints after a change."""
         if self.names[0] == DEFAULT:
             return f"Completed updating default config for {self.first_type} in the cluster."
         return f"Completed updating config for {self.first_type.removesuffix('s')} {self.names[0]}."
 
 
 def entities_in(options: Options) -> Entities:
-    """What the options name. Raises OptionMistake."""
+    """Return the entities that the options name. Raises OptionMistake."""
     types = [*options.values("entity-type"), *(TYPE_BY_OPTION[name] for name in options.given(TYPE_BY_OPTION))]
-    # Names and defaults belong to the types in their order on the command line.
+    # Names and defaults are matched to the types in command-line order.
     names = [value or DEFAULT for name, value in options.in_order if name in ("entity-name", "entity-default")]
     names += [options.value(name) or DEFAULT for name in options.given(_NAMED)] + [DEFAULT for _ in options.given(_DEFAULTS)]
     return Entities(types, names)

@@ -1,4 +1,4 @@
-"""`kafka-configs` for quotas of users, clients and addresses, and for the SCRAM passwords of users."""
+"""`kafka-configs` for user, client and IP quotas, and for SCRAM credentials."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ _EXACT, _DEFAULT, _ANY = 0, 1, 2
 
 
 async def describe_quotas(cluster: ClusterAccess, entities: Entities) -> None:
-    """Print the quotas of these, and of users alone also for which mechanisms they have passwords. Raises ClientError."""
+    """Print the entities' quotas and, if only users are selected, their SCRAM mechanisms. Raises ClientError."""
     for one, quotas in (await _quotas(cluster, entities)).items():
         whom = ", ".join(
             f"the default {_SHOWN[kind]}" if name is None else f"{_SHOWN[kind]} '{name}'"
@@ -64,7 +64,7 @@ async def _quotas(cluster: ClusterAccess, entities: Entities) -> dict[QuotaEntit
 
 
 async def alter_quotas(cluster: ClusterAccess, entities: Entities, added: Mapping[str, str], deleted: Sequence[str]) -> None:
-    """Set and delete quotas, or the passwords of a user. Raises ClientError and OptionMistake."""
+    """Set and delete quotas, or a user's SCRAM credentials. Raises ClientError or OptionMistake."""
     is_user = entities.types == [USERS]
     if is_user and (set(added) | set(deleted)) & set(_MECHANISMS):
         await _alter_passwords(cluster, entities.names[0], added, deleted)
@@ -111,7 +111,7 @@ async def _alter_passwords(cluster: ClusterAccess, user: str, added: Mapping[str
     for name, value in added.items():
         found = _PASSWORD.fullmatch(value)
         if found is None:
-            # Kafka repeats the value, which may have the password.
+            # Unlike Kafka, omit the value, because it may contain the password.
             raise OptionMistake(f"Invalid credential property {name}", "write [iterations=8192,password=SECRET] or [password=SECRET]")
         iterations = int(found[1]) if found[1] not in (None, "", "-1") else ITERATIONS_DEFAULT
         if iterations < ITERATIONS_DEFAULT:

@@ -1,4 +1,4 @@
-"""`kafka-configs` for whatever has settings: topics, brokers, their loggers, groups and client metrics."""
+"""`kafka-configs` for config resources: topics, brokers, broker loggers, groups and client metrics."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ _SOURCES: Final[Mapping[int, str]] = {
 
 
 def _own_source(kind: ResourceType, name: str) -> int | None:
-    """Where a resource's own settings come from; None where all of them are its own."""
+    """Return the config source of a resource's dynamic settings, or None if all of its settings count as dynamic."""
     if kind is ResourceType.BROKER:
         return ConfigSource.DYNAMIC_DEFAULT_BROKER if name == DEFAULT else ConfigSource.DYNAMIC_BROKER
     if kind is ResourceType.BROKER_LOGGER:
@@ -53,7 +53,7 @@ def _own_source(kind: ResourceType, name: str) -> int | None:
 
 
 async def describe_resources(cluster: ClusterAccess, entities: Entities, *, is_all: bool) -> None:
-    """Print the settings of a resource, or of all of its type. Raises ClientError."""
+    """Print the settings of one resource, or of all resources of a type. Raises ClientError."""
     kind = _KINDS[entities.first_type]
     singular = entities.first_type.removesuffix("s")
     for name in entities.names or await names_of(cluster, kind):
@@ -81,7 +81,7 @@ async def _exists(cluster: ClusterAccess, topic: str) -> bool:
 
 
 async def names_of(cluster: ClusterAccess, kind: ResourceType) -> Sequence[str]:
-    """All of this type that have settings. Raises ClientError."""
+    """Return the names of all config resources of a type. Raises ClientError."""
     if kind is ResourceType.TOPIC:
         return sorted((await cluster.topics()).topics)
     if kind is ResourceType.BROKER:
@@ -91,7 +91,7 @@ async def names_of(cluster: ClusterAccess, kind: ResourceType) -> Sequence[str]:
 
 
 async def settings_of(cluster: ClusterAccess, resource: Resource, *, is_all: bool) -> list[DescribeConfigsResourceResult]:
-    """The settings by name, with everywhere that they are set; without `is_all` only the resource's own. Raises ClientError."""
+    """Return the settings with their synonyms, sorted by name. Without `is_all`, only dynamic settings. Raises ClientError."""
     broker_id = None
     if resource.kind in (ResourceType.BROKER, ResourceType.BROKER_LOGGER) and resource.name != DEFAULT:
         broker_id = int(resource.name)
@@ -106,10 +106,10 @@ async def settings_of(cluster: ClusterAccess, resource: Resource, *, is_all: boo
 
 
 async def alter_resource(cluster: ClusterAccess, entities: Entities, added: Mapping[str, str], deleted: Sequence[str]) -> None:
-    """Set and take back settings. Raises ClientError."""
+    """Set and delete settings. Raises ClientError."""
     resource = Resource(_KINDS[entities.first_type], entities.names[0])
     if resource.kind in (ResourceType.BROKER, ResourceType.BROKER_LOGGER):
-        # Where a broker is has to be known before it is asked.
+        # Fetch metadata first to learn the broker's address.
         await cluster.topics([])
     changes: dict[str, str | None] = {**added, **dict.fromkeys(deleted)}
     (await cluster.ask(AlterSettings({resource: changes}, is_dry_run=False), [resource])).single()

@@ -1,6 +1,6 @@
-"""`kafka-consumer-groups`: lists and describes groups, resets and deletes their offsets (`ConsumerGroupCommand`).
+"""`kafka-consumer-groups`: lists and describes groups, and resets and deletes their offsets (`ConsumerGroupCommand`).
 
-Like Kafka's script this one succeeds when a group is refused: it prints why, and scripts read that.
+Like Kafka's script, it exits with 0 when the cluster rejects a request for a group. It prints the reason, which scripts parse.
 """
 
 from __future__ import annotations
@@ -96,12 +96,12 @@ def run(options: Options) -> int:
 
 
 def _cause(error: OdradekError, action: str) -> str:
-    # Kafka's script wraps some exceptions and not others, which shows.
+    # Kafka's script wraps only some exceptions, and only wrapped ones print their class name.
     return exception(error) if action == "describe" else sentence(error)
 
 
 def check(options: Options) -> None:
-    """Raises OptionMistake where options are missing or do not go together."""
+    """Raise OptionMistake if options are missing or conflict."""
     options.require(BOOTSTRAP)
     if options.has("describe"):
         _require_groups(options, "describe")
@@ -145,7 +145,7 @@ def _check_reset(options: Options) -> None:
 
 
 def known(text: str | None, names: Sequence[str], what: str) -> list[str]:
-    """The names in a list, in whatever case. Raises OptionMistake where one is none."""
+    """Parse a case-insensitive, comma-separated list of `names`. Raises OptionMistake for an unknown name."""
     if not text:
         return []
     by_lower: Mapping[str, str] = {name.lower(): name for name in names}
@@ -156,7 +156,7 @@ def known(text: str | None, names: Sequence[str], what: str) -> list[str]:
 
 
 async def _list(admin: AdminClient, options: Options, states: Sequence[str], types: Sequence[str]) -> None:
-    # Groups that only commit have no protocol type; Connect's and others are not consumers.
+    # Groups that only commit offsets have no protocol type. Connect and other protocol types are not consumer groups.
     groups = [one for one in await admin.list_groups(states=states, types=types) if one.protocol_type in ("", "consumer")]
     if not options.given(("state", "type")):
         for group in groups:

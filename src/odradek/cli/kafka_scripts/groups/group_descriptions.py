@@ -18,7 +18,7 @@ Cells = Mapping[str, object]
 
 
 async def describe(admin: AdminClient, group_ids: Sequence[str], options: Options) -> None:
-    """Print what the options want to know of these groups. Raises ClientError where one is refused."""
+    """Print the selected view of these groups. Raises ClientError if a group cannot be described."""
     groups = sorted((await admin.describe_groups(group_ids)).all().values(), key=lambda group: group.group_id)
     is_verbose = options.has("verbose")
     if options.has("members"):
@@ -52,7 +52,7 @@ async def describe(admin: AdminClient, group_ids: Sequence[str], options: Option
 
 
 def _is_shown(group: GroupDescription) -> bool:
-    """Whether there is something to show; what there is to say of its state goes ahead."""
+    """Print any notice about the group's state, and return whether the group exists."""
     if group.state == DEAD:
         print(f"\nError: Consumer group '{group.group_id}' does not exist.")
         return False
@@ -80,7 +80,7 @@ def _print_members(group: GroupDescription, *, is_verbose: bool) -> None:
         widths |= {"CURRENT-EPOCH": 15, "CURRENT-ASSIGNMENT": 20, "TARGET-EPOCH": 15, "TARGET-ASSIGNMENT": 20}
         growing += ["CURRENT-ASSIGNMENT", "TARGET-ASSIGNMENT"]
     else:
-        # Kafka ends these lines with a blank.
+        # Kafka ends these lines with a space.
         widths[""] = 0
     rows: list[Cells] = [
         {
@@ -102,7 +102,7 @@ def _print_members(group: GroupDescription, *, is_verbose: bool) -> None:
 
 
 def _listed(partitions: Iterable[TopicPartition]) -> str | None:
-    """`orders:0,1;customers:0`; None where there are none."""
+    """Format partitions as `orders:0,1;customers:0`, or return None if there are none."""
     topics = groupby(sorted(partitions), key=lambda one: one.topic)
     return ";".join(f"{topic}:{','.join(str(one.partition) for one in members)}" for topic, members in topics) or None
 
@@ -125,7 +125,7 @@ def _print_state(admin: AdminClient, group: GroupDescription, *, is_verbose: boo
 
 
 def print_table(widths: Mapping[str, int], rows: Sequence[Cells], *, growing: Sequence[str] = ()) -> None:
-    """An empty line, the headings and the rows; the `growing` columns are as wide as their cells need."""
+    """Print a blank line, the headings and the rows. The `growing` columns widen to fit their cells."""
     texts = [{name: MISSING if row[name] is None else str(row[name]) for name in widths} for row in rows]
     sizes = {name: max([width, *(len(row[name]) for row in texts if name in growing)]) for name, width in widths.items()}
     print()

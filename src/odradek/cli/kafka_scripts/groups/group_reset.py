@@ -1,4 +1,4 @@
-"""`kafka-consumer-groups --reset-offsets` and `--delete-offsets`. `odradek.client.admin.core.offset_plan` says which offsets are meant."""
+"""`kafka-consumer-groups --reset-offsets` and `--delete-offsets`. `odradek.client.admin.core.offset_plan` computes the new offsets."""
 
 from __future__ import annotations
 
@@ -28,12 +28,12 @@ Plan = dict[str, dict[TopicPartition, int]]
 
 
 async def reset(admin: AdminClient, group_ids: Sequence[str], options: Options) -> None:
-    """Print the new offsets of the groups, and commit them with `--execute`. Raises ClientError and OptionMistake."""
+    """Print the groups' new offsets, and commit them with `--execute`. Raises ClientError or OptionMistake."""
     described = await admin.describe_groups(group_ids)
     plan: Plan = {}
     for group_id in group_ids:
         refusal = described.refused.get(group_id)
-        # The first committed offset creates a group that does not exist.
+        # A missing group is fine, because the first commit creates it.
         if refusal is not None and not (isinstance(refusal, Refused) and refusal.code == ErrorCode.GROUP_ID_NOT_FOUND):
             raise refusal
         group = described.done.get(group_id)
@@ -85,7 +85,7 @@ async def _planned(admin: AdminClient, group_id: str, group_ids: Sequence[str], 
 
 
 def _target(options: Options, group_id: str, group_ids: Sequence[str]) -> ResetTarget:
-    """What the options mean by the new offsets. Raises OptionMistake."""
+    """Return the reset target that the options specify. Raises OptionMistake."""
     for name, target in _TARGETS.items():
         if options.has(name):
             return target
@@ -95,7 +95,7 @@ def _target(options: Options, group_id: str, group_ids: Sequence[str]) -> ResetT
     if count is not None:
         return ShiftBy(count)
     if options.has("to-datetime"):
-        # Kafka has no time before 1970: -1 and -2 mean the end and the beginning.
+        # ListOffsets has no times before 1970: -1 and -2 mean latest and earliest.
         return ToTimestamp(max(_span(timestamp_ms, options.value("to-datetime")), 0))
     if options.has("by-duration"):
         return ToTimestamp(max(time.time_ns() // 1_000_000 - _span(duration_ms, options.value("by-duration")), 0))
@@ -113,7 +113,7 @@ def _span(read: Callable[[str], int], text: str | None) -> int:
 
 
 async def _partitions(admin: AdminClient, topics: Sequence[str]) -> tuple[list[TopicPartition], list[str]]:
-    """The partitions of `TOPIC` and `TOPIC:0,1`, and the topics that there are not. Raises OptionMistake."""
+    """Resolve `TOPIC` and `TOPIC:0,1` to partitions, and also return the missing topics. Raises OptionMistake."""
     try:
         selections: list[PartitionSelection] = [partition_selection(text) for text in topics]
     except argparse.ArgumentTypeError as error:
@@ -127,7 +127,7 @@ async def _partitions(admin: AdminClient, topics: Sequence[str]) -> tuple[list[T
 
 
 async def delete_offsets(admin: AdminClient, group_id: str, topics: Sequence[str]) -> None:
-    """Delete the committed offsets of topics, and print what became of each partition. Raises ClientError and OptionMistake."""
+    """Delete the committed offsets of topics, and print each partition's result. Raises ClientError or OptionMistake."""
     partitions, missing = await _partitions(admin, topics)
     errors: dict[TopicPartition, ClientError | None] = {
         TopicPartition(name, _UNKNOWN_PARTITION): Refused(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION) for name in missing

@@ -1,4 +1,4 @@
-"""`kafka-groups --list`: groups of every type (`GroupsCommand`)."""
+"""`kafka-groups --list`: lists groups of every type (`GroupsCommand`)."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def run(options: Options) -> int:
     async def work(cluster: ClusterAccess) -> int:
         groups = await AdminClient(cluster.requester, cluster.timeout_s).list_groups()
         rows = [(one.group_id, one.type or CLASSIC, one.protocol_type) for one in groups if is_wanted(one)]
-        # All columns are as wide as the longest word of any.
+        # All columns have the width of the longest cell in the table.
         width = max([WIDTH_MIN, *(len(word) for row in rows for word in row)])
         print(" ".join(f"{word:<{width}}" for word in HEADINGS))
         for row in sorted(rows):

@@ -56,7 +56,7 @@ RESET: Final = "auto.offset.reset"
 EARLIEST: Final = "earliest"
 LATEST: Final = "latest"
 GROUPS_MAX: Final = 100_000
-# What a shell says of a process that SIGTERM has ended.
+# The exit code that a shell reports for SIGTERM.
 TERMINATED: Final = 143
 RECORDS_AT_ONCE_MAX: Final = 500
 
@@ -67,7 +67,7 @@ def run(options: Options) -> int:
 
 
 def check(options: Options) -> None:
-    """Raises OptionMistake where options are missing or do not go together."""
+    """Raise OptionMistake if options are missing or conflict."""
     if len(options.given(("topic", "include"))) != 1:
         raise OptionMistake("Exactly one of the following arguments is required: [topic], [include]")
     if options.has("partition"):
@@ -81,7 +81,7 @@ def check(options: Options) -> None:
 
 
 def consumer_settings(options: Options) -> dict[str, str]:
-    """The settings that the options mean. Raises OptionMistake where they contradict each other."""
+    """Return the consumer settings. Raises OptionMistake if the options conflict."""
     file = properties_in(options.value(renamed(options, ("command-config", "consumer.config"))))
     single = pairs(options.values(renamed(options, ("command-property", "consumer-property"))))
     groups = dict.fromkeys(group for group in (options.value("group"), file.get(GROUP_ID), single.get(GROUP_ID)) if group is not None)
@@ -100,7 +100,7 @@ def consumer_settings(options: Options) -> dict[str, str]:
     if options.has("isolation-level"):
         settings["isolation.level"] = options.value("isolation-level") or ""
     if not groups and not options.has("partition"):
-        # Nobody goes on where this one ends.
+        # No consumer will resume this generated group, so do not commit offsets.
         settings.setdefault("enable.auto.commit", "false")
         settings[GROUP_ID] = f"console-consumer-{random.randrange(GROUPS_MAX)}"
     for group in groups:
@@ -109,7 +109,7 @@ def consumer_settings(options: Options) -> dict[str, str]:
 
 
 def first_offset(options: Options) -> int | str:
-    """Where reading of a single partition begins. Raises OptionMistake."""
+    """Return the start offset for `--partition`. Raises OptionMistake."""
     text = options.value("offset")
     if text is None:
         return EARLIEST if options.has("from-beginning") else LATEST
@@ -123,7 +123,7 @@ def first_offset(options: Options) -> int | str:
 
 
 def formatter_properties(options: Options) -> dict[str, str]:
-    """How records are printed. Raises OptionMistake."""
+    """Return the formatter's properties. Raises OptionMistake."""
     if (options.value("formatter") or FORMATTER).rpartition(".")[2] != FORMATTER:
         raise OptionMistake(f"{options.value('formatter')} is a Java class", f"only {FORMATTER} is there")
     named = {f"{part}.deserializer": options.value(f"{part}-deserializer") for part in ("key", "value")}
@@ -140,7 +140,7 @@ async def _consume(options: Options, settings: Mapping[str, str], offset: int | 
 
     running = asyncio.current_task()
     assert running is not None
-    # So that it leaves its group, and says how much it has printed.
+    # On SIGTERM, leave the group and print the record count.
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, running.cancel, TERMINATED)
     ours = {name: value for name, value in settings.items() if name not in ("key.deserializer", "value.deserializer")}
     code = 0
@@ -186,10 +186,10 @@ async def _choose_records(consumer: Consumer, options: Options, offset: int | st
 
 @final
 class _Printing:
-    """Prints what a consumer reads, and counts it."""
+    """Prints and counts the consumed records."""
 
     def __init__(self, options: Options) -> None:
-        """Raises OptionMistake where nothing can be printed like that."""
+        """Raises OptionMistake if the formatter options are invalid."""
         from odradek.cli.kafka_scripts.records.message_formatter import MessageFormatter
 
         self.count = 0
@@ -199,7 +199,7 @@ class _Printing:
         self._timeout_s = None if timeout_ms is None else timeout_ms / 1_000
 
     async def run(self, consumer: Consumer) -> bool:
-        """Print until there is enough, or nothing more; whether all could be printed."""
+        """Print records until the limit or the timeout is reached. Returns False if an unprintable record ended the run."""
         while self._count_max is None or self.count < self._count_max:
             wanted = None if self._count_max is None else min(self._count_max - self.count, RECORDS_AT_ONCE_MAX)
             records = await consumer.get_many(wanted, timeout_s=self._timeout_s)
@@ -215,7 +215,7 @@ class _Printing:
         return True
 
     def _is_printed(self, record: ConsumerRecord) -> bool:
-        """Print a record, or say why not; whether it goes on."""
+        """Print a record or its formatting error, and return whether to continue."""
         self.count += 1
         try:
             write_stdout(self._formatter.line(record))
@@ -226,7 +226,7 @@ class _Printing:
 
 
 def _limit(options: Options, name: str) -> int | None:
-    """None and numbers below zero are none."""
+    """Return a limit, or None if the option is absent or negative."""
     number = options.number(name)
     return None if number is None or number < 0 else number
 

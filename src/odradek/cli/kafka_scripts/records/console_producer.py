@@ -1,4 +1,4 @@
-"""`kafka-console-producer`: a record for each line of standard input (`ConsoleProducer`)."""
+"""`kafka-console-producer`: produces one record per line of stdin (`ConsoleProducer`)."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ _SETTING_BY_OPTION: Final[Mapping[str, str]] = {
     "socket-buffer-size": "send.buffer.bytes",
 }
 LINE_READER: Final = "LineMessageReader"
-# So many records may be on their way before it is looked which of them failed.
+# The number of pending deliveries at which they are checked for failures.
 STRIDE: Final = 1_000
 
 
@@ -81,7 +81,7 @@ def run(options: Options) -> int:
 
 
 def checked_bootstrap(options: Options) -> str:
-    """`--bootstrap-server`, with a port for each host. Raises OptionMistake."""
+    """Return `--bootstrap-server`, requiring a port for each host. Raises OptionMistake."""
     bootstrap = options.value(BOOTSTRAP)
     if not bootstrap:
         raise OptionMistake("Error while validating the bootstrap address", "--bootstrap-server is missing")
@@ -91,7 +91,7 @@ def checked_bootstrap(options: Options) -> str:
 
 
 def producer_settings(options: Options) -> dict[str, str]:
-    """The settings that the options mean. Raises OptionMistake."""
+    """Return the producer settings. Raises OptionMistake."""
     given = properties_of(options, ("command-config", "producer.config"), ("command-property", "producer-property"))
     named = {setting: str(options.value(name)) for name, setting in _SETTING_BY_OPTION.items() if options.has(name)}
     codec = options.value("compression-codec") or "gzip" if options.has("compression-codec") else None
@@ -121,7 +121,7 @@ async def _produce(options: Options, bootstrap: str, settings: Mapping[str, str]
             print("type records, one a line; Ctrl-D ends", file=sys.stderr)
         lines = iter(sys.stdin.buffer.readline, b"")
         records = reader.records(lines)
-        # Reading waits for whoever types, and the records from before leave meanwhile.
+        # Read in a thread, so that earlier records are sent while waiting for input.
         while (record := await asyncio.to_thread(next, records, None)) is not None:
             while True:
                 try:

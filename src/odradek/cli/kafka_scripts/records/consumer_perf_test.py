@@ -1,4 +1,4 @@
-"""`kafka-consumer-perf-test`: how fast a group's member reads (`ConsumerPerformance`)."""
+"""`kafka-consumer-perf-test`: measures the throughput of a consumer in a group (`ConsumerPerformance`)."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ def run(options: Options) -> int:
 
 
 def _settings(options: Options) -> dict[str, str]:
-    """Those of the consumer. Raises OptionMistake."""
+    """Return the consumer settings. Raises OptionMistake."""
     given = {
         "client.id": "perf-consumer-client",
         **properties_in(options.value(renamed(options, ("command-config", "consumer.config")))),
@@ -81,7 +81,7 @@ def _settings(options: Options) -> dict[str, str]:
 
 @dataclass(slots=True)
 class _Span:
-    """What was read since `began_s`; for so long the group was sharing partitions out."""
+    """The records and bytes consumed since `began_s`, and the time spent rebalancing."""
 
     began_s: float
     records: int = 0
@@ -89,7 +89,7 @@ class _Span:
     rebalance_s: float = 0.0
 
     def figures(self, now_s: float, whole: _Span) -> str:
-        """The columns behind the times: totals are those of `whole`, rates those of this span."""
+        """Format the columns after the timestamps. Totals come from `whole`, and rates from this interval."""
         seconds, fetch_s = now_s - self.began_s, now_s - self.began_s - self.rebalance_s
         mebibytes = self.bytes / MEBIBYTE
         return (
@@ -104,7 +104,7 @@ def _rate(amount: float, seconds: float) -> str:
 
 @final
 class _Test:
-    """`run` is its whole life."""
+    """One test run."""
 
     def __init__(self, options: Options, count: int) -> None:
         """Raises OptionMistake."""
@@ -118,7 +118,7 @@ class _Test:
         formatted(self._date_format, 0)
         now_s = time.time()
         self._whole, self._span = _Span(now_s), _Span(now_s)
-        # Since when the member has had nothing, None while it has partitions.
+        # The start of the current rebalance, or None while the member has an assignment.
         self._waiting_since_s: float | None = now_s
 
     async def run(self) -> int:

@@ -1,4 +1,6 @@
-"""`kafka-dump-log`: prints segments, indexes and producer snapshots (`DumpLogSegments`). `odradek log dump` shows more, and has JSON."""
+"""`kafka-dump-log`: prints segments, indexes and producer snapshots (`DumpLogSegments`). `odradek log dump` decodes more and has JSON
+output.
+"""
 
 from __future__ import annotations
 
@@ -100,7 +102,7 @@ def _is_valid(batch: bytes, header: BatchHeader) -> bool:
 
 
 def _batch_line(header: BatchHeader, position: int, *, is_valid: bool) -> str:
-    # Below a compacted transaction's end the first timestamp says when its markers may go (KIP-534).
+    # With the delete horizon flag, the base timestamp is the time after which tombstones and markers may be removed (KIP-534).
     horizon = f"OptionalLong[{header.base_timestamp}]" if header.has_delete_horizon() else "OptionalLong.empty"
     return (
         f"baseOffset: {header.base_offset} lastOffset: {header.last_offset()} count: {header.record_count} "
@@ -113,7 +115,7 @@ def _batch_line(header: BatchHeader, position: int, *, is_valid: bool) -> str:
 
 
 def record_line(record: Record, header: BatchHeader, *, has_metadata: bool, has_content: bool) -> str:
-    """A record below its batch."""
+    """Format the line of one record in a batch."""
     parts: list[str] = []
     if has_metadata:
         sequence = _NO_SEQUENCE

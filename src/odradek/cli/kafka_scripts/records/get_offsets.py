@@ -1,4 +1,4 @@
-"""`kafka-get-offsets`: the offsets of partitions, at their end or at a time (`GetOffsetShell`)."""
+"""`kafka-get-offsets`: prints the latest offsets of partitions, or their offsets at a timestamp (`GetOffsetShell`)."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ OPTIONS: Final = OptionTable("""
 --time TIME  latest (default), earliest, max-timestamp, earliest-local, latest-tiered, earliest-pending-upload,
     or milliseconds since 1970: the offset of the first record from then on
 """)
-# By the numbers that ListOffsets has for them.
+# The special timestamps of ListOffsets.
 TIMES: Final = {
     "latest": -1,
     "earliest": -2,
@@ -78,7 +78,7 @@ def run(options: Options) -> int:
 
 
 def time_in(text: str) -> int:
-    """The timestamp that `--time` means. Raises OptionMistake."""
+    """Parse `--time` to a ListOffsets timestamp. Raises OptionMistake."""
     if text in TIMES:
         return TIMES[text]
     if re.fullmatch(r"-?[0-9]+", text) is None:
@@ -88,7 +88,7 @@ def time_in(text: str) -> int:
 
 
 def filter_in(options: Options) -> Filter:
-    """Which partitions are wanted. Raises OptionMistake or ValueError."""
+    """Build the partition filter. Raises OptionMistake or ValueError."""
     rules = options.value("topic-partitions")
     if rules is not None:
         if options.given(("topic", "partitions")):
@@ -101,7 +101,7 @@ def filter_in(options: Options) -> Filter:
 
 
 def numbers_in(text: str | None) -> Sequence[int]:
-    """The partitions of `--partitions`; all where there are none. Raises OptionMistake."""
+    """Parse `--partitions`. An empty result means all partitions. Raises OptionMistake."""
     if not text:
         return ()
     if re.fullmatch(r"[0-9]+(,[0-9]+)*", text) is None:
@@ -110,7 +110,7 @@ def numbers_in(text: str | None) -> Sequence[int]:
 
 
 def _filter(rule: str) -> Filter:
-    """One of `--topic-partitions`. Raises OptionMistake or ValueError."""
+    """Parse one rule of `--topic-partitions`. Raises OptionMistake or ValueError."""
     found = _RULE.fullmatch(rule)
     if found is None:
         raise OptionMistake(f"Invalid rule specification: {rule}")

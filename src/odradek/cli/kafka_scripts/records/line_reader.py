@@ -1,4 +1,4 @@
-"""Records from lines, as `kafka-console-producer` reads them: `headers TAB key TAB value`, where headers and key are asked for."""
+"""Parses the input lines of `kafka-console-producer`: `headers TAB key TAB value`, with headers and key only if enabled."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _SEPARATORS: Final = {"headers.delimiter": "\t", "headers.separator": ",", "head
 
 @final
 class LineRecord(NamedTuple):
-    """What a line has; None is what the null marker stands for."""
+    """One parsed line. The null marker becomes None."""
 
     key: bytes | None
     value: bytes | None
@@ -24,10 +24,10 @@ class LineRecord(NamedTuple):
 
 @final
 class LineReader:
-    """Reads by the properties of `--reader-property`."""
+    """Parses lines according to `--reader-property`."""
 
     def __init__(self, properties: Mapping[str, str]) -> None:
-        """Raises Misuse where two separators are the same."""
+        """Raises Misuse if two separators are equal, or one equals the null marker."""
         self._has_key = is_true(properties.get("parse.key"))
         self._has_headers = is_true(properties.get("parse.headers"))
         self._is_lenient = is_true(properties.get("ignore.error"))
@@ -43,7 +43,7 @@ class LineReader:
                 raise Misuse(f"null.marker and {name} may not be equal")
 
     def records(self, lines: Iterable[bytes]) -> Iterator[LineRecord]:
-        """A record for each line. Raises Misuse where a line lacks a separator."""
+        """Yield one record per line. Raises Misuse if a line lacks a separator."""
         for number, data in enumerate(lines, 1):
             line = data.decode("utf-8", "replace").removesuffix("\n").removesuffix("\r")
             headers, rest = self._cut(line, line, self._has_headers, self._headers_delimiter, "headers delimiter", number)
@@ -51,7 +51,7 @@ class LineReader:
             yield LineRecord(self._bytes(key), self._bytes(value), list(self._headers(headers, number)))
 
     def _cut(self, text: str, line: str, is_wanted: bool, separator: str, name: str, number: int) -> tuple[str | None, str]:
-        """What stands in front of the separator, and the rest."""
+        """Split `text` at the first separator."""
         if not is_wanted:
             return None, text
         before, found, rest = text.partition(separator)

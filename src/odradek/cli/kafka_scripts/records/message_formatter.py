@@ -1,4 +1,4 @@
-"""How `kafka-console-consumer` prints a record (`DefaultMessageFormatter`), and the deserializers that Kafka has by name."""
+"""Formats records for `kafka-console-consumer` (`DefaultMessageFormatter`), with equivalents of Kafka's built-in deserializers."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ Deserializer = Callable[[bytes], bytes]
 
 
 def _number(layout: str) -> Deserializer:
-    """A number of fixed size. Raises ValueError where the bytes have another one."""
+    """Return a deserializer for a fixed-size number. It raises ValueError for data of another size."""
 
     def read(data: bytes) -> bytes:
         try:
@@ -41,7 +41,7 @@ _DESERIALIZERS: Final[Mapping[str, Deserializer]] = {
 
 
 def deserializer_named(name: str | None) -> Deserializer:
-    """A deserializer of Kafka's own. Raises OptionMistake where it is another class."""
+    """Return a built-in deserializer by class name. Raises OptionMistake for any other class."""
     found = _DESERIALIZERS.get((name or "ByteArrayDeserializer").rpartition(".")[2])
     if found is None:
         raise OptionMistake(f"{name} is a Java class", f"there are {', '.join(_DESERIALIZERS)}")
@@ -50,10 +50,10 @@ def deserializer_named(name: str | None) -> Deserializer:
 
 @final
 class MessageFormatter:
-    """Prints by the properties of `--formatter-property`."""
+    """Formats records according to `--formatter-property`."""
 
     def __init__(self, properties: Mapping[str, str]) -> None:
-        """Raises OptionMistake where there is no such deserializer."""
+        """Raises OptionMistake for an unknown deserializer."""
         self._shown = {
             name: is_true(properties.get(f"print.{name}", str(name == "value")))
             for name in ("timestamp", "partition", "offset", "delivery", "epoch", "headers", "key", "value")
@@ -67,12 +67,12 @@ class MessageFormatter:
         self._header_of = deserializer_named(properties.get("headers.deserializer"))
 
     def line(self, record: ConsumerRecord) -> bytes:
-        """The record with its end of line. Raises ValueError where a deserializer cannot read it."""
+        """Format a record, including the line separator. Raises ValueError if deserialization fails."""
         cells: dict[str, Callable[[], bytes]] = {
             "timestamp": lambda: f"CreateTime:{record.timestamp_ms}".encode(),
             "partition": lambda: f"Partition:{record.partition}".encode(),
             "offset": lambda: f"Offset:{record.offset}".encode(),
-            # Kafka's own formatter is not told these either.
+            # Kafka's formatter does not receive these values either.
             "delivery": lambda: b"Delivery:NOT_PRESENT",
             "epoch": lambda: b"Epoch:NOT_PRESENT",
             "headers": lambda: self._headers(record),

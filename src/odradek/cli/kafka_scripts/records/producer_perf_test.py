@@ -1,4 +1,4 @@
-"""`kafka-producer-perf-test`: how fast records are written, and how long each takes (`ProducerPerformance`)."""
+"""`kafka-producer-perf-test`: measures producer throughput and latency (`ProducerPerformance`)."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ _FILES: Final = ("command-config", "producer.config")
 _PROPERTIES: Final = ("command-property", "producer-props")
 TRANSACTIONAL_ID: Final = "transactional.id"
 MEBIBYTE: Final = 1 << 20
-# Records between two looks at the network.
+# Records sent between yields to the event loop.
 STRIDE: Final = 64
 
 
@@ -64,7 +64,7 @@ def run(options: Options) -> int:
 
 
 def _checked_count(options: Options) -> int:
-    """How many records. Raises OptionMistake where options are missing, or their values make no sense."""
+    """Validate the options and return the number of records. Raises OptionMistake if an option is missing or invalid."""
     for name in ("topic", "num-records", "throughput"):
         if not options.has(name):
             raise OptionMistake(f"argument --{name} is required")
@@ -83,13 +83,13 @@ def _checked_count(options: Options) -> int:
 
 
 def _settings(options: Options) -> dict[str, str]:
-    """Those of the producer. Raises OptionMistake."""
+    """Return the producer settings. Raises OptionMistake."""
     if not options.given((BOOTSTRAP, *_FILES, *_PROPERTIES)):
         raise OptionMistake(
             "At least one of --bootstrap-server, --command-property, --producer-props, --producer.config or --command-config "
             "must be specified."
         )
-    # One option has several: `--command-property acks=all linger.ms=10`.
+    # One option can take several values: `--command-property acks=all linger.ms=10`.
     singles = [*options.values(renamed(options, _PROPERTIES)), *options.others]
     for single in singles:
         if single.count("=") != 1:
@@ -106,7 +106,7 @@ def _settings(options: Options) -> dict[str, str]:
 
 
 def _payloads(options: Options) -> Iterator[bytes]:
-    """What is written, for ever. Raises OptionMistake where the file has nothing."""
+    """Return an endless iterator of payloads. Raises OptionMistake if the payload file is missing or empty."""
     if options.has("payload-monotonic"):
         return (b"%d" % number for number in count())
     name = options.value("payload-file")
@@ -120,7 +120,7 @@ def _payloads(options: Options) -> Iterator[bytes]:
     except (OSError, UnicodeDecodeError) as error:
         raise OptionMistake("File does not exist or empty file provided.", str(error)) from error
     texts = re.split(options.value("payload-delimiter") or "\n", text)
-    # What ends with a delimiter has nothing behind it.
+    # A trailing delimiter does not add an empty payload.
     found = [one.encode() for one in (texts if texts[-1] else texts[:-1])]
     if not found:
         raise OptionMistake("File does not exist or empty file provided.")
@@ -129,7 +129,7 @@ def _payloads(options: Options) -> Iterator[bytes]:
 
 
 def _rate(text: str) -> float | None:
-    """Records a second; None for as many as can be. Raises OptionMistake."""
+    """Parse `--throughput` to records per second, or None for no limit. Raises OptionMistake."""
     try:
         rate = float(text)
     except ValueError as error:
@@ -139,7 +139,7 @@ def _rate(text: str) -> float | None:
 
 @final
 class _Figures:
-    """Prints what was measured: a line every few seconds, and one for all in the end."""
+    """Prints statistics for each reporting interval, and a final summary."""
 
     def __init__(self, interval_s: float, name: str = "") -> None:
         self._interval_s = interval_s
@@ -151,7 +151,7 @@ class _Figures:
         self._begin_window(self._began_s)
 
     def add(self, size: int, sent_s: float, now_s: float) -> None:
-        """A record was acknowledged."""
+        """Count an acknowledged record."""
         latency_s = now_s - sent_s
         self._latencies.add(latency_s)
         self._count += 1
@@ -190,7 +190,7 @@ class _Figures:
 
 @final
 class _Test:
-    """`run` is its whole life."""
+    """One test run."""
 
     def __init__(
         self, options: Options, count_wanted: int, rate: float | None, payloads: Iterator[bytes], settings: dict[str, str]

@@ -1,4 +1,4 @@
-"""`kafka-transactions`: shows transactions, finds hanging ones and ends them (`TransactionsCommand`)."""
+"""`kafka-transactions`: describes transactions, and finds and aborts hanging ones (`TransactionsCommand`)."""
 
 from __future__ import annotations
 

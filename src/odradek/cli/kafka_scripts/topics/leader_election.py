@@ -1,4 +1,4 @@
-"""`kafka-leader-election`: has partitions elect their preferred leader, or any replica that is up (`LeaderElectionCommand`)."""
+"""`kafka-leader-election`: triggers a preferred or unclean leader election (`LeaderElectionCommand`)."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ def run(options: Options) -> int:
         idle = [
             one for one, error in outcomes.refused.items() if isinstance(error, Refused) and error.code == ErrorCode.ELECTION_NOT_NEEDED
         ]
-        # Of all partitions, Kafka names only those that had something to elect.
+        # With `--all-topic-partitions`, Kafka lists only the partitions that needed an election.
         if idle and named:
             print(f"Valid replica already elected for partitions {_listed(idle)}")
         failed = {one: error for one, error in outcomes.refused.items() if one not in idle}
@@ -71,7 +71,7 @@ def run(options: Options) -> int:
 
 
 def _named(options: Options) -> list[TopicPartition]:
-    """The partitions that the options name; none where all are meant. Raises OptionMistake."""
+    """Return the partitions that the options name. An empty list means all partitions. Raises OptionMistake."""
     file = options.value("path-to-json-file")
     if file is not None:
         return sorted(partitions_in(file, what="Replica election data"))

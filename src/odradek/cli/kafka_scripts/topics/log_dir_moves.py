@@ -1,4 +1,4 @@
-"""What `kafka-reassign-partitions` does about `log_dirs`: replicas that move from one directory of their broker to another (KIP-113)."""
+"""Handles `log_dirs` in `kafka-reassign-partitions`: moves replicas between the log directories of a broker (KIP-113)."""
 
 from __future__ import annotations
 
@@ -15,25 +15,25 @@ from odradek.client.errors import Refused
 from odradek.config.broker.dynamic import REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND
 
 RATE_NAME: Final = REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND.name
-# A broker that gets a replica only now has it after a moment.
+# A broker needs a short time to create a newly assigned replica.
 RETRY_S: Final = 0.1
 
 Directories = Mapping[Replica, str]
 
 
 class MovesRefused(OdradekError):
-    """A replica cannot be had in the directory that was asked for."""
+    """A replica cannot be moved to the requested directory."""
 
 
 class Place(NamedTuple):
-    """Where a replica is, and where it is copied to."""
+    """A replica's current directory, and the directory of its future replica."""
 
     current: str | None
     future: str | None
 
 
 async def places_of(admin: AdminClient, replicas: Collection[Replica]) -> dict[Replica, Place]:
-    """Those that no directory has are nowhere."""
+    """Return the directories of each replica. Both are None if no log directory has the replica."""
     found = dict.fromkeys(replicas, Place(None, None))
     by_broker = (await admin.log_directories.describe({replica.broker_id for replica in replicas})).all()
     for replica, place in found.items():
@@ -46,16 +46,16 @@ async def places_of(admin: AdminClient, replicas: Collection[Replica]) -> dict[R
 
 
 async def limit_moves(admin: AdminClient, broker_ids: Collection[int], bytes_per_s: int) -> None:
-    """For each of the brokers."""
+    """Set the throttle for log directory moves on each broker."""
     (await admin.alter_broker_settings(broker_ids, {RATE_NAME: str(bytes_per_s)})).all()
     print(f"The replica-alter-dir throttle limit was set to {bytes_per_s} B/s")
 
 
 async def begin_moves(admin: AdminClient, directories: Directories, timeout_s: float) -> None:
-    """Have replicas copied to these directories.
+    """Start moving the replicas to these directories.
 
     Raises:
-        MovesRefused: a broker does not have such a directory, or not the replica in time.
+        MovesRefused: a broker does not have the directory, or does not have the replica before the timeout.
     """
     left = dict(directories)
     deadline_s = time.monotonic() + timeout_s
@@ -65,7 +65,7 @@ async def begin_moves(admin: AdminClient, directories: Directories, timeout_s: f
             if not isinstance(error, Refused) or error.code != ErrorCode.REPLICA_NOT_AVAILABLE:
                 raise MovesRefused(f"Failed to alter dir for {_name(replica)}: {error}")
         for replica in sorted(outcomes.done):
-            # Kafka ends the line with the space.
+            # Kafka ends this line with a space.
             which = f"replica {replica.partition} with broker {replica.broker_id}"
             print(f"Successfully started moving log directory to {left.pop(replica)} for {which} ")
         if left and time.monotonic() > deadline_s:
@@ -76,7 +76,7 @@ async def begin_moves(admin: AdminClient, directories: Directories, timeout_s: f
 
 
 async def tell_moves(admin: AdminClient, directories: Directories) -> bool:
-    """Print how far the moves are; whether one is under way, or its replica is missing."""
+    """Print the state of each move, and return whether any is in progress or its replica is missing."""
     places = await places_of(admin, directories)
     print("\n".join(_states(places, directories)))
     return any(place.future is not None or place.current is None for place in places.values())
@@ -99,7 +99,7 @@ def _states(places: Mapping[Replica, Place], directories: Directories) -> Iterat
 
 
 async def cancel_moves(admin: AdminClient, directories: Directories, timeout_s: float) -> None:
-    """Leave replicas where they are that have not arrived in these directories."""
+    """Cancel the moves to these directories that are still in progress."""
     places = await places_of(admin, directories)
     back = {
         replica: place.current for replica, place in places.items() if place.future == directories[replica] and place.current is not None
@@ -107,7 +107,7 @@ async def cancel_moves(admin: AdminClient, directories: Directories, timeout_s: 
     if back:
         await begin_moves(admin, back, timeout_s)
     else:
-        # Kafka does not end the line.
+        # Kafka prints no newline here.
         print("None of the specified partition moves are active.", end="")
 
 

@@ -1,4 +1,4 @@
-"""`kafka-log-dirs`: how much each replica takes in the log directories of brokers, as JSON (`LogDirsCommand`)."""
+"""`kafka-log-dirs`: prints the size of each replica in the brokers' log directories, as JSON (`LogDirsCommand`)."""
 
 from __future__ import annotations
 

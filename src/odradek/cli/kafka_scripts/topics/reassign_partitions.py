@@ -1,6 +1,6 @@
-"""`kafka-reassign-partitions`: has partitions kept by other brokers, as a file says (`ReassignPartitionsCommand`).
+"""`kafka-reassign-partitions`: reassigns partitions according to a JSON file (`ReassignPartitionsCommand`).
 
-`odradek cluster balance` and `odradek broker drain` find out by themselves what has to move.
+`odradek cluster balance` and `odradek broker drain` compute the reassignment automatically.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ _REQUIRED: Final[Mapping[str, Sequence[str]]] = {
 
 
 class Throttles(NamedTuple):
-    """How many bytes a second may be copied, None for no change."""
+    """Throttles in bytes per second. None leaves a throttle unchanged."""
 
     between_brokers: int | None
     between_directories: int | None
@@ -93,7 +93,7 @@ def run(options: Options) -> int:
 
 
 async def _current(admin: AdminClient, partitions: Iterable[TopicPartition]) -> Plan:
-    """Which brokers keep these partitions now; those that do not exist are left out."""
+    """Return the current replica assignment of these partitions, omitting those that do not exist."""
     cluster = await admin.describe_topics({partition.topic for partition in partitions})
     return {one: found.replica_ids for one in partitions if (found := cluster.partition(one)) is not None}
 
@@ -188,7 +188,7 @@ async def _cancel(admin: AdminClient, wanted: Reassignment, timeout_s: float, *,
 
 
 async def _clear_limits(admin: AdminClient, plan: Plan) -> None:
-    """Take away what `--throttle` has set, for all brokers and the topics of the plan."""
+    """Remove the throttles from all unfenced brokers and from the plan's topics."""
     brokers = [one.node_id for one in (await admin.describe_cluster()).brokers.values() if not one.is_fenced]
     topics = sorted({partition.topic for partition in plan})
     print(f"Clearing broker-level throttles on broker{_plural(brokers)} {','.join(map(str, brokers))}")

@@ -13,21 +13,21 @@ from odradek.cli.kafka_scripts.common.script_options import OptionMistake
 from odradek.client.admin.core.replica_calls import Replica
 from odradek.client.connection.core.cluster import PartitionDescription
 
-# The brokers of each partition; the first is the preferred leader.
+# The replicas of each partition. The first is the preferred leader.
 Plan = Mapping[TopicPartition, Sequence[int]]
 
 ANY: Final = "any"
 
 
 class Reassignment(NamedTuple):
-    """What a file asks for: who keeps each partition, and in which directory where that is said."""
+    """A reassignment file's contents: each partition's replicas, and their log directories where specified."""
 
     plan: Plan
     directories: Mapping[Replica, str]
 
 
 def reassignment_in(name: str) -> Reassignment:
-    """What the file `name` asks for. Raises OptionMistake where it has no plan."""
+    """Read a reassignment file. Raises OptionMistake if it is invalid or empty."""
     entries = _entries(name, "partitions")
     found: dict[TopicPartition, Sequence[int]] = {}
     directories: dict[Replica, str] = {}
@@ -55,7 +55,7 @@ def reassignment_in(name: str) -> Reassignment:
 
 
 def topics_in(name: str) -> list[str]:
-    """The topics of a file for `--generate`. Raises OptionMistake where it is none."""
+    """Read the topics file for `--generate`. Raises OptionMistake if it is invalid."""
     entries = _entries(name, "topics")
     topics = [str(entry["topic"]) for entry in entries if "topic" in entry]
     if len(topics) < len(entries) or not topics:
@@ -74,7 +74,7 @@ def _entries(name: str, field: str) -> list[dict[str, Any]]:
 
 
 def plan_text(plan: Plan, directories: Mapping[Replica, str] = MappingProxyType({})) -> str:
-    """A plan as the file has it."""
+    """Format a plan as a reassignment file."""
     partitions = [
         {
             "topic": one.topic,
@@ -88,12 +88,14 @@ def plan_text(plan: Plan, directories: Mapping[Replica, str] = MappingProxyType(
 
 
 def listed(partitions: Iterable[TopicPartition]) -> str:
-    """Partitions as Kafka names them."""
+    """Format partitions as Kafka does: `orders-0,orders-1`."""
     return ",".join(f"{one.topic}-{one.partition}" for one in sorted(partitions))
 
 
 def proposed(partitions: Mapping[TopicPartition, PartitionDescription], rack_by_broker: Mapping[int, str | None]) -> Plan:
-    """Every partition on as many brokers as now, in turn, with the racks in turn too. Raises OptionMistake where there are too few."""
+    """Assign replicas round-robin, alternating racks and keeping each replication factor. Raises OptionMistake if there are too few
+    brokers.
+    """
     by_rack: dict[str | None, list[int]] = {}
     for broker_id in sorted(rack_by_broker):
         by_rack.setdefault(rack_by_broker[broker_id], []).append(broker_id)

@@ -1,6 +1,6 @@
-"""The lines of `kafka-topics --describe`: a topic with its settings, then its partitions.
+"""The output of `kafka-topics --describe`: each topic with its settings, followed by its partitions.
 
-Brokers since 3.7 say which replicas may lead though they are not in sync (ELR, KIP-966); for older ones these columns are N/A.
+Brokers since 3.7 report eligible leader replicas (ELR, KIP-966). For older brokers these columns are N/A.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ _NOT_KNOWN: Final = "N/A"
 
 @final
 class Partition(NamedTuple):
-    """One partition; the eligible leaders are None where the broker does not say them."""
+    """One partition. The ELR fields are None if the broker does not report them."""
 
     number: int
     leader_id: int
@@ -41,20 +41,20 @@ class Partition(NamedTuple):
 
 @final
 class Move(NamedTuple):
-    """A partition on its way to other brokers."""
+    """An ongoing reassignment of a partition."""
 
     adding: Sequence[int]
     removing: Sequence[int]
 
 
 async def topic_with_id(cluster: ClusterAccess, text: str) -> str | None:
-    """The name of the topic with this id; None where there is none. Raises ValueError where it is no id."""
+    """Return the name of the topic with this id, or None. Raises ValueError if `text` is not a valid id."""
     wanted = uuid_from_text(text)
     return next((topic.name for topic in (await cluster.topics()).topics.values() if topic.topic_id == wanted), None)
 
 
 async def description_lines(cluster: ClusterAccess, names: Sequence[str], options: Options) -> list[str]:
-    """What the options want to see of these topics."""
+    """Return the output lines for these topics, filtered by the options."""
     topics = await _described(cluster, names)
     settings = (await cluster.ask(DescribeTopicSettings(), names)).all()
     live = set((await cluster.topics([])).brokers)
@@ -113,7 +113,7 @@ def _partition_line(name: str, one: Partition, move: Move | None) -> str:
 
 
 def _factor(partition: Partition, move: Move | None) -> int:
-    """How many replicas a partition is meant to have, also while it is moved."""
+    """Return the replication factor, not counting replicas that a reassignment is adding."""
     return len(partition.replicas) - (0 if move is None else len(move.adding))
 
 
@@ -122,7 +122,7 @@ def _listed(broker_ids: Sequence[int] | None) -> str:
 
 
 async def _described(cluster: ClusterAccess, names: Sequence[str]) -> dict[str, tuple[Uuid, list[Partition]]]:
-    """The topics with their partitions, which come in as many responses as the broker wants."""
+    """Describe the topics and their partitions, following the broker's pagination."""
     found: dict[str, tuple[Uuid, list[Partition]]] = {}
     request = DescribeTopicPartitionsRequest(topics=[TopicRequest(name) for name in names])
     while True:
@@ -166,7 +166,7 @@ async def _moves(cluster: ClusterAccess) -> dict[tuple[str, int], Move]:
     try:
         response = await cluster.request(ListPartitionReassignmentsRequest(), ListPartitionReassignmentsResponse)
     except (Refused, UnsupportedByBroker):
-        # Whoever may not see reassignments can still see topics.
+        # A principal that may not list reassignments can still describe topics.
         return {}
     return {
         (topic.name, one.partition_index): Move(one.adding_replicas, one.removing_replicas)

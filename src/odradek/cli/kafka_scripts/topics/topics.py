@@ -48,7 +48,7 @@ ACTIONS: Final = ("create", "list", "alter", "describe", "delete")
 REPORTS: Final = ("under-replicated-partitions", "under-min-isr-partitions", "at-min-isr-partitions", "unavailable-partitions")
 _ALTER_HINT: Final = " (To alter topic configurations, the kafka-configs tool can be used.)"
 _REPLICATION_FACTOR_MAX: Final = 32_767
-# What each option does not go with, in the order in which Kafka looks.
+# The actions that each option is valid with, in the order in which Kafka checks them.
 _ONLY_WITH: Final[Mapping[str, Sequence[str]]] = {
     "config": ("alter", "create"),
     "partitions": ("alter", "create"),
@@ -83,7 +83,7 @@ def run(options: Options) -> int:
 
 
 def check(options: Options) -> None:
-    """Raises OptionMistake where options are missing or do not go together."""
+    """Raise OptionMistake if options are missing or conflict."""
     if len(options.given(ACTIONS)) != 1:
         raise OptionMistake("Command must include exactly one action: --list, --describe, --create, --alter or --delete")
     if options.has("delete-config"):
@@ -134,7 +134,7 @@ async def _create(cluster: ClusterAccess, options: Options) -> None:
 
 
 def topic_settings(given: Sequence[str]) -> dict[str, str]:
-    """Settings from `NAME=VALUE`. Raises ValueError where one has another form."""
+    """Parse `NAME=VALUE` settings. Raises ValueError if one is malformed."""
     parts = [[part.strip() for part in one.split("=")] for one in given]
     if any(len(pair) != 2 or not pair[1] for pair in parts):
         raise ValueError('requirement failed: Invalid topic config: all configs to be added must be in the format "key=val".')
@@ -142,7 +142,7 @@ def topic_settings(given: Sequence[str]) -> dict[str, str]:
 
 
 def replica_assignment(text: str | None) -> list[list[int]]:
-    """The brokers of each partition from `1:2,2:3`. Raises ValueError where partitions have not equally many, or one twice."""
+    """Parse a replica assignment such as `1:2,2:3`. Raises ValueError for unequal replication factors or a duplicate broker."""
     if not text:
         return []
     found: list[list[int]] = []
@@ -165,7 +165,7 @@ async def _list(cluster: ClusterAccess, options: Options) -> None:
 
 
 async def _topics(cluster: ClusterAccess, options: Options, *, is_needed: bool = False) -> list[str]:
-    """The names of the topics that `--topic` means, sorted. Raises ValueError where there is none but has to be."""
+    """Return the sorted names that match `--topic`. With `is_needed` and without `--if-exists`, no match raises ValueError."""
     known = (await cluster.topics()).topics.values()
     pattern = options.value("topic")
     names = sorted(chosen((topic.name for topic in known if not (topic.is_internal and options.has("exclude-internal"))), pattern))
