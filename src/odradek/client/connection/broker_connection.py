@@ -1,7 +1,7 @@
-"""One connection to one broker: requests go out, responses come back in their order, each in the latest version that both sides know.
+"""A connection to one broker. Responses arrive in request order, and each request uses the highest version that both sides support.
 
-`run` reads the responses, in a task of the connection's owner. Everything that breaks the stream (its end, a frame that is too large, a
-response to no request, a response that takes too long) ends the connection and fails all waiting requests with `ConnectionLost`.
+The connection's owner calls `run` in a task. Anything that breaks the stream (EOF, an oversized frame, an unexpected response or a request
+timeout) closes the connection and fails all pending requests with `ConnectionLost`.
 """
 
 from __future__ import annotations
@@ -33,23 +33,23 @@ from odradek.protocol.messages.api_versions import ApiVersionsRequest, ApiVersio
 
 ResponseType = TypeVar("ResponseType", bound=Message)
 
-# `max.in.flight.requests.per.connection` of a producer; further requests wait for a response.
+# The producer's `max.in.flight.requests.per.connection`. Further requests wait for a response.
 IN_FLIGHT_MAX: Final = 5
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class ClientIdentity:
-    """How a client names itself: for logs and quotas, and (KIP-511) the software that it is."""
+    """The client id, used in logs and quotas, and the software name and version (KIP-511)."""
 
     client_id: str
     software_version: str
     software_name: str = "odradek"
 
 
-# A frame, and where the response begins behind its header: a response to a fetch is too large to be copied for that.
+# A frame and the position of its body. A fetch response is too large to copy just to strip the header.
 _Frame = tuple[bytes, int]
-# Of a large frame, what its header can take; no broker puts tagged fields into it.
+# The prefix of a large frame that is copied to decode its header. No broker puts tagged fields there.
 _HEADER_BYTES_MAX: Final = 1 << 10
 
 
@@ -57,14 +57,14 @@ _HEADER_BYTES_MAX: Final = 1 << 10
 class _Waiting:
     correlation_id: int
     header_version: int
-    # Only these responses may be views of a buffer, whose parts are copied when they are taken out.
+    # Only fetch responses may stay views of a receive buffer. Their parts are copied when they are extracted.
     is_fetch: bool
     response: asyncio.Future[_Frame]
 
 
 @final
 class Connection:
-    """Start `run` in a task, `negotiate`, then `request` any number of times, then `close`."""
+    """Usage: start `run` in a task, call `negotiate`, then `request` any number of times, then `close`."""
 
     def __init__(self, address: Address, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, identity: ClientIdentity) -> None:
         self.address = address
@@ -76,7 +76,7 @@ class Connection:
         self._versions: BrokerVersions | None = None
         self._lost_because: str | None = None
         self._ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        # Only a SASL session that expires is kept.
+        # Keep the SASL session only if it expires.
         self._session = reader if isinstance(reader, SaslStreamReader) and reader.renew_at is not None else None
         self._reauthenticating = asyncio.Lock()
         FrameReceiver(writer, self._take, self._end)
@@ -86,7 +86,7 @@ class Connection:
         return self._lost_because is None
 
     async def run(self) -> None:
-        """Read responses until the connection ends, for whatever reason."""
+        """Read responses until the connection closes for any reason."""
         try:
             await asyncio.shield(self._ended)
         except asyncio.CancelledError:
@@ -94,11 +94,11 @@ class Connection:
             raise
 
     async def negotiate(self, timeout_s: float) -> None:
-        """Learn what the broker speaks; the first thing on a connection.
+        """Fetch the broker's supported API versions. This must precede all other requests.
 
         Raises:
-            ConnectionLost: the connection ended first.
-            Refused: the response has an error.
+            ConnectionLost: the connection closed before the response arrived.
+            Refused: the response has an error code.
         """
         asked = ApiVersionsRequest(
             client_software_name=self._identity.software_name, client_software_version=self._identity.software_version
@@ -121,11 +121,11 @@ class Connection:
         version_min: int = 0,
         version_max: int | None = None,
     ) -> ResponseType:
-        """The response to `request`, in the latest version within the bounds that both sides know.
+        """Send `request` in the highest common version within the bounds, and return the response.
 
         Raises:
-            ConnectionLost: the connection ended first, or the response took longer than `timeout_s`.
-            UnsupportedByBroker: there is no such version, or it cannot carry what the request says.
+            ConnectionLost: the connection closed, or no response arrived within `timeout_s`.
+            UnsupportedByBroker: there is no common version, or that version cannot represent the request.
         """
         version = self._version_of(request, version_min, version_max)
         try:
@@ -136,10 +136,10 @@ class Connection:
         return self._decoded(response_type, frame, version)
 
     async def tell(self, request: Message, timeout_s: float, *, version_max: int | None = None) -> None:
-        """Send a request that gets no response; done when it has left.
+        """Send a request that has no response, and return once the transport has accepted it.
 
         Raises:
-            ConnectionLost: the connection has ended, or takes nothing for `timeout_s`.
+            ConnectionLost: the connection is closed, or the write blocks for `timeout_s`.
             UnsupportedByBroker: there is no common version.
         """
         version = self._version_of(request, 0, version_max)
@@ -156,11 +156,11 @@ class Connection:
             raise ConnectionLost(f"{self.address}: {self._lost_because}") from error
 
     def level_of(self, feature: str) -> int:
-        """The version of a feature that the cluster has agreed on; 0 for one that it does not know."""
+        """Return the cluster's finalized level of a feature, or 0 if the feature is unknown."""
         return 0 if self._versions is None else self._versions.level_by_feature.get(feature, 0)
 
     async def close(self) -> None:
-        """End the connection; waiting requests fail."""
+        """Close the connection and fail all pending requests."""
         self._lose("the client closed the connection")
         with suppress(OSError):
             await self._writer.wait_closed()
@@ -168,7 +168,7 @@ class Connection:
     # Requests
 
     def _version_of(self, request: Message, version_min: int, version_max: int | None) -> int:
-        """Raises UnsupportedByBroker where there is none."""
+        """Return the highest common version. Raises UnsupportedByBroker if there is none."""
         assert self._versions is not None, "negotiate comes first"
         version = self._versions.greatest_common(type(request), version_min=version_min, version_max=version_max)
         if version is None:
@@ -179,7 +179,7 @@ class Connection:
 
     async def _negotiate_in(self, request: ApiVersionsRequest, version: int, timeout_s: float) -> ApiVersionsResponse:
         frame = await self._exchange(request, version, timeout_s)
-        # A broker that does not know the version says so in version 0.
+        # A broker that does not support the requested version responds in version 0.
         is_unknown_version = frame[0][frame[1] : frame[1] + 2] == ErrorCode.UNSUPPORTED_VERSION.to_bytes(2, "big")
         return self._decoded(ApiVersionsResponse, frame, 0 if is_unknown_version else version)
 
@@ -220,12 +220,12 @@ class Connection:
         correlation_id = next(self._correlation_ids) & 0x7FFFFFFF
         out = self._framed(request, version, correlation_id)
         response: asyncio.Future[_Frame] = asyncio.get_running_loop().create_future()
-        # Who waits may have failed before: then nobody asks for the reason, and asyncio would complain.
+        # The caller may already have failed. Retrieve the exception so that asyncio does not log it as unhandled.
         response.add_done_callback(lambda done: done.cancelled() or done.exception())
         self._waiting.append(
             _Waiting(correlation_id, apis.response_header_version(request.API_KEY, version), request.API_KEY == FETCH, response)
         )
-        # Of a view, the transport copies what the socket does not take only once.
+        # With a memoryview, the transport copies the unsent remainder only once.
         self._writer.write(memoryview(out))
         return response
 
@@ -279,12 +279,12 @@ class Connection:
         for one in waiting:
             if not one.response.done():
                 one.response.set_exception(ConnectionLost(f"{self.address}: {reason}"))
-        # Whatever has not left yet is of no use, and a peer that takes nothing must not hold up the end.
+        # Abort, because unsent data is useless now, and a peer that stopped reading must not delay the close.
         self._writer.transport.abort()
 
 
 def reason_of(error: OSError) -> str:
-    """Why there is no connection any more, in the system's words, which asyncio replaces by its own or puts a number before."""
+    """Return the operating system's text for a connection error. asyncio would replace that text or prefix it with the errno."""
     if isinstance(error, socket.gaierror) or error.errno is None:
         return (error.strerror or str(error)).lower()
     return os.strerror(error.errno).lower()

@@ -15,16 +15,16 @@ from odradek.client.connection.streams import without_delay
 from odradek.config.client.security_settings import SECURITY_PROTOCOL
 from odradek.config.settings import Settings
 
-# Twice as much is taken from the socket before anybody asks for it. Responses to fetches have megabytes: with asyncio's own 64 KiB the
-# socket would be left and taken up again for each piece.
+# The stream buffers up to twice this many bytes. Fetch responses are megabytes long, and with asyncio's default of 64 KiB the stream would
+# pause and resume reading for each piece.
 READ_AHEAD_BYTES: Final = 2 << 20
 
 
 def connector_for(settings: Settings, token: TokenSource | None = None) -> Connector:
-    """How a client with these settings connects. What TLS and SASL need is only loaded for those who have them.
+    """Return the connector for these settings. The TLS and SASL modules are imported only if needed.
 
     Raises:
-        Misuse: the settings lack something, or name a file that cannot be used.
+        Misuse: a required setting is missing, or a file is unusable.
     """
     if settings[SECURITY_PROTOCOL].upper() == "PLAINTEXT":
         return connect_plaintext
@@ -34,10 +34,10 @@ def connector_for(settings: Settings, token: TokenSource | None = None) -> Conne
 
 
 async def connect_plaintext(address: Address) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-    """A plain TCP stream; requests leave at once.
+    """Open a plaintext TCP stream with TCP_NODELAY.
 
     Raises:
-        OSError: the connection is refused, or the name cannot be resolved.
+        OSError: the connection is refused, or the host name cannot be resolved.
     """
     reader, writer = await asyncio.open_connection(address.host, address.port, limit=READ_AHEAD_BYTES)
     without_delay(writer)

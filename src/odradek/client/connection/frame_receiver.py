@@ -1,7 +1,7 @@
-"""Kafka's frames out of a stream, with as few copies as there can be: a response to a fetch has megabytes.
+"""Reads Kafka frames from a stream with as few copies as possible, because fetch responses are megabytes long.
 
-A connector opens a stream of asyncio. `FrameReceiver` takes the place of its protocol: bytes go from the socket into the buffer of their
-frame, and not through the buffer of a `StreamReader`. Writing stays the stream's; what concerns it is passed on.
+`FrameReceiver` replaces the protocol of the asyncio stream that a connector opened. Bytes go from the socket straight into their frame's
+buffer, bypassing the `StreamReader`. Writes still use the stream, so flow control and close events are forwarded to its protocol.
 """
 
 from __future__ import annotations
@@ -15,15 +15,16 @@ from typing import Final, cast, final
 from odradek.base.errors import ProtocolViolation
 from odradek.base.spare_buffers import SpareBuffers
 
-# The largest request that a broker takes (`socket.request.max.bytes`); no response is larger.
+# The default of the broker's `socket.request.max.bytes`, used as the limit for responses.
 FRAME_BYTES_MAX: Final = 100 << 20
 SIZE_BYTES: Final = 4
-# Frames up to this size arrive together and are handed on as bytes, larger ones as views of a buffer of their own.
+# Frames up to this size share a receive buffer and are delivered as bytes. Larger frames are views of a dedicated buffer.
 SMALL_BYTES: Final = 64 << 10
-# A consumer keeps two responses while the third comes.
+# A consumer holds two responses while the third arrives.
 SPARE_COUNT_MAX: Final = 3
 SPARE_BYTES_MAX: Final = 16 << 20
-# While so much of a large frame is missing, the system wakes us only when it is there; of more, when this much is. Linux makes room for it.
+# Bounds for SO_RCVLOWAT. While at least the minimum of a large frame is missing, the kernel wakes us only when the rest, or the maximum,
+# has arrived. Linux grows the socket buffer to fit.
 AWAITED_BYTES_MIN: Final = 64 << 10
 AWAITED_BYTES_MAX: Final = 1 << 20
 
@@ -32,7 +33,7 @@ Frame = bytes | memoryview
 
 @final
 class FrameReceiver(asyncio.BufferedProtocol):
-    """Calls `take` with each frame, and `end` once, with the reason, when no more will come."""
+    """Calls `take` with each frame, and `end` once, with the reason, when the stream ends."""
 
     def __init__(self, writer: asyncio.StreamWriter, take: Callable[[Frame], None], end: Callable[[BaseException | None], None]) -> None:
         transport = writer.transport
@@ -43,7 +44,7 @@ class FrameReceiver(asyncio.BufferedProtocol):
         self._filled = 0
         self._large: memoryview | None = None
         self._spares = SpareBuffers(SPARE_COUNT_MAX, SPARE_BYTES_MAX)
-        # Where it has what comes as it is: of TLS a part may have been read from it already.
+        # Use SO_RCVLOWAT only without TLS, because the TLS layer may already have read part of the frame from the socket.
         is_plain = sys.platform == "linux" and transport.get_extra_info("sslcontext") is None
         self._socket: socket.socket | None = transport.get_extra_info("socket") if is_plain else None
         self._awaited_bytes = 1
@@ -67,14 +68,14 @@ class FrameReceiver(asyncio.BufferedProtocol):
         self._await_bytes(0 if self._large is None else len(self._large) - self._filled)
 
     def _await_bytes(self, missing: int) -> None:
-        """Be woken for the rest of a large frame, or a good part of it: else a megabyte comes in pieces, and each costs a turn."""
+        """Wake up only when all or much of a large frame has arrived. Otherwise each small piece costs an event loop iteration."""
         awaited = min(missing, AWAITED_BYTES_MAX) if missing >= AWAITED_BYTES_MIN else 1
         if awaited != self._awaited_bytes and self._socket is not None:
             self._awaited_bytes = awaited
             self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, awaited)
 
     def _take_small(self) -> None:
-        """Hand on all whole frames, and keep the beginning of the next one."""
+        """Deliver all complete frames, and keep the start of the next one."""
         small, position = self._small, 0
         while self._filled - position >= SIZE_BYTES:
             size = int.from_bytes(small[position : position + SIZE_BYTES], "big", signed=True)

@@ -1,10 +1,10 @@
-"""The connections of a client: at most one for each address, made when it is first needed, and made anew when it was lost.
+"""A client's connections: at most one per address, opened on first use and reopened after a failure.
 
-Any broker will do until the cluster has said who its brokers are; from then on a broker is known by its id, at the address it advertises.
-The addresses given at the start remain the last resort, for a cluster whose brokers have all moved (KIP-899).
+The pool starts with the bootstrap addresses. Once it has metadata, it reaches each broker by id at its advertised address. The bootstrap
+addresses remain the last resort, in case all brokers have moved (KIP-899).
 
-A broker may be gone without a word, or be cut off from the others and know nothing new. So no single address is waited for while there are
-others, and `ask_another` leads away from the broker that was asked last, also where nobody has needed another connection yet.
+A broker may die without closing its connections, or be partitioned from the cluster and serve stale metadata. The pool therefore never
+waits for a single address while others exist, and `ask_another` switches to a different broker, opening a new connection if necessary.
 """
 
 from __future__ import annotations
@@ -27,17 +27,17 @@ from odradek.client.runtime.loop_time import TIMER_S
 
 log = logging.getLogger("odradek.client")
 
-# `socket.connection.setup.timeout.ms`; the deadline of an operation may be earlier.
+# `socket.connection.setup.timeout.ms`. An operation's deadline may be earlier.
 CONNECT_TIMEOUT_S: Final = 10.0
-# An address that has not responded by then is not given up, but the next one is tried beside it.
+# If an address has not responded after this delay, the next one is tried in parallel.
 HEAD_START_S: Final = 0.5
-# For so long another broker is looked for while there is a connection to one that is in doubt.
+# How long to try for another broker while a connection to a suspect one is still open.
 ANOTHER_S_MAX: Final = 1.0
 
 
 @final
 class NodePool:
-    """`async with NodePool(...)`; every connection ends with it."""
+    """Use it with `async with`. Leaving the block closes every connection."""
 
     def __init__(
         self,
@@ -57,13 +57,13 @@ class NodePool:
         self._brokers: dict[int, Broker] = {}
         self._connections: dict[Address, Connection] = {}
         self._opening: dict[Address, asyncio.Future[Connection]] = {}
-        # Those that have taken the connection, and not said yet what they speak.
+        # Addresses that accepted the connection but have not answered ApiVersions yet.
         self._silent: set[Address] = set()
         # Addresses whose last connection attempt failed. Each outage is logged once.
         self._unreachable: set[Address] = set()
         self._is_another_wanted = False
         self._tasks = asyncio.TaskGroup()
-        # What opens connections, and what reads from them, in the order in which it began.
+        # The tasks that open and read connections, in start order.
         self._running: dict[asyncio.Task[None], None] = {}
 
     async def __aenter__(self) -> Self:
@@ -75,12 +75,12 @@ class NodePool:
             await connection.close()
         for task in list(self._running):
             task.cancel()
-        # These tasks never fail, so there is nothing to gather with what ends the block: it goes on its way as it is.
+        # These tasks never fail, so the block's exception is not passed on. It propagates without being wrapped in an ExceptionGroup.
         await self._tasks.__aexit__(None, None, None)
 
     @property
     def has_reached_cluster(self) -> bool:
-        """Whether a broker has ever described the cluster."""
+        """Whether any broker has ever returned metadata."""
         return bool(self._brokers)
 
     @property
@@ -88,18 +88,18 @@ class NodePool:
         return self._bootstrap
 
     def broker(self, node_id: int) -> Broker | None:
-        """A broker of the cluster, as last described."""
+        """Return a broker from the latest metadata."""
         return self._brokers.get(node_id)
 
     def learn(self, brokers: Iterable[Broker]) -> None:
-        """Take in where brokers are."""
+        """Record the addresses of these brokers."""
         self._brokers.update({broker.node_id: broker for broker in brokers if broker.node_id >= 0})
 
     async def to_node(self, node_id: int, timeout_s: float) -> Connection:
-        """The connection to a broker.
+        """Return the connection to a broker.
 
         Raises:
-            ConnectionLost: it cannot be reached, or its address is unknown.
+            ConnectionLost: the broker is unreachable, or its address is unknown.
         """
         broker = self._brokers.get(node_id)
         if broker is None:
@@ -110,7 +110,7 @@ class NodePool:
             raise ConnectionLost(f"broker {node_id} cannot be reached at the address that it advertises, {error}") from error
 
     def ask_another(self) -> None:
-        """Whoever is asked next as any broker is not the one that was asked last: that may be cut off, and know nothing new for long."""
+        """Make the next `to_any` prefer a different broker, because the last one may be partitioned and serve stale metadata."""
         usable = self._usable()
         if len(usable) > 1:
             self._put_last(usable[0])
@@ -118,17 +118,17 @@ class NodePool:
             self._is_another_wanted = True
 
     async def to_any(self, timeout_s: float) -> Connection:
-        """A connection to any broker, an open one if there is one.
+        """Return a connection to any broker, preferring an open one.
 
         Raises:
-            NoBrokersAvailable: no address can be reached.
+            NoBrokersAvailable: no address is reachable.
         """
         usable = self._usable()
         is_another_wanted, self._is_another_wanted = self._is_another_wanted, False
         if not usable:
             return await self._to_first(self._addresses(), timeout_s)
         if is_another_wanted and len(usable) == 1:
-            # An address to which a connection is being made has had its time.
+            # Skip addresses with a pending connection attempt, since they have already had time to respond.
             others = [address for address in self._addresses() if address != usable[0].address and address not in self._opening]
             with suppress(ClientError):
                 another = await self._to_first(others, min(timeout_s, ANOTHER_S_MAX))
@@ -144,16 +144,16 @@ class NodePool:
             self._connections[connection.address] = self._connections.pop(connection.address)
 
     def _addresses(self) -> list[Address]:
-        """Where there may be a broker, in the order in which it is tried."""
+        """Return the addresses to try: the known brokers in random order, then the bootstrap addresses."""
         known = [broker.address for broker in self._brokers.values()]
         self.rng.shuffle(known)
         return list(dict.fromkeys([*known, *self._bootstrap]))
 
     async def _to_first(self, addresses: Sequence[Address], timeout_s: float) -> Connection:
-        """A connection to the first of these that responds. Each has a head start before those behind it.
+        """Return a connection to the first address that responds. Each attempt gets a head start over the next.
 
         Raises:
-            NoBrokersAvailable: none does in time.
+            NoBrokersAvailable: no address responds in time.
         """
         clock = asyncio.get_running_loop().time
         end_s = clock() + timeout_s
@@ -190,11 +190,11 @@ class NodePool:
         return f"no {'response' if address in self._silent else 'connection'} within {timeout_s:.3g} s"
 
     def _begin_opening(self, address: Address) -> asyncio.Future[Connection]:
-        """The connection that is being made to an address. Whoever waits for it may go away: others may wait too, or come later."""
+        """Start or join the connection attempt to an address. The attempt outlives its callers, because others may need it now or later."""
         opening = self._opening.get(address)
         if opening is None:
             opening = self._opening[address] = asyncio.get_running_loop().create_future()
-            # asyncio complains about an exception that is never retrieved, and there may be nobody waiting any more.
+            # All callers may have stopped waiting. Retrieve the exception so that asyncio does not log it as unhandled.
             opening.add_done_callback(lambda done: done.cancelled() or done.exception())
             self._begin(self._open_for(address, opening), f"connection to {address}")
         return opening
@@ -210,7 +210,7 @@ class NodePool:
         except asyncio.CancelledError:
             opening.set_exception(ConnectionLost(f"{address}: the client was closed"))
             raise
-        except Exception as error:  # also what a user's own source of tokens raises
+        except Exception as error:  # includes errors from the user's token source
             if address not in self._unreachable:
                 self._unreachable.add(address)
                 log.info("cannot connect to a broker", extra={"address": str(address), "reason": str(error)})

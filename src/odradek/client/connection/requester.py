@@ -1,8 +1,11 @@
-"""Carries calls out: finds the brokers, sends the requests, and retries with growing pauses until all keys are settled or time is up.
+"""Executes calls: finds the brokers, sends the requests, and retries with backoff until all keys are resolved or the deadline passes.
 
-The rules for retries are in `core.keyed_call` and its calls. Added here is what only a driver sees: the keys of a connection that breaks
-are looked up anew, and a cluster that was never reached is not waited for, because an address is wrong more often than a broker is late.
-What any broker can say is asked of another one as well when the first is silent: it may be gone, and its connection does not know.
+The retry rules are in `core.keyed_call` and the individual calls. This module adds three rules about connections:
+
+- The keys of a broken connection are looked up again.
+- A cluster that was never reached fails fast, because a wrong address is more common than a broker that starts late.
+- A request that any broker can answer is also sent to another broker if the first is silent, since it may have died without closing the
+  connection.
 """
 
 from __future__ import annotations
@@ -27,17 +30,17 @@ Result = TypeVar("Result")
 
 # `request.timeout.ms` of Kafka's clients.
 REQUEST_TIMEOUT_S: Final = 30.0
-# A broker that says nothing for so long is not waited for alone, where others know the same; so many are asked at a time.
+# After this much silence, a request that any broker can answer also goes to another, up to `ASKED_AT_ONCE_MAX` brokers.
 SILENCE_S_MAX: Final = 2.0
 ASKED_AT_ONCE_MAX: Final = 3
-# Who hangs up so often, before it has ever described the cluster, will go on: it wants TLS or a login.
+# A broker that disconnects this often before ever returning metadata will keep doing so: it requires TLS or SASL.
 HANG_UPS_MAX: Final = 4
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class Deadline:
-    """When an operation is given up, in the time of the running loop (`default.api.timeout.ms`)."""
+    """An operation's deadline, in event loop time (`default.api.timeout.ms`)."""
 
     at_s: float
     timeout_s: float
@@ -61,14 +64,14 @@ class _Sent(Generic[K]):
 
 @final
 class Requester:
-    """Asks the cluster behind `pool`."""
+    """Sends requests to the cluster through `pool`."""
 
     def __init__(self, pool: NodePool, *, request_timeout_s: float = REQUEST_TIMEOUT_S) -> None:
         self.pool = pool
         self._request_timeout_s = request_timeout_s
 
     async def cluster(self, topics: Iterable[str] | None, deadline: Deadline, *, may_create: bool = False) -> Cluster:
-        """The brokers and these topics; all topics where None is given. A topic that does not exist is created only where `may_create`.
+        """Fetch the metadata of the brokers and these topics (None means all). Missing topics are auto-created only with `may_create`.
 
         Raises:
             ClientError: no broker responded in time.
@@ -90,10 +93,10 @@ class Requester:
             return cluster
 
     async def find(self, lookup: Lookup[K], key: K, deadline: Deadline) -> int:
-        """The broker that a key belongs to, for whoever speaks with it directly.
+        """Return the id of the broker that serves a key, for callers that send their own requests.
 
         Raises:
-            ClientError: there is none in time, or the key is refused.
+            ClientError: the lookup timed out or failed permanently.
         """
         attempt = 0
         while True:
@@ -115,11 +118,11 @@ class Requester:
             attempt += 1
 
     async def ask(self, call: Call[K, V], keys: Iterable[K], deadline: Deadline) -> Outcomes[K, V]:
-        """The outcome for each key.
+        """Run a call and return the outcome for each key.
 
         Raises:
             NoBrokersAvailable: the cluster was never reached.
-            OperationTimedOut: a key was still unsettled at the deadline; the message has the last error.
+            OperationTimedOut: a key was still unresolved at the deadline. The message includes the last error.
         """
         progress: Progress[K, V] = Progress(keys, call.lookup)
         attempt = 0
@@ -128,7 +131,7 @@ class Requester:
             heard = await self._look_up(call, progress, deadline) or heard
             is_next_at_once = False
             if any(self.pool.broker(node_id) is None for node_id in progress.by_node()):
-                # Where a key names its broker, nothing has been looked up that would have told the address.
+                # A key that names its broker needs no lookup, so the broker's address may still be unknown.
                 await self.cluster((), deadline)
             for sent in await self._send_all(call, progress, deadline):
                 if isinstance(sent.outcome, ConnectionLost):
@@ -153,7 +156,7 @@ class Requester:
         return call.read(sent.node_id, sent.ask, sent.outcome)
 
     async def _look_up(self, call: Call[K, V], progress: Progress[K, V], deadline: Deadline) -> str:
-        """Find brokers for the keys that have none; what went wrong, if something did."""
+        """Look up the brokers of unlocated keys. Returns the text of a connection error, or an empty string."""
         unfound = progress.unfound()
         for ask in call.lookup.asks(unfound) if unfound else ():
             try:
@@ -170,7 +173,7 @@ class Requester:
         return ""
 
     async def _send_all(self, call: Call[K, V], progress: Progress[K, V], deadline: Deadline) -> list[_Sent[K]]:
-        """Ask all brokers at the same time; each of them one thing after the other."""
+        """Send to all brokers concurrently, with one request at a time per broker."""
         async with asyncio.TaskGroup() as tasks:
             rounds = [
                 tasks.create_task(self._ask_node(node_id, list(call.asks(keys)), deadline)) for node_id, keys in progress.by_node().items()
@@ -188,7 +191,7 @@ class Requester:
         return sent
 
     async def _ask_any(self, ask: Ask[K], deadline: Deadline) -> list[tuple[Ask[K], Message]]:
-        """Raises ConnectionLost where another try may help, NoBrokersAvailable where the cluster was never reached."""
+        """Send to any broker. Raises ConnectionLost if a retry may help, and NoBrokersAvailable if the cluster was never reached."""
         asked: dict[Connection, asyncio.Task[list[tuple[Ask[K], Message]]]] = {}
         try:
             while True:
@@ -205,7 +208,7 @@ class Requester:
                 for connection in [connection for connection, asking in asked.items() if asking.done()]:
                     asking = asked[connection]
                     if len(asked) > 1 and isinstance(asking.exception(), ConnectionLost):
-                        # Another may still respond.
+                        # Another broker may still respond.
                         del asked[connection]
                         continue
                     return asking.result()
@@ -216,12 +219,12 @@ class Requester:
 
     def _begin_asking(self, connection: Connection, ask: Ask[K], deadline: Deadline) -> asyncio.Task[list[tuple[Ask[K], Message]]]:
         asking = asyncio.create_task(self._ask_on(connection, ask, deadline), name=f"ask {connection.address}")
-        # Another may have responded before, and nobody hears of the error.
+        # If another broker responds first, nothing else retrieves this task's exception.
         asking.add_done_callback(lambda done: done.cancelled() or done.exception())
         return asking
 
     async def _to_any(self, deadline: Deadline) -> Connection:
-        """Raises what `_ask_any` does."""
+        """Return a connection to any broker. Raises the same errors as `_ask_any`."""
         try:
             return await self.pool.to_any(self._timeout_s(deadline))
         except NoBrokersAvailable as error:
@@ -232,7 +235,7 @@ class Requester:
             raise ConnectionLost(str(error)) from error
 
     async def _ask_on(self, connection: Connection, ask: Ask[K], deadline: Deadline) -> list[tuple[Ask[K], Message]]:
-        """What was asked in the end, and the responses: several, where an older broker has to be asked one thing at a time."""
+        """Return the requests actually sent and their responses. There are several if an older broker does not support batching."""
         try:
             response = await connection.request(
                 ask.request, ask.response_type, self._timeout_s(deadline), version_min=ask.version_min, version_max=ask.version_max

@@ -1,5 +1,6 @@
-"""How a client proves who it is on a new connection by what others have issued: OAUTHBEARER (RFC 7628), and GSSAPI (RFC 4752) with the
-tickets of Kerberos. Passwords are in `security.sasl.proofs`, because nodes have them too.
+"""The client side of the token-based SASL mechanisms: OAUTHBEARER (RFC 7628) and GSSAPI (Kerberos, RFC 4752).
+
+The password mechanisms are in `security.sasl.proofs`, because nodes use them too.
 """
 
 from __future__ import annotations
@@ -15,31 +16,32 @@ from odradek.security.sasl.proofs import Dialogue
 
 
 class AuthenticationFailed(ClientError):
-    """The broker does not believe this client, or the other way round."""
+    """The broker rejected the client's credentials, or the client could not verify the broker."""
 
 
 class Proof(Protocol):
-    """Begins a dialogue for one connection."""
+    """Starts the SASL exchange for one connection."""
 
     def __call__(self) -> Dialogue: ...
 
 
 def bearer(token: str) -> Dialogue:
-    """A token that somebody else has signed."""
+    """Authenticate with an OAUTHBEARER token."""
     refused = yield b"n,,\x01auth=Bearer " + token.encode() + b"\x01\x01"
     if refused:
-        # The broker says why, and waits for a last byte before it ends the connection.
+        # The broker sends the reason, and waits for one more byte before it closes the connection.
         yield b"\x01"
         raise AuthenticationFailed(f"the token was refused: {refused.decode('utf-8', 'replace')}")
 
 
 def kerberos(host: str, service: str | None = None, login_module: str = "") -> Dialogue:
-    """A ticket for `service/host`: from this user's cache or keytab, as `kinit` and KRB5_CLIENT_KTNAME leave them, or by the keytab that
-    `login_module` names in Java's notation.
+    """Authenticate with a Kerberos ticket for `service/host`.
+
+    The credentials come from the keytab in the JAAS `login_module`, or else from the user's ticket cache (`kinit`) or KRB5_CLIENT_KTNAME.
 
     Raises:
-        AuthenticationFailed: there is no ticket, or the broker does not take it.
-        Misuse: the library is missing, or the keytab cannot be used.
+        AuthenticationFailed: no ticket is available, or the broker rejects it.
+        Misuse: the Kerberos library is missing, or the keytab is unusable.
     """
     options = parse_login_module(login_module).options if login_module else {}
     service = service or options.get(SERVICE_OPTION, SERVICE_DEFAULT)

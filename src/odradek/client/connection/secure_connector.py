@@ -1,4 +1,4 @@
-"""Connections with TLS and SASL, from the settings of a client."""
+"""Opens TLS and SASL connections according to a client's settings."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from odradek.security.pem import certificates_in, private_key_in
 from odradek.security.sasl.proofs import Dialogue, plain, scram
 from odradek.security.sasl.scram_credential import DIGEST_BY_MECHANISM
 
-# Versions that every broker since 2.1 has; nothing is negotiated before it is clear who asks.
+# Every broker since 2.1 supports these versions. API versions are negotiated only after authentication.
 HANDSHAKE_VERSION: Final = 1
 AUTHENTICATE_VERSION: Final = 1
 FRAME_BYTES_MAX: Final = 1 << 20
@@ -37,10 +37,10 @@ _PEM: Final = b"-----BEGIN "
 
 
 def secure_connector_for(settings: Settings, token: TokenSource | None) -> Connector:
-    """How a client connects whose `security.protocol` is not PLAINTEXT.
+    """Return the connector for a `security.protocol` other than PLAINTEXT.
 
     Raises:
-        Misuse: the settings lack something, or name a file that cannot be used.
+        Misuse: a required setting is missing, or a file is unusable.
     """
     protocol = settings[setting.SECURITY_PROTOCOL].upper()
     context = tls_context(settings) if protocol.endswith("SSL") else None
@@ -118,7 +118,7 @@ def _check_pem(path: str, name: str) -> None:
 
 
 def _load_own(context: ssl.SSLContext, text: str, password: str | None) -> None:
-    """OpenSSL takes a key from a file only: it exists for a moment, for this user alone."""
+    """Load an inline key through a short-lived, owner-only temporary file, because `ssl` loads keys only from files."""
     import tempfile
 
     descriptor, path = tempfile.mkstemp(suffix=".pem")
@@ -179,7 +179,7 @@ class _Sasl:
         if handshake.error_code != ErrorCode.NONE:
             raise AuthenticationFailed(f"the broker does not offer {self._mechanism}, but {', '.join(handshake.mechanisms) or 'nothing'}")
         dialogue = await self._dialogue(host)
-        # Kerberos may ask its own server for a ticket.
+        # Use a thread, because Kerberos may block while it requests a ticket from the KDC.
         message = await asyncio.to_thread(next, dialogue)
         while True:
             body = await exchange(SaslAuthenticateRequest(auth_bytes=message), AUTHENTICATE_VERSION)
@@ -206,7 +206,7 @@ class _Sasl:
         return bearer(token if isinstance(token, str) else await token)
 
     def _fetch_token(self) -> str:
-        # It brings all of HTTP with it, which few connections need.
+        # Imported here because it loads the HTTP stack, which few connections need.
         from odradek.client.connection.token_endpoint import fetch_token
 
         url = self._settings[setting.SASL_OAUTHBEARER_TOKEN_ENDPOINT_URL]
@@ -220,10 +220,10 @@ class _Sasl:
 
 
 def credentials(settings: Settings) -> tuple[str, str]:
-    """User and password, from their own settings or from Java's notation.
+    """Return the user name and password from `sasl.username` and `sasl.password`, or else from `sasl.jaas.config`.
 
     Raises:
-        Misuse: they are missing.
+        Misuse: the user name or the password is missing.
     """
     username, password = settings[setting.SASL_USERNAME], settings[setting.SASL_PASSWORD]
     found = _jaas_options(settings)
@@ -234,7 +234,7 @@ def credentials(settings: Settings) -> tuple[str, str]:
 
 
 def _is_token(settings: Settings) -> bool:
-    """Whether user and password are those of a delegation token, which Java's notation says."""
+    """Return whether the JAAS configuration marks the credentials as a delegation token."""
     return _jaas_options(settings).get("tokenauth", "").lower() == "true"
 
 
@@ -247,7 +247,7 @@ def _jaas_options(settings: Settings) -> Mapping[str, str]:
 
 
 async def _exchange(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, request: Message, version: int) -> tuple[bytes, int]:
-    """One request before the connection belongs to its user. Both APIs have the oldest headers."""
+    """Send one SASL request before the connection is handed to its owner. Both SASL APIs use non-flexible headers here."""
     out = bytearray(4)
     encode_request_header(out, RequestHeader(request.API_KEY, version, 0, CLIENT_ID))
     request.encode(out, version)

@@ -1,4 +1,7 @@
-"""A token for OAUTHBEARER by OAuth 2.0's client credentials (RFC 6749, section 4.4), shown where Java's client and librdkafka show them."""
+"""Fetches an OAUTHBEARER token with the OAuth 2.0 client credentials grant (RFC 6749, section 4.4).
+
+The credentials go in the Authorization header, as with the Java client and librdkafka.
+"""
 
 from __future__ import annotations
 
@@ -14,10 +17,10 @@ TOKEN_TIMEOUT_S: Final = 30.0
 
 
 def fetch_token(url: str, client_id: str, client_secret: str, scope: str | None) -> str:
-    """Blocks until the endpoint has answered.
+    """Request a token, blocking until the endpoint responds.
 
     Raises:
-        AuthenticationFailed: it gives no token.
+        AuthenticationFailed: the endpoint returns no token.
     """
     fields = {"grant_type": "client_credentials"} | ({"scope": scope} if scope else {})
     shown = base64.b64encode(f"{client_id}:{client_secret}".encode()).decode()

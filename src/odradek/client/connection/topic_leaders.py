@@ -1,4 +1,4 @@
-"""What a client that reads or writes knows of its topics: partitions and leaders, asked for when needed, doubted, or old."""
+"""The metadata cache of a producer or consumer. It refreshes partitions and leaders when they are needed, suspect or too old."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from odradek.client.producer.core.absent_partitions import is_any_absent
 
 @final
 class TopicLeaders:
-    """`run` is a task of the client; `on_change` is called whenever something new is known."""
+    """The client runs `run` as a task. `on_change` is called after each metadata update."""
 
     def __init__(
         self,
@@ -39,7 +39,7 @@ class TopicLeaders:
         # Only idle topics need a clock. It is bound here, because the blocking producer calls `topic` from threads without a loop.
         self._clock: Callable[[], float] = (lambda: 0.0) if idle_ms_max is None else asyncio.get_running_loop().time
         self._used_s: dict[str, float] = {}
-        # Whether all topics of the cluster are followed, as an expression needs it.
+        # Whether to track all topics in the cluster, as a pattern subscription requires.
         self.follows_all = False
         self._requester = requester
         self._age_s_max = age_ms_max / 1_000
@@ -52,7 +52,7 @@ class TopicLeaders:
         self.last_error: ClientError | None = None
 
     def topic(self, name: str) -> TopicDescription | None:
-        """The topic, if it is known and usable; otherwise it is asked for."""
+        """Return the topic's metadata if it is known and usable. Otherwise request a refresh and return None."""
         if self._idle_s_max is not None:
             self._used_s[name] = self._clock()
         found = self._topics.get(name)
@@ -62,30 +62,30 @@ class TopicLeaders:
         return found
 
     def follow_all(self) -> None:
-        """From now on every topic of the cluster is wanted, also those that come later."""
+        """Track every topic in the cluster from now on, including future ones."""
         self.follows_all = True
         self._is_doubted.set()
 
     def error_of(self, name: str) -> int:
-        """What the cluster last said of a topic that is not usable."""
+        """Return the topic's error code from the latest metadata."""
         return self._errors.get(name, ErrorCode.NONE)
 
     def use_only(self, names: Iterable[str]) -> None:
-        """Nobody needs other topics any more."""
+        """Track only these topics."""
         self._topics = {name: self._topics.get(name) for name in names}
         if not all(self._topics.values()):
             self._is_doubted.set()
 
     def partition_counts(self) -> dict[str, int]:
-        """The topics that are known to exist."""
+        """Return the partition count of each topic that is known to exist."""
         return {name: len(topic.partitions) for name, topic in self._topics.items() if topic is not None}
 
     def internal_topics(self) -> frozenset[str]:
-        """Those of the cluster itself."""
+        """Return the names of the known internal topics."""
         return frozenset(name for name, topic in self._topics.items() if topic is not None and topic.is_internal)
 
     def name_of(self, topic_id: Uuid) -> str | None:
-        """The topic with this id; if it is not known, all are asked about."""
+        """Return the name of the topic with this id. If the id is unknown, start tracking all topics and return None."""
         for name, topic in self._topics.items():
             if topic is not None and topic.topic_id == topic_id:
                 return name
@@ -93,27 +93,27 @@ class TopicLeaders:
         return None
 
     def leader_epoch(self, partition: TopicPartition) -> int:
-        """Of the newest leader that is known; -1 for a partition that is not."""
+        """Return the latest known leader epoch, or -1 for an unknown partition."""
         topic = self._topics.get(partition.topic)
         described = topic.partitions.get(partition.partition) if topic is not None else None
         return NO_LEADER_EPOCH if described is None else described.leader_epoch
 
     def doubt(self, topics: Iterable[str]) -> None:
-        """A broker has said, or its silence suggests, that something has changed."""
+        """Request a refresh, because a broker's error or silence suggests that these topics have changed."""
         if any(name in self._topics for name in topics):
             self._is_doubted.set()
 
     def want(self, partition: TopicPartition) -> None:
-        """Ask for a partition that its topic does not have, until it has it or `want_no_more` is called."""
+        """Keep refreshing until this missing partition appears or `want_no_more` is called."""
         self._wanted.add(partition)
         self._call_in_loop(self._is_doubted.set)
 
     def want_no_more(self, partition: TopicPartition) -> None:
-        """It is there, or nobody waits for it any more."""
+        """Stop waiting for a partition, because it exists or is no longer needed."""
         self._wanted.discard(partition)
 
     def by_leader(self, partitions: Iterable[TopicPartition]) -> dict[int, list[TopicPartition]]:
-        """The partitions of each broker; those without a leader are left out, and looked for."""
+        """Group partitions by leader. Partitions without a known leader are omitted and trigger a refresh."""
         found: dict[int, list[TopicPartition]] = {}
         for partition in partitions:
             topic = self.topic(partition.topic)
@@ -125,7 +125,7 @@ class TopicLeaders:
         return found
 
     async def run(self) -> None:
-        """Ask until cancelled."""
+        """Refresh the metadata until cancelled."""
         attempt = 0
         while True:
             try:
@@ -138,7 +138,7 @@ class TopicLeaders:
             names = None if self.follows_all else list(self._topics)
             if names == []:
                 continue
-            # Those that are given up meanwhile count as well: whoever wants them again shall not be asked for without a pause.
+            # Snapshot the set, so that a partition that is dropped and wanted again during the request still causes a backoff.
             wanted = frozenset(self._wanted)
             self._requester.pool.ask_another()
             try:
@@ -182,8 +182,8 @@ class TopicLeaders:
 
 
 def _newest(known: TopicDescription | None, found: TopicDescription | None) -> TopicDescription | None:
-    """What was found, with those leaders that are known to have come later: a broker that is cut off tells of their predecessors."""
-    # Without ids one cannot tell a topic from another that has taken its name, and begins with the first epoch.
+    """Return `found`, keeping known leaders with a higher epoch, because a partitioned broker reports stale leaders."""
+    # Without topic ids, a recreated topic, whose epochs restart, cannot be distinguished from the old one.
     if known is None or found is None or known.topic_id != found.topic_id or found.topic_id == ZERO_UUID:
         return found
     partitions = dict(found.partitions)

@@ -1,4 +1,4 @@
-"""Whether a client traces: where OpenTelemetry is installed, and the program has set it up before the client starts."""
+"""Enables tracing if OpenTelemetry is installed and the application configured it before the client started."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ if TYPE_CHECKING:
 
 
 def tracing_of(client_id: str, group_id: str | None = None) -> Tracing | None:
-    """What makes the spans of a client; None where nobody would see them. Nothing is imported for that."""
+    """Return a client's tracer, or None if its spans would not be recorded. This never imports OpenTelemetry for the first time."""
     if "opentelemetry.trace" not in sys.modules:
         return None
     from odradek.client.metrics import tracing

@@ -1,6 +1,6 @@
-"""Pushes what a producer or consumer knows of itself to a broker that has asked for it (KIP-714, `enable.metrics.push`).
+"""Pushes a producer's or consumer's metrics to a broker that subscribes to them (KIP-714, `enable.metrics.push`).
 
-It uses connections that the client has made for its own work. When, and what becomes of refusals, is decided in `core.telemetry`.
+It reuses the client's existing connections. `core.telemetry` decides the timing and the handling of errors.
 """
 
 from __future__ import annotations
@@ -22,13 +22,13 @@ from odradek.records.compression import compress
 
 log = logging.getLogger("odradek.client")
 
-# A client that ends does not wait longer for a broker to take its last metrics.
+# How long a closing client waits for its final push.
 LAST_PUSH_TIMEOUT_S: Final = 1.0
 
 
 @final
 class Telemetry:
-    """`run` is a task of the client, `end` comes after it; `measure` gives the metrics as they stand, `describe` whose they are."""
+    """The client runs `run` as a task and calls `end` afterwards. `measure` returns the metrics, and `describe` the client's labels."""
 
     def __init__(
         self,
@@ -48,22 +48,22 @@ class Telemetry:
         self._time_ns = time_ns
         self._schedule = TelemetrySchedule(pool.rng)
         self._has_connected = asyncio.Event()
-        # Always the same while it lasts: a broker knows a client by its connection.
+        # Keep using one connection while it is open, because a broker identifies a client by its connection.
         self._connection: Connection | None = None
         self._pushed: list[ClientMetric] = []
 
     def on_connected(self) -> None:
-        """The client has reached its cluster."""
+        """Start telemetry, now that the client has reached its cluster."""
         self._has_connected.set()
 
     async def run(self) -> None:
-        """Ask and push until cancelled, or until a broker wants no more."""
+        """Request subscriptions and push metrics until cancelled, or until a broker returns a fatal error."""
         await self._has_connected.wait()
         try:
             while (due_ms := self._schedule.due_ms) is not None:
                 await asyncio.sleep(max(due_ms - self._now_ms(), 0) / 1_000)
                 await self._step()
-        except Exception:  # whatever it is, records have nothing to do with it
+        except Exception:  # a telemetry failure must not affect records
             self._schedule.subscription = None
             log.exception("metrics are not pushed any more")
 
@@ -83,13 +83,13 @@ class Telemetry:
             schedule.on_failure(self._now_ms())
 
     async def end(self) -> None:
-        """Push for the last time, if somebody wants it."""
+        """Send the final push, if there is a subscription."""
         subscription, connection = self._schedule.subscription, self._connection
         if subscription is not None and connection is not None and connection.is_usable:
             try:
                 await self._push(connection, subscription, LAST_PUSH_TIMEOUT_S, is_last=True)
             except ClientError:
-                # Nobody is left to try again.
+                # The client is closing, so there is no retry.
                 return
             except Exception:  # as above
                 log.exception("metrics are not pushed any more")
@@ -99,10 +99,10 @@ class Telemetry:
         chosen = [one for one in (since(self._pushed, now) if subscription.is_delta else now) if subscription.wants(one.name)]
         data = self._written(chosen, subscription)
         if len(data) > subscription.size_max:
-            # The numbers of single partitions are the many.
+            # Drop the per-partition metrics, which make up most of the size.
             data = self._written([one for one in chosen if not one.labels], subscription)
         request = PushTelemetryRequest(self._schedule.client_instance_id, subscription.subscription_id, is_last, subscription.codec, data)
-        # Without a response nobody knows whether the broker has them, and counting twice is worse than not at all.
+        # Without a response, assume that the broker received the push, because double counting is worse than a gap.
         before, self._pushed = self._pushed, now
         response = await connection.request(request, PushTelemetryResponse, timeout_s)
         if response.error_code != ErrorCode.NONE:

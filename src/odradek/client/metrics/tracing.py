@@ -1,7 +1,7 @@
-"""Spans of OpenTelemetry for what is sent and what is processed, named by its conventions for messaging.
+"""OpenTelemetry spans for sending and processing records, following its messaging semantic conventions.
 
-The context travels in the headers of the record (`traceparent`), so that who processes it goes on with the trace of who has sent it.
-Only `optional_tracing` imports this module: it needs `opentelemetry-api`.
+The trace context travels in the record's `traceparent` header, so the consumer continues the producer's trace. This module needs
+`opentelemetry-api`, so only `optional_tracing` imports it.
 """
 
 from __future__ import annotations
@@ -22,13 +22,13 @@ TRACEPARENT: Final = "traceparent"
 
 
 def is_recorded() -> bool:
-    """Whether the program has said where spans go. Without that they would cost time and end nowhere."""
+    """Return whether the application has configured a tracer provider. Without one, spans would cost time and be discarded."""
     return not isinstance(trace.get_tracer_provider(), ProxyTracerProvider | NoOpTracerProvider)
 
 
 @final
 class Tracing:
-    """The spans of one client."""
+    """Creates the spans of one client."""
 
     __slots__ = ("_client_id", "_group_id", "_tracer")
 
@@ -38,7 +38,7 @@ class Tracing:
         self._tracer = trace.get_tracer("odradek.client")
 
     def sending(self, topic: str, headers: Headers | None) -> tuple[Span, Headers]:
-        """A span that begins, and the headers with its context in them. A context that the user has put there stays."""
+        """Start a send span, and return it with the headers that carry its context. A context set by the user is preserved."""
         span = self._tracer.start_span(f"send {topic}", kind=SpanKind.PRODUCER, attributes=self._attributes(topic, "send"))
         carrier: dict[str, str] = {}
         propagate.inject(carrier, trace.set_span_in_context(span))
@@ -49,7 +49,7 @@ class Tracing:
         return span, [(name, content.encode() if isinstance(content, str) else content) for name, content in pairs]
 
     def end_with(self, span: Span, delivery: Delivery) -> None:
-        """The span ends when the record is written or given up."""
+        """End the span when the record is acknowledged or fails."""
 
         def end() -> None:
             if (error := delivery.peek_error()) is not None:
@@ -65,7 +65,7 @@ class Tracing:
 
     @contextmanager
     def processing(self, record: ConsumerRecord) -> Iterator[None]:
-        """A span around the work on one record, in the trace of who has sent it."""
+        """Wrap the processing of one record in a span that continues the producer's trace."""
         carrier = {header.key: (header.value or b"").decode("utf-8", "replace") for header in record.headers}
         attributes = self._attributes(record.topic, "process")
         attributes["messaging.destination.partition.id"] = str(record.partition)
@@ -90,6 +90,6 @@ class Tracing:
 
 
 def failed(span: Span, error: ClientError) -> None:
-    """Say in a span what has gone wrong."""
+    """Mark a span as failed with `error`."""
     span.set_attribute("error.type", type(error).__name__)
     span.set_status(StatusCode.ERROR, str(error))

@@ -44,7 +44,7 @@ class ClientTasks:
             raise self.failure
 
     async def end(self) -> None:
-        """Cancel all, and wait until they have ended."""
+        """Cancel all tasks and wait for them to finish."""
         tasks = list(self._tasks)
         for task in tasks:
             task.cancel()

@@ -10,5 +10,5 @@ TIMER_S: Final = 0.001
 
 
 def monotonic_ms() -> int:
-    """Milliseconds in the time of the running loop, which a test can move."""
+    """Return the running event loop's time in milliseconds. Tests can advance this clock."""
     return int(asyncio.get_running_loop().time() * 1_000)

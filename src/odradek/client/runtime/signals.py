@@ -1,4 +1,4 @@
-"""Flags of which a task can wait for several. With `asyncio.Event`, every such wait would need one task per flag."""
+"""Flags that let a task wait for any of several. With `asyncio.Event`, each such wait would need one task per flag."""
 
 from __future__ import annotations
 

@@ -1,7 +1,6 @@
-"""How a server reaches the group of its kind, as registries and workers of Connect have one: its way to the coordinator, and to whoever was
-killed at its address.
+"""Connects a service, such as a schema registry or a Connect worker, to its group coordinator, and sets up the removal of its predecessor.
 
-Connections bear the address as their client id: members of a group that is sharing work out anew say nothing else of themselves.
+The client id contains the server's address, because DescribeGroups returns no member metadata during a rebalance.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ TIMEOUT_S: Final = 30.0
 @final
 @dataclass(frozen=True, slots=True)
 class GroupAccess:
-    """What the server at `url` needs to be a member."""
+    """The connections that the server at `url` needs to join its group."""
 
     url: str
     coordinator: GroupCoordinator
@@ -39,11 +38,11 @@ class GroupAccess:
 async def group_access(
     group_id: str, client: Mapping[str, str], *, kind: str, url: str, url_in: Callable[[bytes], str]
 ) -> AsyncIterator[GroupAccess]:
-    """`client` are settings of a consumer, `kind` names such servers, and `url_in` reads the address in what a member says of itself."""
+    """`client` has consumer settings, `kind` names the type of service, and `url_in` extracts the address from a member's metadata."""
     client_id = f"{kind}-{url.partition('://')[2]}"
     settings = load_client_settings(CONSUMER_SETTINGS, client)
     addresses, connector = parse_addresses(",".join(settings[BOOTSTRAP_SERVERS])), connector_for(settings)
-    # A join waits for its response, and everything else behind it: whoever removes the predecessor meanwhile needs other connections.
+    # A pending JoinGroup blocks later requests on its connection, so removing the predecessor during the join needs a second pool.
     async with (
         NodePool(addresses, ClientIdentity(client_id, VERSION), connector=connector) as own,
         NodePool(addresses, ClientIdentity(client_id, VERSION), connector=connector) as beside,

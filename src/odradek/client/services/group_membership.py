@@ -1,7 +1,7 @@
-"""One member of a group of servers that share something, as registries and workers of Connect do: it joins, stays and leaves.
+"""Classic group membership for services such as the schema registry and the Connect worker: join, heartbeat and leave.
 
-What members say of themselves and what they are told are bytes here; their servers understand them. A member that the coordinator does not
-know any more joins as a new one the next time.
+Member metadata and assignments are opaque bytes that the service interprets. If the coordinator no longer knows a member, it rejoins as a
+new one.
 """
 
 from __future__ import annotations
@@ -20,9 +20,9 @@ from odradek.protocol.messages.join_group import JoinGroupRequest, JoinGroupRequ
 from odradek.protocol.messages.leave_group import MemberIdentity
 from odradek.protocol.messages.sync_group import SyncGroupRequest, SyncGroupRequestAssignment, SyncGroupResponse
 
-# Errors that say that the coordinator does not know this member.
+# Errors that mean the coordinator does not know this member.
 FORGOTTEN: Final = frozenset({ErrorCode.UNKNOWN_MEMBER_ID, ErrorCode.ILLEGAL_GENERATION})
-# Beside what the coordinator may wait for others.
+# Extra time on top of how long the coordinator may wait for other members.
 _GRACE_S: Final = 5.0
 _HEARTBEAT_S_MIN: Final = 0.1
 
@@ -30,7 +30,7 @@ _HEARTBEAT_S_MIN: Final = 0.1
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GroupTerms:
-    """The protocol that all members speak, how long the others wait for one that says nothing, and for all to join."""
+    """A group's protocol, session timeout and rebalance timeout."""
 
     protocol_type: str
     protocol: str
@@ -40,30 +40,32 @@ class GroupTerms:
 
 @final
 class GroupMembership:
-    """`member_id` is empty as long as the coordinator has given none."""
+    """One member of a group. `member_id` is empty until the coordinator assigns one."""
 
     def __init__(self, coordinator: GroupCoordinator, terms: GroupTerms) -> None:
         self.member_id = ""
         self.generation = -1
         self._coordinator = coordinator
         self._terms = terms
-        # When the coordinator was last asked something that it answered: the session began anew no earlier.
+        # The time of the last request that renewed the session. The coordinator's session timer started no earlier.
         self._heard_s = 0.0
 
     @property
     def is_in_session(self) -> bool:
-        """Whether the others wait for this member still. After a pause of the whole process they may not, before any heartbeat says so."""
+        """Whether the session is still valid. After a process pause it may have expired before any heartbeat reports that."""
         return self._silence_s() < self._terms.session_s
 
     def _silence_s(self) -> float:
         return asyncio.get_running_loop().time() - self._heard_s
 
     async def join(self, describe: Callable[[], bytes], share: Callable[[JoinGroupResponse], Awaitable[Mapping[str, bytes]]]) -> bytes:
-        """What this member is told. `describe` is what it says of itself; `share` says what each is told, if this one leads the group.
+        """Join the group and return this member's assignment.
+
+        `describe` returns the member's metadata. `share` computes all assignments if this member is the group leader.
 
         Raises:
-            Refused: the coordinator does not want it.
-            ClientError: there is no coordinator in time.
+            Refused: the coordinator rejects the member.
+            ClientError: no coordinator responds in time.
         """
         terms, wait_s = self._terms, self._terms.rebalance_s + _GRACE_S
         while True:
@@ -100,12 +102,12 @@ class GroupMembership:
                 return synced.assignment
 
     async def stay(self, pause: Callable[[], Awaitable[bool]]) -> bool:
-        """Send a heartbeat after each pause until it is time to join again; False when the session is over.
+        """Send a heartbeat after each pause. Returns True when the member must rejoin, and False when the session has expired.
 
-        `pause` returns whether this member has a reason of its own to join.
+        `pause` returns True if the member itself wants to rejoin.
 
         Raises:
-            Refused: the coordinator does not know this member any more.
+            Refused: the coordinator no longer knows this member.
         """
         while self.is_in_session:
             if await pause():
@@ -119,10 +121,10 @@ class GroupMembership:
         return False
 
     async def heartbeat(self, timeout_s: float | None = None) -> int:
-        """What the coordinator says about the membership; without a timeout it has what is left of the session.
+        """Send a heartbeat and return its error code. The timeout defaults to the remaining session time.
 
         Raises:
-            ClientError: it says nothing.
+            ClientError: the coordinator does not respond.
         """
         sent_s = asyncio.get_running_loop().time()
         timeout_s = timeout_s or max(self._terms.session_s - self._silence_s(), _HEARTBEAT_S_MIN)
@@ -135,14 +137,14 @@ class GroupMembership:
         return code
 
     async def leave(self, reason: str) -> None:
-        """Have the others go on at once. Without it the session ends by itself."""
+        """Leave the group so that the others rebalance immediately. If that fails, the session times out instead."""
         if self.member_id:
             with suppress(ClientError, TimeoutError):
                 async with asyncio.timeout(_GRACE_S):
                     await self._coordinator.leave([MemberIdentity(member_id=self.member_id, reason=reason)])
 
     def _check(self, code: int) -> None:
-        """Raises Refused for an error; what it says about this member is remembered."""
+        """Raise Refused for an error code, after forgetting the coordinator or the member id if the code invalidates it."""
         if code == ErrorCode.NONE:
             return
         if code in ELSEWHERE:

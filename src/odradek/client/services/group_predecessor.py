@@ -1,10 +1,9 @@
-"""Ends the session of a server that was killed, once another one has its address: nobody has to wait until it is over by itself.
+"""Removes a killed server from its group when a new server takes its address, so that the group need not wait for the session timeout.
 
-Servers that share work, such as registries and workers of Connect, are members of a group and tell each other their addresses there.
-
-The address proves that it is gone, as only one process can listen there. It is taken out of the group while its successor joins: a group
-that was empty in between would wait for more members first. Where two machines give one address by mistake, the other one joins again, and
-the election says what is wrong.
+Services such as the schema registry and the Connect worker publish their addresses in their member metadata. Only one process can listen on
+an address, so an older member with the same address must be dead. It is removed while its successor is joining, because a group that became
+empty would first wait for more members. If two machines are misconfigured with the same address, the removed one rejoins, and the leader
+election reports the conflict.
 """
 
 from __future__ import annotations
@@ -23,18 +22,19 @@ from odradek.protocol.messages.leave_group import MemberIdentity
 
 log = logging.getLogger("odradek.client")
 
-# Members say who they are only in this state of their group.
+# DescribeGroups returns member metadata only in this group state.
 _STABLE: Final = "Stable"
 _PAUSE_S: Final = 0.05
 
 
 @final
 class Predecessor:
-    """`coordinator` has connections of its own: on those of the member a join waits for its response, and everything else behind it."""
+    """`coordinator` needs separate connections, because the member's pending JoinGroup blocks later requests on its own."""
 
     def __init__(self, coordinator: GroupCoordinator, url_in: Callable[[bytes], str], *, client_id: str = "") -> None:
-        """`url_in` reads the address in what a member says of itself. `client_id` is one that only servers at this address have: one that
-        was killed while its group shared out anew is known by nothing else.
+        """`url_in` extracts the address from a member's metadata.
+
+        `client_id` is unique to servers at this address. During a rebalance, it is the only way to identify the predecessor.
         """
         self._coordinator = coordinator
         self._url_in = url_in
@@ -43,7 +43,7 @@ class Predecessor:
 
     @asynccontextmanager
     async def removed(self, url: str) -> AsyncIterator[None]:
-        """The first block is the one that joins the group; in later ones there is nobody to remove."""
+        """Remove the predecessor while the block joins the group. Only the first use looks for a predecessor."""
         lost = await self._members(url) if self._is_looked_for else []
         self._is_looked_for = False
         if not lost:
@@ -57,7 +57,7 @@ class Predecessor:
             await asyncio.wait([removing])
 
     async def _members(self, url: str) -> list[str]:
-        """Those of the group that have an address. Raises ClientError if the coordinator does not say it."""
+        """Return the ids of the members at this address. Raises ClientError if the coordinator does not respond."""
         return [member.member_id for member in (await self._group()).members if self._is_at(url, member)]
 
     def _is_at(self, url: str, member: DescribedGroupMember) -> bool:
@@ -66,7 +66,7 @@ class Predecessor:
         return bool(self._client_id) and member.client_id == self._client_id
 
     async def _remove(self, member_ids: list[str]) -> None:
-        """Wait until the join has arrived, and leave in the name of others."""
+        """Wait until our JoinGroup has reached the coordinator, then send LeaveGroup on behalf of these members."""
         try:
             while (group := await self._group()).group_state == _STABLE or {one.member_id for one in group.members} <= set(member_ids):
                 await asyncio.sleep(_PAUSE_S)

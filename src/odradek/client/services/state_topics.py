@@ -1,11 +1,12 @@
-"""Topics that keep the state of a server, such as a registry or a worker of Connect: made or checked, read to their end, and written so
-that a write counts once the state has it.
+"""Compacted topics that store the state of a service, such as a schema registry or a Connect worker.
+
+This module creates or validates the topics and replays them to their end. A write completes only after it has been replayed.
 
     count = await prepared(admin, TopicPlan(name="_schemas", partitions=1), holds="schemas", log=log)
     async with StateTopics(producer, consumer, partitions, replay, on_unreadable=warn) as topics: ...
 
-All servers of a cluster read the same topics, and see what any of them writes. Compaction keeps the last record of each key; with another
-policy a topic would lose state after a time.
+All servers in a cluster read the same topics and see each other's writes. Compaction keeps the last record of each key. Any other cleanup
+policy would eventually lose state.
 """
 
 from __future__ import annotations
@@ -31,21 +32,21 @@ POLICY: Final = "cleanup.policy"
 COMPACT: Final = "compact"
 REPLICAS_WANTED: Final = 3
 RECORDS_AT_ONCE: Final = 2_000
-# What servers set for clients that keep state.
+# The producer and consumer settings for state topics.
 WRITING: Final = {"acks": "all", "linger.ms": "0", "delivery.timeout.ms": "30000"}
 READING: Final = {"auto.offset.reset": "earliest", "enable.auto.commit": "false"}
-# Reading takes no longer than this to begin again after an error of the cluster.
+# The backoff before reading resumes after a cluster error.
 _PAUSE_S: Final = 0.5
-# What a stop waits for records that are under way: whoever wrote them does not wait any more.
+# How long shutdown waits for in-flight records, whose writers have already stopped waiting.
 CLOSING_S: Final = 5.0
-# A log may end with markers, or with what a compaction has left: then no record says that its end was reached.
+# Poll the position at this interval. If a log ends in transaction markers or a compaction gap, no record signals its end.
 _CHECK_S: Final = 0.005
 
 
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TopicPlan:
-    """One of the topics, and how it is made where it is missing. A `replicas` of -1 leaves them to the cluster."""
+    """A state topic and the settings to create it with. A `replicas` of -1 uses the cluster's default."""
 
     name: str
     partitions: int
@@ -54,10 +55,10 @@ class TopicPlan:
 
 
 async def prepared(admin: AdminClient, plan: TopicPlan, *, holds: str, log: logging.Logger) -> int:
-    """Make the topic, or check the one that is there; how many partitions it has. `holds` is what would be lost, as "schemas".
+    """Create the topic, or validate the existing one, and return its partition count. `holds` names its contents in errors: "schemas".
 
     Raises:
-        StartRefused: it would lose what is written into it.
+        StartRefused: the topic cannot be created, or its configuration would lose data.
     """
     brokers = len((await admin.describe_cluster()).brokers)
     if plan.replicas > brokers:
@@ -87,7 +88,7 @@ async def _checked(admin: AdminClient, plan: TopicPlan, holds: str) -> int:
 
 @final
 class StateTopics:
-    """`async with` it. `replay` gets every record in its order, and raises nothing."""
+    """Use it with `async with`. `replay` receives every record in order and must not raise."""
 
     def __init__(
         self,
@@ -98,17 +99,17 @@ class StateTopics:
         *,
         on_unreadable: Callable[[ClientError], None],
     ) -> None:
-        """`on_unreadable` is called once when the cluster does not answer; reading goes on by itself."""
+        """`on_unreadable` is called once per outage. Reading resumes automatically."""
         self.producer = producer
         self.consumer = consumer
         self._partitions = partitions
         self._replay = replay
         self._on_unreadable = on_unreadable
-        # Set by each portion of records, for those who wait for one of them.
+        # Set after each batch of records is replayed, to wake waiting callers.
         self._has_read = asyncio.Event()
 
     async def __aenter__(self) -> Self:
-        """Raises ClientError if the cluster cannot be reached."""
+        """Raises ClientError if the cluster is unreachable."""
         await self.producer.start()
         try:
             await self.consumer.start()
@@ -128,10 +129,10 @@ class StateTopics:
                 await self.producer.close()
 
     async def write(self, topic: str, records: Sequence[tuple[bytes, bytes | None]], *, partition: int | None = None) -> None:
-        """Append keys and values, and wait until they were replayed; without a partition the keys decide.
+        """Write keys and values, and wait until they have been replayed. Without `partition`, records are partitioned by key.
 
         Raises:
-            ClientError: the cluster does not take one.
+            ClientError: a record could not be written.
         """
         sent = [self.producer.send(topic, value, key=key, partition=partition) for key, value in records]
         ends: dict[TopicPartition, int] = {}
@@ -140,11 +141,11 @@ class StateTopics:
         await self.reached(ends)
 
     async def catch_up(self) -> None:
-        """Wait until everything was replayed that counted before now. Raises ClientError if the cluster does not say it."""
+        """Wait until everything committed before now has been replayed. Raises ClientError if the end offsets are unavailable."""
         await self.reached(await self.consumer.offsets_at(LATEST_TIMESTAMP))
 
     async def reached(self, offsets: Mapping[TopicPartition, int]) -> None:
-        """Wait until the records before these offsets were replayed. Raises ClientError if that cannot be any more."""
+        """Wait until all records before these offsets have been replayed. Raises ClientError if the reader has stopped."""
         while True:
             self._has_read.clear()
             positions = self.consumer.positions()

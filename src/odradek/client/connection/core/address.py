@@ -1,4 +1,4 @@
-"""`bootstrap.servers`: a list of host:port, of which one has to be reachable."""
+"""Parses `bootstrap.servers`: a list of host:port addresses, at least one of which must be reachable."""
 
 from __future__ import annotations
 
@@ -9,13 +9,13 @@ from odradek.base.quick_tuple import NamedTuple
 
 PORT_DEFAULT: Final = 9092
 PORT_MAX: Final = 65535
-# Behind an IPv6 address without brackets, so many digits are rather a port than the address's last part.
+# This many digits at the end of an unbracketed IPv6 address are more likely a port than part of the address.
 _PORT_DIGITS_LIKELY: Final = 4
 _OTHER_PROTOCOLS: Final = frozenset({"SSL", "SASL_PLAINTEXT", "SASL_SSL", "HTTP", "HTTPS"})
 
 
 class Address(NamedTuple):
-    """Where a broker listens."""
+    """A broker's host and port."""
 
     host: str
     port: int
@@ -25,10 +25,10 @@ class Address(NamedTuple):
 
 
 def parse_addresses(text: str) -> list[Address]:
-    """The addresses of a comma-separated list; an IPv6 address with a port stands in brackets, and the port is 9092 where none is given.
+    """Parse a comma-separated list of addresses. An IPv6 address with a port needs brackets. The port defaults to 9092.
 
     Raises:
-        Misuse: there is none, or one is malformed.
+        Misuse: the list is empty, or an address is malformed.
     """
     addresses = list(dict.fromkeys(_parse(part.strip()) for part in text.split(",") if part.strip()))
     if not addresses:
@@ -39,7 +39,8 @@ def parse_addresses(text: str) -> list[Address]:
 def _parse(text: str) -> Address:
     listener, separator, address = text.rpartition("://")
     if separator:
-        # As `advertised.listeners` has it. Kafka's clients overlook any name; with that of another protocol nothing would be api_result.
+        # Accept the `advertised.listeners` form. Kafka's clients ignore any listener name, but one that names another protocol is rejected
+        # here, because the prefix does not select that protocol.
         if listener.upper() in _OTHER_PROTOCOLS:
             raise Misuse(f"{text!r}: give host:port alone, and the protocol as security.protocol")
         text = address

@@ -1,4 +1,4 @@
-"""What a client knows of a cluster: its brokers, its topics and their leaders. Values, read from Metadata responses."""
+"""Immutable cluster metadata, read from Metadata responses: brokers, topics and partition leaders."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ NO_LEADER_EPOCH: Final = -1
 
 @dataclass(frozen=True, slots=True)
 class Broker:
-    """A broker as it advertises itself on the listener that was asked."""
+    """A broker and its advertised address on the listener that served the request."""
 
     node_id: int
     address: Address
@@ -28,51 +28,51 @@ class Broker:
 
 @dataclass(frozen=True, slots=True)
 class PartitionDescription:
-    """One partition; `leader_id` is -1 while it has none. The first of the replicas is the preferred leader."""
+    """One partition. `leader_id` is -1 if it has no leader. The first replica is the preferred leader."""
 
     index: int
     leader_id: int
     replica_ids: tuple[int, ...]
     error_code: int
     in_sync_ids: tuple[int, ...] = ()
-    # Replicas whose broker or log directory is gone.
+    # Replicas whose broker or log directory is offline.
     offline_ids: tuple[int, ...] = ()
-    # Grows with every election; -1 before Kafka 2.1.
+    # Increases with every leader election. It is -1 before Kafka 2.1.
     leader_epoch: int = NO_LEADER_EPOCH
 
     @property
     def out_of_sync_ids(self) -> tuple[int, ...]:
-        """The replicas that are not in sync, in the order of the replicas."""
+        """The replicas that are not in the ISR, in assignment order."""
         return tuple(replica_id for replica_id in self.replica_ids if replica_id not in self.in_sync_ids)
 
 
 @dataclass(frozen=True, slots=True)
 class TopicDescription:
-    """One topic. With an `error_code` other than 0 it has no partitions, as far as the client may know."""
+    """One topic. If `error_code` is not 0, the client sees no partitions."""
 
     name: str
     is_internal: bool
     error_code: int
     partitions: Mapping[int, PartitionDescription]
-    # Zeros before Kafka 2.8.
+    # All zeros before Kafka 2.8.
     topic_id: Uuid = ZERO_UUID
 
 
 @dataclass(frozen=True, slots=True)
 class Cluster:
-    """A cluster, with the topics that were asked about."""
+    """A cluster's brokers and the requested topics."""
 
     brokers: Mapping[int, Broker]
     topics: Mapping[str, TopicDescription]
 
     def partition(self, partition: TopicPartition) -> PartitionDescription | None:
-        """The partition; None where its topic or its number does not exist."""
+        """Return a partition's metadata, or None if the topic or the partition does not exist."""
         topic = self.topics.get(partition.topic)
         return None if topic is None else topic.partitions.get(partition.partition)
 
 
 def cluster_of(response: MetadataResponse) -> Cluster:
-    """The cluster that a Metadata response describes."""
+    """Convert a Metadata response."""
     brokers = {broker.node_id: Broker(broker.node_id, Address(broker.host, broker.port)) for broker in response.brokers}
     return Cluster(brokers, {topic.name: _topic_of(topic) for topic in response.topics if topic.name is not None})
 
@@ -81,7 +81,7 @@ def _topic_of(topic: MetadataResponseTopic) -> TopicDescription:
     partitions = {
         partition.partition_index: PartitionDescription(
             partition.partition_index,
-            # Some errors still name a leader that is not available.
+            # A response with this error may still name the unavailable leader.
             NO_LEADER if partition.error_code == ErrorCode.LEADER_NOT_AVAILABLE else partition.leader_id,
             tuple(partition.replica_nodes),
             partition.error_code,

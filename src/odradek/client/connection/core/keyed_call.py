@@ -1,10 +1,10 @@
-"""One operation on many keys, each of which some broker has to be asked about (`AdminApiDriver.java`, the part that decides).
+"""Tracks one operation on many keys, each served by some broker (the decision logic of `AdminApiDriver.java`).
 
-A key is a group, a transactional id, a partition, a broker. A `Lookup` says which broker to ask; a `Call` has the request for it and reads
-the response. `Progress` keeps the state of each key: not found yet, at a broker, done, or refused. A key that a response does not settle is
-asked about again: at the same broker (it is loading, say), or, if it was `moved`, after another lookup.
+A key is a group, a transactional id, a partition or a broker. A `Lookup` finds a key's broker. A `Call` builds the requests and reads the
+responses. `Progress` tracks each key's state: not yet located, assigned to a broker, done or failed. A key that a response leaves
+unresolved is retried at the same broker (for example, while a coordinator is loading) or, if it has `moved`, after another lookup.
 
-Nothing here sends or waits; `client.connection.requester` does.
+This module does no I/O and never waits. `client.connection.requester` does both.
 """
 
 from __future__ import annotations
@@ -25,16 +25,15 @@ K = TypeVar("K")
 V = TypeVar("V")
 Item = TypeVar("Item")
 
-# Bounds a request and its response, so that no broker is busy with one client for long.
+# Limits the size of requests and responses, so that one client cannot occupy a broker for long.
 KEYS_PER_REQUEST_MAX: Final = 500
 
 
 @dataclass(frozen=True, slots=True)
 class Ask(Generic[K]):
-    """One request, and the keys it is about. The version lies within the bounds, both included.
+    """One request and the keys that it covers. The version bounds are inclusive.
 
-    `instead` has one or several requests with the same meaning, for a broker that is too old for this one; without it, such a broker
-    refuses the keys.
+    `instead` builds equivalent requests for a broker that is too old for this one. Without it, the keys fail on such a broker.
     """
 
     request: Message
@@ -47,30 +46,30 @@ class Ask(Generic[K]):
 
 @dataclass(slots=True)
 class Findings(Generic[K]):
-    """The result of a lookup: the brokers of keys, and the keys refused for good. The others are looked up again."""
+    """The result of a lookup: the broker of each located key, and the keys that failed permanently. Other keys are looked up again."""
 
     node_by_key: dict[K, int] = field(default_factory=dict)
     refused: dict[K, ClientError] = field(default_factory=dict)
     brokers: list[Broker] = field(default_factory=list)
-    # Why a key has to be looked up again.
+    # The error code of each key that must be looked up again.
     pending: dict[K, int] = field(default_factory=dict)
 
 
 @dataclass(slots=True)
 class ApiResult(Generic[K, V]):
-    """The result of one request (`AdminApiHandler.ApiResult`). Keys in none of these are asked about again, at the same broker."""
+    """The result of one request (`AdminApiHandler.ApiResult`). Keys that are not done, refused or moved are retried at the same broker."""
 
     done: dict[K, V] = field(default_factory=dict)
     refused: dict[K, ClientError] = field(default_factory=dict)
-    # Another broker is to be found for these.
+    # Keys that need a new lookup.
     moved: set[K] = field(default_factory=set)
-    # Why keys are asked about again.
+    # The error code of each key that will be retried.
     pending: dict[K, int] = field(default_factory=dict)
-    # The next request for the rest is another one, and is sent without a pause.
+    # The remaining keys need a different request, which is sent without backoff.
     is_next_at_once: bool = False
 
     def add_error(self, key: K, code: int, message: str | None, rule: RetryRule) -> None:
-        """Take in an error code of one key, which is not NONE."""
+        """Record a key's error code, which must not be NONE."""
         match rule.of(code):
             case RetryDecision.AGAIN:
                 self.pending[key] = code
@@ -81,7 +80,7 @@ class ApiResult(Generic[K, V]):
                 self.refused[key] = Refused(code, message)
 
     def add_outcome(self: ApiResult[K, None], key: K, code: int, message: str | None, rule: RetryRule) -> None:
-        """Take in the error code of one key, of a request that has nothing else to say."""
+        """Record a key's error code, for a response that has no other result."""
         if code == ErrorCode.NONE:
             self.done[key] = None
         else:
@@ -89,7 +88,7 @@ class ApiResult(Generic[K, V]):
 
 
 class RetryDecision(Enum):
-    """What an error code means for a key."""
+    """How to handle a key after an error."""
 
     AGAIN = "again"
     ELSEWHERE = "elsewhere"
@@ -99,7 +98,7 @@ class RetryDecision(Enum):
 @final
 @dataclass(frozen=True, slots=True)
 class RetryRule:
-    """Which codes are worth another try, and for which (whether or not they are in `again`) another broker has to be found first."""
+    """The error codes to retry at the same broker (`again`), and those that need a new lookup (`elsewhere`, which takes precedence)."""
 
     again: frozenset[int] = frozenset()
     elsewhere: frozenset[int] = frozenset()
@@ -113,7 +112,7 @@ class RetryRule:
         return RetryRule(self.again | set(codes), self.elsewhere)
 
 
-# The errors of every coordinator (`DescribeConsumerGroupsHandler.handleError` and its like).
+# Errors common to all coordinators (`DescribeConsumerGroupsHandler.handleError` and similar handlers).
 AT_COORDINATOR: Final = RetryRule(
     again=frozenset({ErrorCode.COORDINATOR_LOAD_IN_PROGRESS}),
     elsewhere=frozenset({ErrorCode.COORDINATOR_NOT_AVAILABLE, ErrorCode.NOT_COORDINATOR}),
@@ -121,27 +120,27 @@ AT_COORDINATOR: Final = RetryRule(
 
 
 class Lookup(Protocol[K]):
-    """Finds the broker that a request about a key goes to."""
+    """Finds the broker that serves a key."""
 
     def asks(self, keys: Collection[K]) -> Iterable[Ask[K]]:
-        """The requests for any broker; none where `fixed` knows all of them."""
+        """Return the lookup requests, which any broker can answer. None are needed if `fixed` locates every key."""
         ...
 
     def read(self, ask: Ask[K], response: Message) -> Findings[K]: ...
 
     def fixed(self, key: K) -> int | None:
-        """The broker of a key that needs no looking up."""
+        """Return the key's broker if it is known without a lookup."""
         ...
 
 
 class Call(Protocol[K, V]):
-    """The request for some keys, and what its response means."""
+    """Builds the requests for a set of keys and interprets the responses."""
 
     @property
     def lookup(self) -> Lookup[K]: ...
 
     def asks(self, keys: Collection[K]) -> Iterable[Ask[K]]:
-        """The requests to one broker about these keys."""
+        """Return the requests for keys that share a broker."""
         ...
 
     def read(self, node_id: int, ask: Ask[K], response: Message) -> ApiResult[K, V]: ...
@@ -156,10 +155,10 @@ class Outcomes(Generic[K, V]):
     refused: dict[K, ClientError] = field(default_factory=dict)
 
     def single(self) -> V:
-        """The value of the only key.
+        """Return the result of the only key.
 
         Raises:
-            ClientError: it was refused.
+            ClientError: the key failed.
         """
         for error in self.refused.values():
             raise error
@@ -167,10 +166,10 @@ class Outcomes(Generic[K, V]):
         return found
 
     def all(self) -> dict[K, V]:
-        """The values of all keys.
+        """Return the results of all keys.
 
         Raises:
-            ClientError: one was refused; the first that was.
+            ClientError: the error of the first key that failed.
         """
         for error in self.refused.values():
             raise error
@@ -192,11 +191,11 @@ class Progress(Generic[K, V]):
         return not self._node_by_key
 
     def unfound(self) -> list[K]:
-        """The keys whose broker is not known."""
+        """Return the keys whose broker is unknown."""
         return [key for key, node_id in self._node_by_key.items() if node_id is None]
 
     def by_node(self) -> Mapping[int, list[K]]:
-        """The keys that can be asked about, by the broker to ask."""
+        """Return the located keys, grouped by broker."""
         found: dict[int, list[K]] = {}
         for key, node_id in self._node_by_key.items():
             if node_id is not None:
@@ -204,7 +203,7 @@ class Progress(Generic[K, V]):
         return found
 
     def take_findings(self, findings: Findings[K]) -> None:
-        """Take in the result of a lookup."""
+        """Apply the result of a lookup."""
         self._note(findings.pending)
         self._refuse(findings.refused)
         for key, node_id in findings.node_by_key.items():
@@ -212,7 +211,7 @@ class Progress(Generic[K, V]):
                 self._node_by_key[key] = node_id
 
     def take_result(self, api_result: ApiResult[K, V]) -> None:
-        """Take in the result of a request."""
+        """Apply the result of a request."""
         self._note(api_result.pending)
         self._refuse(api_result.refused)
         for key, value in api_result.done.items():
@@ -222,7 +221,7 @@ class Progress(Generic[K, V]):
         self.lose(api_result.moved)
 
     def lose(self, keys: Iterable[K]) -> None:
-        """The broker of these keys is no longer known: it said so, or its connection broke."""
+        """Forget the broker of these keys, because it no longer serves them or its connection broke."""
         for key in keys:
             if key in self._node_by_key:
                 self._node_by_key[key] = self._lookup.fixed(key)
@@ -239,7 +238,7 @@ class Progress(Generic[K, V]):
 
 
 def in_parts(items: Iterable[Item], size_max: int = KEYS_PER_REQUEST_MAX) -> Iterator[list[Item]]:
-    """The items in lists of at most `size_max`."""
+    """Split the items into lists of at most `size_max`."""
     rest = iter(items)
     while part := list(islice(rest, size_max)):
         yield part

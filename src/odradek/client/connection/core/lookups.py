@@ -1,5 +1,6 @@
-"""Which broker has to be asked: the coordinator of a group or a transactional id, the leader of a partition, the controller, or one that is
-known already (`CoordinatorStrategy`, `PartitionLeaderStrategy`, `AllBrokersStrategy`).
+"""Finds the broker for a request: a group or transaction coordinator, a partition leader, the controller, or a known broker.
+
+These correspond to Kafka's `CoordinatorStrategy`, `PartitionLeaderStrategy` and `AllBrokersStrategy`.
 """
 
 from __future__ import annotations
@@ -43,7 +44,7 @@ class CoordinatorKind(IntEnum):
 
 @final
 class CoordinatorLookup:
-    """The coordinator of a group or of a transactional id."""
+    """Finds the coordinator of a group or a transactional id."""
 
     def __init__(self, kind: CoordinatorKind) -> None:
         self._kind = kind
@@ -88,10 +89,10 @@ class CoordinatorLookup:
 
 @final
 class LeaderLookup:
-    """The leader of a partition. A partition that does not exist is refused at once, as no caller has just created it."""
+    """Finds a partition's leader. An unknown partition fails immediately, because no caller has just created it."""
 
     def __init__(self) -> None:
-        # Of those that were found, for requests that say in which leader they believe (KIP-320).
+        # The leader epochs of the located partitions, for requests that carry the current leader epoch (KIP-320).
         self.leader_epochs: dict[TopicPartition, int] = {}
 
     def fixed(self, key: TopicPartition) -> int | None:
@@ -126,7 +127,7 @@ class LeaderLookup:
 
 @final
 class ControllerLookup(Generic[K]):
-    """The broker that Metadata names as the controller. In a cluster with KRaft that is any one, which passes on what it cannot decide."""
+    """Finds the controller that Metadata reports. With KRaft this is an arbitrary broker, which forwards requests to the controller."""
 
     def fixed(self, key: K) -> int | None:
         return None
@@ -147,7 +148,7 @@ class ControllerLookup(Generic[K]):
 
 @final
 class KnownBroker(Generic[K]):
-    """Needs no request: the broker follows from the key."""
+    """Derives the broker from the key, without a request."""
 
     def __init__(self, node_id_of: Callable[[K], int]) -> None:
         self._node_id_of = node_id_of
@@ -163,5 +164,5 @@ class KnownBroker(Generic[K]):
 
 
 def each_broker() -> KnownBroker[int]:
-    """The keys are the brokers themselves, by node id, for what only each of them knows."""
+    """Return a lookup whose keys are broker ids, for requests about a broker's local state."""
     return KnownBroker(lambda node_id: node_id)

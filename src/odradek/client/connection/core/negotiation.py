@@ -1,4 +1,4 @@
-"""Which version of an API a client speaks with one broker: the greatest that both know (KIP-35)."""
+"""API version negotiation: the client uses the highest version that both it and the broker support (KIP-35)."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ from odradek.protocol import api_keys
 from odradek.protocol.message import Message
 from odradek.protocol.messages.api_versions import ApiVersion, ApiVersionsRequest, ApiVersionsResponse, FinalizedFeatureKey
 
-# What brokers are told of this client.
+# The software version that this client reports to brokers.
 VERSION: Final = "0.1.0"
-# The first release of Apache Kafka whose brokers have an API in a version that is spoken here, where that is later than 2.1; by API key.
+# By API key, the first Apache Kafka release whose brokers offer a version that this client supports, if later than 2.1.
 _FIRST_RELEASE: Final[Mapping[int, str]] = {
     api_keys.ADD_RAFT_VOTER: "3.9",
     api_keys.ALTER_CLIENT_QUOTAS: "2.6",
@@ -38,17 +38,17 @@ _FIRST_RELEASE: Final[Mapping[int, str]] = {
 
 @final
 class BrokerVersions:
-    """What one broker has announced."""
+    """The API versions and features that one broker has reported."""
 
     __slots__ = ("_range_by_key", "level_by_feature")
 
     def __init__(self, announced: Iterable[ApiVersion], features: Iterable[FinalizedFeatureKey] = ()) -> None:
         self._range_by_key = {api.api_key: (api.min_version, api.max_version) for api in announced}
-        # What the whole cluster has agreed on, such as the version of transactions.
+        # The cluster's finalized feature levels, such as `transaction.version`.
         self.level_by_feature = {feature.name: feature.max_version_level for feature in features}
 
     def greatest_common(self, request_type: type[Message], *, version_min: int = 0, version_max: int | None = None) -> int | None:
-        """The version to use, within the bounds that a caller needs; None where there is none in common."""
+        """Return the highest common version within the caller's bounds, or None."""
         announced = self._range_by_key.get(request_type.API_KEY)
         if announced is None:
             return None
@@ -58,11 +58,11 @@ class BrokerVersions:
 
 
 def first_release_with(request_type: type[Message]) -> str | None:
-    """The release of Apache Kafka that brought what this request needs; None where every supported one has it."""
+    """Return the first Apache Kafka release that supports this request, or None if every supported release does."""
     return _FIRST_RELEASE.get(request_type.API_KEY)
 
 
 def version_to_ask_again(response: ApiVersionsResponse) -> int:
-    """In which version ApiVersions is asked of a broker that does not know ours and has said, in version 0, what it does know (KIP-511)."""
+    """Return the ApiVersions version for a retry, after the broker rejected ours and listed its own range in version 0 (KIP-511)."""
     known = BrokerVersions(response.api_keys).greatest_common(ApiVersionsRequest)
     return 0 if known is None else known

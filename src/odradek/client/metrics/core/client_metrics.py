@@ -1,6 +1,6 @@
-"""What a client knows of itself, under the names of Kafka's own clients and as `MetricsData` of OpenTelemetry (KIP-714).
+"""Client metrics under the names of Kafka's Java clients, encoded as OpenTelemetry `MetricsData` (KIP-714).
 
-Only what means the same there has a name here. Written here and not by a library: of Protobuf's many messages this takes nine.
+Only metrics with the same meaning as Kafka's are reported. The encoder is handwritten because it needs only nine Protobuf message types.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ Labels = tuple[tuple[str, str], ...]
 @final
 @dataclass(frozen=True, slots=True)
 class ClientMetric:
-    """One number; a counter only grows."""
+    """One metric value: a monotonic counter or a gauge."""
 
     name: str
     value: float
@@ -35,7 +35,7 @@ class ClientMetric:
 
 
 def metrics_of_producer(now: Statistics) -> list[ClientMetric]:
-    """What a producer has to tell."""
+    """Return a producer's metrics."""
     return [
         ClientMetric(f"{_PRODUCER}record.send.total", now.records, is_counter=True),
         ClientMetric(f"{_PRODUCER}record.error.total", now.errors, is_counter=True),
@@ -45,7 +45,7 @@ def metrics_of_producer(now: Statistics) -> list[ClientMetric]:
 
 
 def metrics_of_consumer(now: Statistics) -> list[ClientMetric]:
-    """What a consumer has to tell; the lag also of each partition."""
+    """Return a consumer's metrics, including the lag of each partition."""
     metrics = [
         ClientMetric(f"{_FETCHES}records.consumed.total", now.records, is_counter=True),
         ClientMetric(f"{_FETCHES}bytes.consumed.total", now.bytes, is_counter=True),
@@ -63,13 +63,13 @@ def metrics_of_consumer(now: Statistics) -> list[ClientMetric]:
 
 
 def since(before: Iterable[ClientMetric], now: Iterable[ClientMetric]) -> list[ClientMetric]:
-    """`now`, with what has come since `before` in place of all that was ever counted."""
+    """Return `now` with each counter replaced by its increase since `before`."""
     counted = {one.name: one.value for one in before if one.is_counter}
     return [ClientMetric(one.name, one.value - counted.get(one.name, 0), is_counter=True) if one.is_counter else one for one in now]
 
 
 def encoded(metrics: Sequence[ClientMetric], time_ns: int, *, is_delta: bool, client: Labels = ()) -> bytes:
-    """`metrics` as `MetricsData`; `is_delta` says that counters are what has come since the last push. `client` is what holds for all."""
+    """Encode `metrics` as `MetricsData`. `is_delta` marks counters as deltas since the last push. `client` has the resource labels."""
     written = b"".join(_field(2, _metric(one, time_ns, _DELTA if is_delta else _CUMULATIVE)) for one in metrics)
     # One resource with one scope.
     resource = _field(1, _labels(1, client)) if client else b""
@@ -81,7 +81,7 @@ def _metric(metric: ClientMetric, time_ns: int, temporality: int) -> bytes:
     name = _field(1, metric.name.encode())
     if not metric.is_counter:
         return name + _field(5, _field(1, point))
-    # A sum has its temporality, and whether it only grows.
+    # A sum also has its temporality and its monotonic flag.
     return name + _field(7, _field(1, point) + bytes((2 << 3, temporality, 3 << 3, 1)))
 
 

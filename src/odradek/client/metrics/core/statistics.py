@@ -1,4 +1,4 @@
-"""What a producer or consumer has done since it was made, as one value, and the counters behind it."""
+"""The counters of a producer or consumer since its creation, and an immutable snapshot of them."""
 
 from __future__ import annotations
 
@@ -13,30 +13,33 @@ from odradek.base.quick_dataclass import dataclass
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Statistics:
-    """Of a producer: what was written. Of a consumer: what was handed out, but `bytes` and `batches` are what has come."""
+    """A snapshot of a client's counters.
+
+    A producer counts what it has written. A consumer counts the records returned to the application, but the bytes and batches fetched.
+    """
 
     records: int
-    # As they are in batches before compression; of a consumer, as they came.
+    # Producer: batch bytes before compression. Consumer: bytes as received.
     bytes: int
     batches: int
     requests: int
-    # Batches that were sent again, or fetches after which a broker was given a pause.
+    # Batches that were resent, or fetches that caused a backoff from a broker.
     retries: int
-    # Records that were given up, or fetches that failed.
+    # Records or fetches that failed.
     errors: int
-    # What waits: to be written, or to be handed out.
+    # Bytes waiting to be sent, or to be returned to the application.
     queued_bytes: int
-    # From a request to its response; the broker may keep a fetch for `fetch.max.wait.ms`.
+    # Request latency. The broker may hold a fetch for up to `fetch.max.wait.ms`.
     latency_mean_ms: float
     latency_max_ms: float
-    # Of a consumer: how many offsets lie between its next record and the end of each partition, as far as is known.
+    # Consumer only: the number of offsets between its position and the last known end of each partition.
     lag: Mapping[TopicPartition, int] = field(default_factory=dict)
 
 
 @final
 @dataclass(slots=True)
 class Counters:
-    """Counts up; `statistics` says how far it has come."""
+    """A client's mutable counters. `statistics` takes a snapshot."""
 
     records: int = 0
     bytes: int = 0
@@ -49,13 +52,13 @@ class Counters:
     latency_max_s: float = 0.0
 
     def responded(self, latency_s: float) -> None:
-        """A response has come."""
+        """Record the latency of a response."""
         self.responses += 1
         self.latency_total_s += latency_s
         self.latency_max_s = max(self.latency_max_s, latency_s)
 
     def statistics(self, queued_bytes: int, lag: Mapping[TopicPartition, int] | None = None) -> Statistics:
-        """What was counted, and how it stands now."""
+        """Return a snapshot of the counters, with the current queue size and lag."""
         return Statistics(
             records=self.records,
             bytes=self.bytes,

@@ -1,8 +1,8 @@
-"""When a client asks which metrics it should push, and when it pushes them (KIP-714, `ClientTelemetryReporter.java`).
+"""Schedules a client's telemetry subscription requests and pushes (KIP-714, `ClientTelemetryReporter.java`).
 
-A broker without a subscription for this client is asked again after its interval, and gets nothing else. The first push comes after half to
-one and a half intervals, so that clients that were started together do not push together. What a broker refuses decides what follows:
-another question at once, after the interval, or never again.
+If the broker has no subscription for this client, the client pushes nothing and asks again after the interval. The first push comes after
+0.5 to 1.5 intervals, so that clients that start together do not push together. After an error, the error code determines when the client
+requests its subscription again: after a short backoff, after the interval, or never.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _CODECS: Final = frozenset(Codec)
 @final
 @dataclass(frozen=True, slots=True)
 class Subscription:
-    """What the broker wants; `metrics` are prefixes of names, and `size_max` is that of a push."""
+    """The metrics that the broker requests. `metrics` are name prefixes, and `size_max` limits the size of a push."""
 
     subscription_id: int
     metrics: tuple[str, ...]
@@ -37,25 +37,25 @@ class Subscription:
     is_delta: bool
 
     def wants(self, name: str) -> bool:
-        """Whether a metric is one of those."""
+        """Return whether the subscription includes a metric."""
         return self.metrics == ("*",) or name.startswith(self.metrics)
 
 
 @final
 class TelemetrySchedule:
-    """At `due_ms` the client pushes for its `subscription`, or asks for one if it has none. Without `due_ms` it never does again."""
+    """At `due_ms` the client pushes for its `subscription`, or requests one if it has none. A `due_ms` of None stops telemetry."""
 
     def __init__(self, rng: random.Random) -> None:
         self._rng = rng
         self._interval_ms = INTERVAL_MS_DEFAULT
         self._refusals = 0
-        # Given by the first broker that is asked.
+        # Assigned by the first broker that responds.
         self.client_instance_id = ZERO_UUID
         self.subscription: Subscription | None = None
         self.due_ms: int | None = 0
 
     def on_subscription(self, response: GetTelemetrySubscriptionsResponse, now_ms: int) -> None:
-        """The broker has said what it wants, or why it does not say it."""
+        """Handle a GetTelemetrySubscriptions response."""
         if response.error_code != ErrorCode.NONE:
             self._on_refusal(response.error_code, now_ms)
             return
@@ -67,7 +67,7 @@ class TelemetrySchedule:
         self.subscription = Subscription(
             response.subscription_id,
             tuple(response.requested_metrics),
-            # In the order in which the broker prefers them.
+            # The broker lists the codecs in order of preference.
             next((Codec(one) for one in response.accepted_compression_types if one in _CODECS), Codec.NONE),
             response.telemetry_max_bytes,
             response.delta_temporality,
@@ -75,7 +75,7 @@ class TelemetrySchedule:
         self.due_ms = now_ms + round(self._interval_ms * self._rng.uniform(_FIRST_PUSH_MIN, _FIRST_PUSH_MAX))
 
     def on_push(self, error_code: int, now_ms: int) -> None:
-        """The broker has taken metrics, or refused them."""
+        """Handle the error code of a PushTelemetry response."""
         if error_code != ErrorCode.NONE:
             self._on_refusal(error_code, now_ms)
             return
@@ -83,7 +83,7 @@ class TelemetrySchedule:
         self.due_ms = now_ms + self._interval_ms
 
     def on_failure(self, now_ms: int) -> None:
-        """No broker was reached, or it knows nothing of metrics. Another may be there later."""
+        """Retry after the interval if no broker was reachable or it does not support telemetry, since another broker may later."""
         self.subscription = None
         self.due_ms = now_ms + self._interval_ms
 
