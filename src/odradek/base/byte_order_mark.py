@@ -1,11 +1,11 @@
-"""The first bytes by which programs say in which encoding they have saved a text."""
+"""Byte order marks and the text encodings that they indicate."""
 
 from __future__ import annotations
 
 import codecs
 from typing import Final
 
-# The mark of UTF-32 begins with that of UTF-16, and is looked for first.
+# The UTF-32 mark starts with the UTF-16 mark, so it must be checked first.
 ENCODING_BY_MARK: Final = (
     (codecs.BOM_UTF8, "utf-8"),
     (codecs.BOM_UTF32_LE, "utf-32-le"),

@@ -1,4 +1,4 @@
-"""Tasks that begin again after a failure must not outlive their cancellation: a failure on the way out takes the place of it."""
+"""Keeps retry loops from outliving their cancellation: an exception raised during cleanup replaces the CancelledError."""
 
 from __future__ import annotations
 
@@ -6,10 +6,10 @@ import asyncio
 
 
 def end_if_cancelled(error: Exception) -> None:
-    """To be called where `error` was caught and the work goes on.
+    """Call this where `error` was caught and the task would otherwise continue.
 
     Raises:
-        CancelledError: the running task was to end, and failed while it did.
+        CancelledError: the current task was being cancelled when `error` occurred.
     """
     task = asyncio.current_task()
     if task is not None and task.cancelling():

@@ -1,4 +1,4 @@
-"""Time as an argument. Deciders take `now_ms`; drivers ask a `Clock`; only `main` and `assembly` make the real one."""
+"""Injectable time. Pure logic takes `now_ms`, drivers read a `Clock`, and only `main` and `assembly` create the real one."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ class Clock(Protocol):
         ...
 
     def monotonic_ms(self) -> int:
-        """Milliseconds since an arbitrary start; never goes back."""
+        """Milliseconds since an arbitrary start; never decreases."""
         ...
 
 
@@ -31,7 +31,7 @@ class SystemClock:
 
 
 class ManualClock:
-    """A clock that a test moves by hand."""
+    """A clock that tests advance manually."""
 
     __slots__ = ("_elapsed_ms", "_start_ms")
 
@@ -51,5 +51,5 @@ class ManualClock:
         self._elapsed_ms += elapsed_ms
 
     def set_wall_clock(self, now_ms: int) -> None:
-        """Set the wall clock alone, as people and time servers do."""
+        """Set only the wall clock, as an operator or NTP would."""
         self._start_ms = now_ms - self._elapsed_ms

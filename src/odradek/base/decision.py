@@ -1,7 +1,7 @@
-"""What a decider returns: the records that change the state, and the response that leaves once they are durable.
+"""The result of a pure decision: the records that change the state, and the response to send once they are durable.
 
-Nothing is changed by deciding. The driver appends the records, `replay` applies them, and only then the response goes out;
-so a refusal is a decision with no records, and a crash between the two leaves no trace of either.
+Deciding changes nothing. The driver appends the records, `replay` applies them, and only then is the response sent. A rejection is a
+decision without records, and a crash before the append leaves no trace.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ Response = TypeVar("Response")
 
 @dataclass(frozen=True, slots=True)
 class Decision(Generic[Record, Response]):
-    """Records to append (all or none of them, `is_atomic`), and the response that leaves once they are committed."""
+    """Records to append (atomically if `is_atomic`), and the response to send once they are committed."""
 
     records: Sequence[Record]
     response: Response

@@ -1,7 +1,7 @@
-"""THE table of Kafka's error codes (`org.apache.kafka.common.protocol.Errors`).
+"""Kafka's error codes (`org.apache.kafka.common.protocol.Errors`).
 
-`ErrorCode` is what code passes around; `ERROR_TABLE` says of each whether a client may try again, whether it should ask for fresh
-metadata first, and what it means in one sentence. No other module keeps such a list.
+For each `ErrorCode`, `ERROR_TABLE` records whether it is retriable, whether the client should refresh its metadata first, and a
+one-sentence description. This is the only such list in the project.
 """
 
 from __future__ import annotations
@@ -154,13 +154,13 @@ class ErrorCode(IntEnum):
     SHARE_SESSION_LIMIT_REACHED = 133
 
 
-# For paths that every request takes: an enumeration's attributes are slow to look up on Python 3.11.
+# An alias for the request path, because enum member lookups are slow in Python 3.11.
 NO_ERROR: Final = ErrorCode.NONE
 
 
-# Every command loads this module, and dataclasses would bring the half of Python's own tools that read source code.
+# Not a dataclass: every command imports this module, and `dataclasses` imports much of Python's introspection tooling.
 class ErrorEntry(NamedTuple):
-    """One error: `retriable` when the same request may succeed later, `refreshes_metadata` when the client should look around first."""
+    """An error. If `retriable`, a retry may succeed; if `refreshes_metadata`, the client should refresh its metadata first."""
 
     code: ErrorCode
     name: str
@@ -169,7 +169,7 @@ class ErrorEntry(NamedTuple):
     sentence: str
 
 
-# What a client may do about an error.
+# (retriable, refreshes_metadata)
 _GIVE_UP, _RETRY, _REFRESH = (False, False), (True, False), (True, True)
 
 _ROWS: tuple[tuple[ErrorCode, tuple[bool, bool], str], ...] = (
@@ -348,7 +348,7 @@ ERROR_TABLE: Mapping[ErrorCode, ErrorEntry] = MappingProxyType(
 
 
 def error_entry(code: int) -> ErrorEntry:
-    """The entry of `code`; a code that 4.3 does not have reads as UNKNOWN_SERVER_ERROR, as Kafka's clients take it."""
+    """Return the entry for `code`. As in Kafka's clients, an unknown code maps to UNKNOWN_SERVER_ERROR."""
     try:
         return ERROR_TABLE[ErrorCode(code)]
     except ValueError:

@@ -1,4 +1,4 @@
-"""Exceptions, by whose fault they are. Expected refusals are `ErrorCode` values and never raised inside deciding rooms."""
+"""Exceptions, classified by who is at fault. Decision logic returns expected errors as `ErrorCode` values instead of raising."""
 
 from __future__ import annotations
 
@@ -6,11 +6,11 @@ from odradek.base.error_codes import ErrorCode
 
 
 class OdradekError(Exception):
-    """Anything this project raises on purpose."""
+    """The base class of all exceptions that Odradek raises deliberately."""
 
 
 class ProtocolViolation(OdradekError):
-    """The peer sent bytes that mean nothing: truncated, over-long, malformed, or against the protocol."""
+    """The peer sent truncated, oversized or malformed data, or otherwise violated the protocol."""
 
 
 class Misuse(OdradekError):
@@ -18,7 +18,7 @@ class Misuse(OdradekError):
 
 
 class StartRefused(OdradekError):
-    """The node cannot start: a wrong setting, a port in use, a locked or foreign directory. The text is for the operator."""
+    """The node cannot start: an invalid setting, a port in use, or a locked or foreign directory. Operators read the message."""
 
 
 class SettingError(StartRefused):
@@ -30,19 +30,19 @@ class StorageFailure(OdradekError):
 
 
 class NodeMustEnd(StorageFailure):
-    """A part of the node has found that the node cannot keep its promises any more."""
+    """The node must exit because it can no longer keep its guarantees."""
 
 
 class CorruptRecords(OdradekError):
-    """A record batch fails its checksum or its structure."""
+    """A record batch is malformed or fails its checksum."""
 
 
 class TooMuchToOpen(CorruptRecords):
-    """What was compressed is more than the reader takes."""
+    """The decompressed data exceeds the reader's size limit."""
 
 
 class RequestRefused(OdradekError):
-    """A handler ends a request with one Kafka error; `broker.dispatch` turns it into the proper response."""
+    """Fails a request with a Kafka error code. `broker.dispatch` converts it to the API's response."""
 
     def __init__(self, code: ErrorCode, message: str | None = None) -> None:
         super().__init__(message or code.name)

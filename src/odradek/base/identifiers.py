@@ -1,7 +1,7 @@
-"""The names things go by: integers with one meaning each, topic partitions, and Kafka's UUIDs.
+"""Identifiers: node ids, sentinel values, topic partitions and Kafka's UUIDs.
 
-A Kafka UUID is 16 bytes on the wire and 22 characters of URL-safe base64 in text. It is kept as `bytes`: hashing and
-comparing are then as fast as they can be, and the codec copies it without a conversion (`org.apache.kafka.common.Uuid`).
+A Kafka UUID is 16 bytes on the wire and 22 characters of URL-safe base64 as text (`org.apache.kafka.common.Uuid`). It is stored as `bytes`,
+which hash and compare quickly and need no conversion in the codec.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ REMOTE_LOG_METADATA_TOPIC = "__remote_log_metadata"
 MIGRATING_DIRECTORY = ZERO_UUID
 UNASSIGNED_DIRECTORY = Uuid(bytes(15) + b"\x01")
 LOST_DIRECTORY = Uuid(bytes(15) + b"\x02")
-# Kafka keeps the first hundred values for meanings of its own and never draws one of them.
+# Kafka reserves the first hundred UUIDs and never generates them.
 RESERVED_UUIDS_COUNT = 100
 
 NO_NODE = NodeId(-1)
@@ -33,7 +33,7 @@ NO_LEADER_EPOCH = -1
 NO_PRODUCER_ID = -1
 NO_TIMESTAMP = -1
 
-# Times of ListOffsets that are names; `broker.handlers.list_offsets` says what each stands for.
+# The special timestamps of ListOffsets. `broker.handlers.list_offsets` documents each.
 LATEST_TIMESTAMP: Final = -1
 EARLIEST_TIMESTAMP: Final = -2
 MAX_TIMESTAMP: Final = -3
@@ -41,7 +41,7 @@ EARLIEST_LOCAL_TIMESTAMP: Final = -4
 LATEST_TIERED_TIMESTAMP: Final = -5
 EARLIEST_PENDING_UPLOAD_TIMESTAMP: Final = -6
 
-# The replica ids of those who are no follower. The second gets a response from followers too, with the end of their own log.
+# The replica ids of clients that are not followers. Followers also answer the debugging id, with their own log end offset.
 CONSUMER_REPLICA_ID: Final = -1
 DEBUGGING_REPLICA_ID: Final = -2
 
@@ -63,7 +63,7 @@ def uuid_to_text(uuid: Uuid) -> str:
 
 
 def uuid_from_text(text: str) -> Uuid:
-    """The UUID that `text` spells.
+    """Parse a UUID from its text form.
 
     Raises:
         ValueError: `text` is not 16 bytes of URL-safe base64.
@@ -80,7 +80,7 @@ def uuid_from_text(text: str) -> Uuid:
 
 
 def random_uuid(rng: random.Random) -> Uuid:
-    """A version 4 UUID that is not reserved and whose text does not begin with `-` (a shell would take it for an option)."""
+    """Return a version 4 UUID that is not reserved and whose text does not start with `-`, which would look like an option."""
     while True:
         drawn = bytearray(rng.randbytes(UUID_SIZE))
         drawn[6] = (drawn[6] & 0x0F) | 0x40
@@ -91,5 +91,5 @@ def random_uuid(rng: random.Random) -> Uuid:
 
 
 def is_reserved_uuid(uuid: Uuid) -> bool:
-    """Whether Kafka keeps this value for a meaning of its own."""
+    """Whether Kafka reserves this UUID."""
     return int.from_bytes(uuid, "big") < RESERVED_UUIDS_COUNT

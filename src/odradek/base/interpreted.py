@@ -1,11 +1,10 @@
-"""Which modules run compiled, and how to run their source instead.
+"""Reports which modules run compiled, and can force them to run from source.
 
-An install compiles a few hot modules (`compiled_modules.txt`) and leaves their source beside the machine code, so that either
-can run. Python prefers the machine code; with `ODRADEK_PURE=1` in the environment the finder of this module stands before
-Python's own and only knows source files, which turns every module of the project back into what a debugger can step through.
-A test runs both and compares their bytes.
+Installation compiles the modules in `compiled_modules.txt` and keeps their source next to the extension modules. Python prefers the
+extension. With `ODRADEK_PURE=1`, this module's finder takes precedence and loads only source files, so a debugger can step through every
+module. A test runs both variants and compares their output.
 
-`odradek/__init__.py` calls `prefer_source` before anything else is imported, because a module that is loaded stays as it is.
+`odradek/__init__.py` calls `prefer_source` before any other import, because it cannot affect modules that are already loaded.
 """
 
 from __future__ import annotations
@@ -26,7 +25,7 @@ class SourceFinder:
 
     @classmethod
     def find_spec(cls, fullname: str, path: Sequence[str] | None, target: ModuleType | None = None) -> ModuleSpec | None:
-        """The specification of a source module, or None to let Python's own finders look (packages of others, namespaces)."""
+        """Return the spec of a source module, or None to defer to Python's finders (other packages, namespace packages)."""
         if path is None or not fullname.startswith(f"{PACKAGE}."):
             return None
         for entry in path:
@@ -49,23 +48,23 @@ def hot_modules() -> list[str]:
 
 
 def is_compiled(module_name: str) -> bool:
-    """Whether importing `module_name` runs machine code; looks for the file, and loads neither it nor its package."""
+    """Whether importing `module_name` loads an extension module. This imports neither the module nor its package."""
     return _machine_code_of(module_name) is not None
 
 
 def stale_modules() -> list[str]:
-    """Compiled modules whose source was changed after they were compiled: they run something else than what one reads."""
+    """Return the compiled modules whose source has changed since compilation, so that the running code differs from it."""
     return [name for name in hot_modules() if _is_stale(name)]
 
 
 def compilation_note() -> str:
-    """What the install wrote down about compiling, one sentence; empty for a source tree that was never compiled."""
+    """Return the installer's one-sentence note about compilation, or an empty string if the tree was never compiled."""
     note = _PACKAGE_DIRECTORY / "compilation.txt"
     return note.read_text(encoding="utf-8").strip() if note.is_file() else ""
 
 
 def _machine_code_of(module_name: str) -> Path | None:
-    """The file that importing `module_name` would run, unless that is its source."""
+    """Return the extension file that importing `module_name` would load, or None if it would load the source."""
     folder = str(_PACKAGE_DIRECTORY.parent.joinpath(*module_name.split(".")[:-1]))
     source = SourceFinder.find_spec(module_name, [folder]) if SourceFinder in sys.meta_path else None
     specification = source or PathFinder.find_spec(module_name, [folder])
@@ -79,9 +78,9 @@ def _is_stale(module_name: str) -> bool:
     machine_code = _machine_code_of(module_name)
     if machine_code is None or not source.is_file():
         return False
-    # Installing writes source and machine code within moments of each other, in either order.
+    # An installer writes the source and the extension at almost the same time, in either order.
     return source.stat().st_mtime > machine_code.stat().st_mtime + INSTALL_MOMENT_S
 
 
-# Files of one wheel are written by one run of the installer; a person needs longer to edit, save and start again.
+# An installer writes a wheel's files within this time. A person takes longer to edit, save and restart.
 INSTALL_MOMENT_S: Final = 2.0

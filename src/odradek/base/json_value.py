@@ -1,4 +1,4 @@
-"""JSON as types, and in the one form that is written where bytes count."""
+"""JSON type aliases and a compact encoder."""
 
 from __future__ import annotations
 
@@ -8,14 +8,14 @@ from typing import Final, TypeAlias
 JsonValue: TypeAlias = "bool | int | float | str | list[JsonValue] | dict[str, JsonValue] | None"
 JsonObject: TypeAlias = dict[str, JsonValue]
 
-# Made once: `json.dumps` makes one for each call that is not by its defaults.
+# Shared, because `json.dumps` creates a new encoder for every call with non-default options.
 _COMPACT: Final = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"))
 
 
 def compact_json(value: object) -> bytes:
-    """Without spaces, with characters beyond ASCII as they are.
+    """Encode as UTF-8 JSON without whitespace or escapes for non-ASCII characters.
 
     Raises:
-        UnicodeEncodeError: a string has half of a surrogate pair.
+        UnicodeEncodeError: a string contains a lone surrogate.
     """
     return _COMPACT.encode(value).encode()

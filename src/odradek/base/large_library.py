@@ -1,7 +1,7 @@
-"""Libraries of megabytes that few clients need: loaded at their first use, also when clients hold every file descriptor by then.
+"""Imports large, rarely needed libraries on first use, even if clients hold every file descriptor by then.
 
-All else that a request can need a busy node loads ahead (`broker.late_imports`). For these it keeps descriptors instead, and lets go of
-them for as long as the import takes.
+A busy node preloads everything else that a request can need (`broker.late_imports`). For these libraries it reserves a few descriptors
+instead, and releases them during the import.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from threading import RLock
 from types import ModuleType
 from typing import Final, final
 
-# An import has one file open at a time; other threads may take some meanwhile.
+# An import opens one file at a time, but other threads may take some of the released descriptors.
 KEPT_COUNT: Final = 4
 
 _kept: Final[list[int]] = []
@@ -23,7 +23,7 @@ _loading: Final = RLock()
 
 @final
 class LargeLibrary:
-    """Stands for the module `name`, which the first look for something in it imports."""
+    """A proxy for the module `name`, which it imports on the first attribute access."""
 
     def __init__(self, name: str) -> None:
         self._name = name
@@ -35,10 +35,10 @@ class LargeLibrary:
 
 
 def keep_descriptors() -> None:
-    """Have some for the imports that may come.
+    """Reserve descriptors for later imports.
 
     Raises:
-        OSError: there are not enough now.
+        OSError: not enough descriptors are available.
     """
     with _loading:
         while len(_kept) < KEPT_COUNT:

@@ -1,9 +1,8 @@
-"""Writes log lines to a descriptor and never waits for whoever should read them.
+"""A log handler that never blocks on its reader.
 
-A test that starts a node with a pipe for its errors and reads only the first line, a terminal that is held with Ctrl-S: a write would
-wait there for ever, and the whole node with it, its stop signals too. So a line is written at once where the system says that there is
-room. Where there is none, a thread waits in place of the node, and later lines stay behind it, up to `BACKLOG_BYTES_MAX`. What comes then
-is counted, and one line says how many are missing as soon as somebody reads again.
+A write blocks forever on a pipe that is not read, or on a terminal paused with Ctrl-S, and would freeze the whole node, including its
+signal handling. A line is therefore written directly only if the descriptor is writable. Otherwise a background thread writes it, and later
+lines queue up to `BACKLOG_BYTES_MAX`. Further lines are dropped, and their count is logged when the reader resumes.
 """
 
 from __future__ import annotations
@@ -15,20 +14,20 @@ import threading
 from collections import deque
 from typing import Final, final
 
-# Enough for a burst that a slow reader takes a moment for.
+# Enough for a burst of lines with a slow reader.
 BACKLOG_BYTES_MAX: Final = 1 << 20
-# How long the end of a process waits for lines to be read.
+# How long an exiting process waits for its queued lines to be read.
 LAST_LINES_S: Final = 0.5
 
 
 @final
 class LogOutput(logging.Handler):
-    """A handler for `descriptor`, which stays open."""
+    """Writes to `descriptor` and never closes it."""
 
     def __init__(self, descriptor: int) -> None:
         super().__init__()
         self._descriptor = descriptor
-        # Not the lock of every handler: at the end of a process that one is held while the last lines are waited for.
+        # Not the handler's own lock, which `logging` holds at exit while `flush` waits for the last lines.
         self._guard = threading.Lock()
         self._backlog: deque[bytes] = deque()
         self._backlog_bytes = 0
@@ -38,7 +37,7 @@ class LogOutput(logging.Handler):
     def emit(self, record: logging.LogRecord) -> None:
         try:
             line = self._encoded(record)
-        except Exception:  # as in every handler: a line that cannot be formatted costs nobody else anything
+        except Exception:  # as in other handlers, a formatting error affects only this line
             self.handleError(record)
             return
         with self._guard:
@@ -52,7 +51,7 @@ class LogOutput(logging.Handler):
                 self._keep(line)
 
     def flush(self) -> None:
-        """Give the lines that wait a moment to be read."""
+        """Wait briefly for the queued lines to be read."""
         writer = self._writer
         if writer is not None:
             writer.join(LAST_LINES_S)
@@ -61,15 +60,15 @@ class LogOutput(logging.Handler):
         return f"{self.format(record)}\n".encode(errors="backslashreplace")
 
     def _write(self, line: bytes, *, wait_ms: int | None) -> bytes:
-        """Write as much as there is room for within `wait_ms` (None: all of it, whenever that is); the rest."""
+        """Write as much as possible, waiting up to `wait_ms` (None: no limit) for the descriptor. Return the unwritten rest."""
         try:
             while line and _has_room(self._descriptor, wait_ms):
-                # So much of it the system takes without waiting once it has said that there is room.
+                # A writable descriptor accepts PIPE_BUF bytes without blocking.
                 line = line[os.write(self._descriptor, line[: select.PIPE_BUF]) :]
         except BlockingIOError:
             return line
         except OSError:
-            # Nobody will ever read it: the pipe or the terminal is closed, or the disk is full.
+            # Drop the line: the pipe or terminal is closed, or the disk is full.
             return b""
         return line
 
@@ -84,13 +83,13 @@ class LogOutput(logging.Handler):
         try:
             writer.start()
         except RuntimeError:
-            # The system has no thread to give.
+            # The system cannot start another thread.
             self._writer = None
             self._backlog.clear()
             self._backlog_bytes = 0
 
     def _write_backlog(self) -> None:
-        """In a thread of its own: wait for the reader, until nothing is left to write."""
+        """Write the backlog until it is empty. Runs in the background thread."""
         while (line := self._next_line()) is not None:
             while line:
                 line = self._write(line, wait_ms=None)
@@ -109,7 +108,7 @@ class LogOutput(logging.Handler):
 
 
 def _has_room(descriptor: int, wait_ms: int | None) -> bool:
-    """Whether a write to `descriptor` returns at once, also one that fails."""
+    """Whether a write to `descriptor` would return immediately, even if with an error."""
     poll = select.poll()
     poll.register(descriptor, select.POLLOUT)
     return bool(poll.poll(wait_ms))

@@ -1,4 +1,4 @@
-"""How a process of ours begins another one of ours, and how that one begins."""
+"""Starts Odradek's helper processes and sets them up."""
 
 from __future__ import annotations
 
@@ -9,26 +9,26 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-# Of 1000, so that the kernel ends a helper before the process that it works for when the machine has no memory left.
+# On a scale to 1000. It makes the OOM killer choose a helper before its parent.
 HELPER_OOM_SCORE: Final = 500
 
 
 def own_program(module: str, *arguments: str) -> list[str]:
-    """The command that runs `module` with the Python and the libraries of this process.
+    """Return the command that runs `module` with this process's interpreter and libraries.
 
-    Python looks for modules in the working directory first, and there people keep files like `queue.py`. The new process does so only where
-    this one does too.
+    Python searches the working directory first, where a file such as `queue.py` would shadow a module. The child searches it only if this
+    process does.
     """
     try:
         is_here = not {"", os.getcwd()}.isdisjoint(sys.path)
-    except FileNotFoundError:  # the directory was deleted, and hides nothing
+    except FileNotFoundError:  # a deleted directory cannot shadow anything
         is_here = True
     return [sys.executable, *([] if is_here else ["-P"]), "-m", module, *arguments]
 
 
 def become_helper() -> None:
-    """Leave it to the process that this one works for when to end, and go first where memory runs out."""
-    # A terminal and systemd signal all processes at once.
+    """Ignore stop signals, so that the parent decides when this process exits, and be the first choice of the OOM killer."""
+    # A terminal and systemd signal the parent and its children together.
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     signal.signal(signal.SIGTERM, signal.SIG_IGN)
     with suppress(OSError):

@@ -1,10 +1,9 @@
-"""`dataclass` of the standard library, without the work for what nobody may use.
+"""A drop-in `dataclass` that defers the standard library's per-class work.
 
-For each class the standard library describes every field, writes the source of up to six methods and has Python compile them: nearly half
-of the time that a node would take to start. Here comparing, hashing and showing are ordinary functions, `__init__` is compiled for a class
-of which there are many objects, and the standard library describes the fields when somebody asks for them. `fields`, `replace`, `asdict`
-and `match` work as ever, and type checkers see its decorator. What is seldom used, such as a dataclass that extends another, is left to it
-altogether.
+For each class, the standard decorator builds field descriptions and compiles up to six generated methods, which would be nearly half of a
+node's start time. Here `__eq__`, `__hash__` and `__repr__` are ordinary functions, `__init__` is compiled only for classes with many
+instances, and field descriptions are built on first access. `fields`, `replace`, `asdict` and `match` work as usual, and type checkers see
+the standard decorator. Rare cases, such as inheritance, are delegated to the standard library.
 """
 
 from __future__ import annotations
@@ -24,15 +23,15 @@ if TYPE_CHECKING:
 else:
 
     def dataclass(cls: type | None = None, /, **options: bool) -> Any:
-        """As `dataclasses.dataclass`."""
+        """Equivalent to `dataclasses.dataclass`."""
         return (lambda later: _made(later, options)) if cls is None else _made(cls, options)
 
 
 __all__ = ("dataclass",)
 
-# Compiling an `__init__` takes as long as making so many objects without one.
+# Compiling an `__init__` takes as long as creating this many instances without it.
 OBJECTS_UNCOMPILED_MAX: Final = 12
-# With any other option the standard library does it all.
+# Classes with any other option are delegated to the standard library.
 _OPTIONS: Final = frozenset({"frozen", "slots", "kw_only", "eq"})
 _OWN_NAMES: Final = frozenset(
     {"__init__", "__repr__", "__eq__", "__hash__", "__setattr__", "__delattr__", "__getstate__", "__setstate__", "__slots__"}
@@ -40,7 +39,7 @@ _OWN_NAMES: Final = frozenset(
 )
 _REQUIRED: Final[Any] = dataclasses.field()
 
-# What is said of each field, by its name. Those without a default share one.
+# Field descriptions by name. Fields without a default share one object.
 _Fields = dict[str, Any]
 
 
@@ -69,7 +68,7 @@ def _made(cls: type, options: dict[str, bool]) -> type:
 
 
 def _fields_of(cls: type) -> _Fields | None:
-    """None where one is out of the ordinary, or a mistake that the standard library has words for."""
+    """Return the fields, or None if one is unusual or invalid and must be left to the standard library."""
     fields: _Fields = {}
     for name, kind in get_annotations(cls).items():
         text = str(kind)
@@ -110,20 +109,20 @@ def _methods(fields: _Fields, options: dict[str, bool]) -> dict[str, object]:
     if options.get("frozen", False):
         methods |= {"__setattr__": _set_unless_frozen, "__delattr__": _delete_unless_frozen}
         if options.get("slots", False):
-            # For `copy` and `pickle`, which could not set anything.
+            # `copy` and `pickle` cannot otherwise set the fields of a frozen instance.
             methods |= {"__getstate__": _state_of, "__setstate__": _set_state}
     return methods
 
 
 def _values_of(names: list[str]) -> Callable[[object], object]:
-    """A tuple, whatever their number: it compares what is the same object as equal, as the standard library does."""
+    """Return a getter that always yields a tuple, so that identical objects compare equal, as in the standard library."""
     if len(names) > 1:
         return attrgetter(*names)
     return lambda self: tuple([getattr(self, name) for name in names])
 
 
 def _is_frozen(instance: Any, name: str) -> bool:
-    """An ordinary class that extends a frozen one may have attributes of its own."""
+    """Whether `name` is read-only. A plain subclass of a frozen dataclass may set its own attributes."""
     return "__dataclass_fields__" in type(instance).__dict__ or name in instance.__dataclass_fields__
 
 
@@ -149,7 +148,7 @@ def _set_state(self: Any, state: list[object]) -> None:
 
 
 class _Later:
-    """An attribute of a class that is replaced when it is needed. Two threads may both do that."""
+    """A class attribute that replaces itself on first use. It is safe for two threads to do so."""
 
     __slots__ = ("_cls", "_name")
 
@@ -159,7 +158,7 @@ class _Later:
 
 
 class _LaterDescription(_Later):
-    """What the standard library keeps about a dataclass. Whoever looks for it gets what it makes of a twin, which takes this place."""
+    """Lazy dataclass metadata. The first access applies the standard decorator to a twin class and copies the result."""
 
     __slots__ = ("_declared", "_options")
 
@@ -169,7 +168,7 @@ class _LaterDescription(_Later):
 
     def __get__(self, instance: object, owner: type) -> object:
         cls = self._cls
-        # Without a documentation the standard library writes the signature there, and loads what it needs for that.
+        # Without a docstring, the standard library generates one from the signature and imports extra modules to do so.
         namespace = {**self._declared, "__annotations__": get_annotations(cls), "__module__": cls.__module__, "__doc__": cls.__name__}
         describe = dataclasses.dataclass(init=False, repr=False, eq=False, kw_only=self._options.get("kw_only", False))
         twin: Any = describe(type(cls.__name__, (), namespace))
@@ -182,7 +181,7 @@ class _LaterDescription(_Later):
 
 
 class _LaterInit(_Later):
-    """The `__init__` of a class with few objects. Then, or when somebody looks at it, a compiled one takes its place."""
+    """An interpreted `__init__`. A compiled one replaces it after a few instances, or when it is accessed on the class."""
 
     __slots__ = ("_accepted", "_fields", "_objects_count", "_options", "_positional", "_required")
 
@@ -206,7 +205,7 @@ class _LaterInit(_Later):
     def _fill(self, instance: Any, /, *arguments: object, **keywords: object) -> None:
         given = dict(zip(self._positional, arguments, strict=False), **keywords)
         if len(given) != len(arguments) + len(keywords) or not self._required <= given.keys() <= self._accepted:
-            # Python says what is wrong with the call.
+            # Let Python report the invalid call.
             self._compiled()(instance, *arguments, **keywords)
             return
         for name, field in self._fields.items():
@@ -249,7 +248,7 @@ def _compiled_init(cls: type, fields: _Fields, options: dict[str, bool]) -> Any:
     body = "\n  ".join(lines or ["pass"])
     source = f"def make({', '.join(known)}):\n def __init__({', '.join([*head, *parameters])}):\n  {body}\n return __init__"
     found: dict[str, Any] = {}
-    # Names in the annotations are those of the module, for whoever resolves them.
+    # Use the module's globals, so that names in the annotations can be resolved.
     exec(source, vars(sys.modules[cls.__module__]), found)
     init = found["make"](**known)
     init.__qualname__ = f"{cls.__qualname__}.__init__"

@@ -1,8 +1,8 @@
-"""`NamedTuple` of `typing`, without its look at the annotations.
+"""A drop-in `typing.NamedTuple` that does not process the annotations.
 
-`typing` has Python compile each annotation, and keeps the result for nobody: half of the time that such a class takes. Here annotations
-stay text, which `get_type_hints` resolves as ever, and type checkers see the class of `typing`. It is for the modules that a node imports
-when it starts; compiled ones have no annotations in text, and take that of `typing`.
+`typing` compiles each annotation without using the result, which takes half of the class creation time. Here annotations stay strings,
+`get_type_hints` resolves them as usual, and type checkers see the standard class. Use it in modules that a node imports at startup.
+Compiled modules have no string annotations and must use `typing.NamedTuple`.
 """
 
 from __future__ import annotations
@@ -36,4 +36,4 @@ if TYPE_CHECKING:
 else:
 
     class NamedTuple(metaclass=_Maker):
-        """As `typing.NamedTuple`."""
+        """Equivalent to `typing.NamedTuple`."""

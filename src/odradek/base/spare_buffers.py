@@ -1,4 +1,4 @@
-"""Buffers that are used again: new memory costs more than what is copied into it."""
+"""A pool of reusable buffers. Allocating fresh memory costs more than copying into it."""
 
 from __future__ import annotations
 
@@ -8,13 +8,13 @@ from contextlib import suppress
 from threading import Lock
 from typing import Final, final
 
-# Sizes are multiples of this, because what comes is rarely exactly as large as before.
+# Sizes are rounded up to a multiple of this, because consecutive requests rarely have the same size.
 STEP_BYTES: Final = 512 << 10
 
 
 @final
 class SpareBuffers:
-    """Keeps at most `count_max` buffers of at most `bytes_max`. May be used by several threads."""
+    """Keeps at most `count_max` buffers of at most `bytes_max` each. Thread-safe."""
 
     __slots__ = ("_buffers", "_bytes_max", "_count_max", "_lock")
 
@@ -22,11 +22,11 @@ class SpareBuffers:
         self._count_max = count_max
         self._bytes_max = bytes_max
         self._lock = Lock()
-        # Those made last at the beginning.
+        # Newest first.
         self._buffers: list[bytearray | mmap.mmap] = []
 
     def view(self, size: int) -> memoryview:
-        """Of so many bytes with anything in them, to write into. They are nobody else's until no view of them is left."""
+        """Return a writable view of `size` bytes with arbitrary contents. The buffer is not reused while any view of it exists."""
         if size > self._bytes_max:
             return memoryview(bytearray(size))
         with self._lock:
@@ -39,18 +39,18 @@ class SpareBuffers:
 
 
 def _made(size: int) -> bytearray | mmap.mmap:
-    """A buffer in pages as large as there are: memory of some megabytes comes in a fifth of the time then."""
+    """Allocate a buffer, with huge pages if possible. They make an allocation of a few megabytes five times faster."""
     if sys.platform != "linux":
         return bytearray(size)
     buffer = mmap.mmap(-1, size, flags=mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS)
-    # A kernel may be without them.
+    # The kernel may not support huge pages.
     with suppress(OSError):
         buffer.madvise(mmap.MADV_HUGEPAGE)
     return buffer
 
 
 def _is_free(buffer: bytearray | mmap.mmap) -> bool:
-    """Whether no view of it is left: Python lets nobody change the size of a buffer that is looked at."""
+    """Whether no view of the buffer exists. Python does not allow resizing a buffer that has views."""
     try:
         if isinstance(buffer, bytearray):
             buffer.append(0)

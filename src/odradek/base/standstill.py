@@ -1,8 +1,7 @@
-"""How long a process stood still: its machine was suspended, or had too much else to do.
+"""Measures how long the process was stalled by suspension or overload.
 
-Whoever judges others by their silence looks at them by the clock. One that comes far too late could not hear anybody meanwhile, and
-nothing follows from a silence that it would not have noticed. Only the time in which it stood still is taken back, so that a process that
-is always late finds out who is gone, too.
+A failure detector that runs far too late could not have received heartbeats in the meantime, so that silence proves nothing. Only the
+stalled time is discounted, so a process that is always late still detects failures.
 """
 
 from __future__ import annotations
@@ -12,7 +11,7 @@ from typing import final
 
 @final
 class Standstill:
-    """Told of every look, of which there should be one every `interval_ms`."""
+    """Detects stalls from calls to `look`, which are expected every `interval_ms`."""
 
     __slots__ = ("_interval_ms", "_looked_ms")
 
@@ -21,7 +20,7 @@ class Standstill:
         self._looked_ms = now_ms
 
     def look(self, now_ms: int) -> int:
-        """How many milliseconds before this look do not count; 0 when it is late by less than an interval."""
+        """Return the milliseconds stalled since the previous call, or 0 if this call is less than one interval late."""
         deaf_ms = now_ms - self._looked_ms - self._interval_ms
         self._looked_ms = now_ms
         return deaf_ms if deaf_ms > self._interval_ms else 0

@@ -1,11 +1,11 @@
-"""Log lines as events with fields: one lower-case sentence, the values beside it, for a person or for a program.
+"""Structured logging: each event is one lower-case message plus named fields.
 
-Drivers write `log.info("became leader", extra={"partition": partition, "leader_epoch": epoch})`; this module decides how that
-looks on stderr. `human` puts the fields behind the sentence as `name=value`; `json` writes one object a line with the time in
-UTC. Both keep one event on one line, so that a value that holds a line break cannot forge an entry.
+Callers write `log.info("became leader", extra={"partition": partition, "leader_epoch": epoch})`, and this module formats it for stderr.
+`human` appends the fields as `name=value`; `json` writes one object per line with the time in UTC. Both keep an event on one line, so that
+a value with a line break cannot forge an entry.
 
-The levels carry Kafka's names, because `kafka-configs --entity-type broker-loggers` reads and sets them while the node runs.
-Loggers are named after modules (`odradek.broker.server`). Only `cli` calls `configure`; everybody else asks `logging`.
+Levels use Kafka's names, because `kafka-configs --entity-type broker-loggers` reads and sets them at run time. Loggers are named after
+modules (`odradek.broker.server`). Only `cli` calls `configure`; all other code uses `logging`.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from odradek.base.log_output import LogOutput
 ROOT_LOGGER_NAME: Final = "odradek"
 TRACE: Final = 5
 
-# Kafka's level names, the finest first, and what the standard library calls them.
+# Maps Kafka's level names, most verbose first, to the standard library's levels.
 LEVEL_BY_NAME: Final[Mapping[str, int]] = {
     "TRACE": TRACE,
     "DEBUG": logging.DEBUG,
@@ -31,12 +31,12 @@ LEVEL_BY_NAME: Final[Mapping[str, int]] = {
     "ERROR": logging.ERROR,
     "FATAL": logging.CRITICAL,
 }
-# What every log record carries by itself; whatever else is on it was given as `extra`.
+# The standard attributes of a log record. Any other attribute came from `extra`.
 _OWN_ATTRIBUTES: Final = frozenset(vars(logging.makeLogRecord({}))) | {"message", "asctime", "taskName"}
 
 
 class LogFormat(StrEnum):
-    """How a line is written."""
+    """The output format of log lines."""
 
     HUMAN = "human"
     JSON = "json"
@@ -53,7 +53,7 @@ def configure(stream: TextIO, log_format: LogFormat, level_name: str) -> None:
     root.setLevel(LEVEL_BY_NAME[level_name])
     # A log line that cannot be written (a closed pipe, a full disk) must not print a traceback for each event.
     logging.raiseExceptions = False
-    # What other libraries have to say, asyncio above all, would be written by a handler that waits for its reader.
+    # Other libraries, asyncio in particular, would otherwise log through a handler that blocks.
     logging.lastResort = handler
 
 
@@ -61,43 +61,43 @@ def _handler_for(stream: TextIO) -> logging.Handler:
     try:
         return LogOutput(stream.fileno())
     except OSError:
-        # A stream in memory.
+        # An in-memory stream has no descriptor.
         return logging.StreamHandler(stream)
 
 
 def level_by_logger() -> dict[str, str]:
-    """Kafka's level name of every logger that exists under `odradek`, itself included, as it acts now."""
+    """Return the effective level, by Kafka's name, of the `odradek` logger and every existing logger below it."""
     names = [ROOT_LOGGER_NAME, *(name for name in logging.Logger.manager.loggerDict if name.startswith(f"{ROOT_LOGGER_NAME}."))]
     return {name: level_name(logging.getLogger(name).getEffectiveLevel()) for name in sorted(names)}
 
 
 def set_level(logger_name: str, name_of_level: str | None) -> None:
-    """Set the level of one logger while running; None gives it back to its parent.
+    """Set a logger's level at run time. None makes it inherit its parent's level.
 
     Raises:
-        KeyError: `name_of_level` is not one of `LEVEL_BY_NAME`.
+        KeyError: `name_of_level` is not in `LEVEL_BY_NAME`.
     """
     logging.getLogger(logger_name).setLevel(logging.NOTSET if name_of_level is None else LEVEL_BY_NAME[name_of_level])
 
 
 def level_name(level: int) -> str:
-    """Kafka's name of a level of the standard library; a level in between has the name of the next finer one."""
+    """Return Kafka's name for a standard library level. An intermediate level gets the name of the next more verbose one."""
     return next((name for name, bound in reversed(list(LEVEL_BY_NAME.items())) if level >= bound), "TRACE")
 
 
 def fields_of(record: logging.LogRecord) -> dict[str, object]:
-    """What was given as `extra`, in the order it was given."""
+    """Return the `extra` fields in their original order."""
     return {name: value for name, value in vars(record).items() if name not in _OWN_ATTRIBUTES}
 
 
 def _moment(record: logging.LogRecord, form: str, in_zone: Callable[[float], time.struct_time]) -> str:
-    """With milliseconds. Not by `datetime`, which a node loads late: the line that says that descriptors have run out must need none."""
+    """Format the time with milliseconds. `datetime` is imported lazily, which would fail when descriptors have run out."""
     seconds, microseconds = divmod(round(record.created * 1_000_000), 1_000_000)
     return f"{time.strftime(form, in_zone(seconds))}.{microseconds // 1000:03d}"
 
 
 class HumanFormatter(logging.Formatter):
-    """`12:30:01.250 INFO  became leader partition=orders-0 leader_epoch=3`, local time, a traceback on lines of its own."""
+    """`12:30:01.250 INFO  became leader partition=orders-0 leader_epoch=3`, in local time. A traceback follows on extra lines."""
 
     def format(self, record: logging.LogRecord) -> str:
         words = [
@@ -111,7 +111,7 @@ class HumanFormatter(logging.Formatter):
 
 
 class JsonFormatter(logging.Formatter):
-    """One JSON object a line: `time` (UTC), `level`, `logger`, `message`, then the fields."""
+    """One JSON object per line: `time` (UTC), `level`, `logger`, `message`, then the fields."""
 
     def format(self, record: logging.LogRecord) -> str:
         moment = _moment(record, "%Y-%m-%dT%H:%M:%S", time.gmtime) + "Z"
