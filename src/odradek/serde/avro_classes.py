@@ -24,6 +24,7 @@ from odradek.serde.class_types import (
     UnionOf,
     belongs_to,
     branch_for,
+    converted_items,
     fields_of,
     made,
 )
@@ -236,7 +237,7 @@ def _members_by_symbol(type_: type[enum.Enum]) -> dict[str, enum.Enum]:
 def _list(item: _Form, make: Callable[[Any], Any]) -> _Form:
     return _Form(
         {"type": "array", "items": item.schema},
-        lambda values: [_applied(item.to_plain, one) for one in values],
+        lambda values: converted_items(item.to_plain or _same, values),
         lambda plain: make(_applied(item.from_plain, one) for one in plain),
     )
 

@@ -117,6 +117,10 @@ class _Compiler:
                 plain = self.check_of(inner)
                 if logical == "decimal":
                     return _decimal(schema, plain)
+                if (inner, logical) == ("string", "uuid"):
+                    plain = _uuid_text(plain)
+                elif (inner, logical) in (("int", "time-millis"), ("long", "time-micros")):
+                    plain = _time_of_day(plain, 86_400_000 if inner == "int" else 86_400_000_000)
                 return _logical(_LOGICAL_CLASSES[logical], plain) if logical in _LOGICAL_CLASSES else plain
 
     def _keep(self, schema: Mapping[str, Any], check: Check) -> Check:
@@ -126,6 +130,7 @@ class _Compiler:
     def _record(self, schema: Mapping[str, Any]) -> Check:
         fields = [(field["name"], self.check_of(field["type"]), "default" in field) for field in schema["fields"]]
         names = {name for name, _, _ in fields}
+        uuid_defaults = {field["name"]: field["default"] for field in schema["fields"] if _has_uuid_default(field)}
         is_strict = self._is_strict
 
         def check(value: Any) -> None:
@@ -140,6 +145,8 @@ class _Compiler:
                         fits(value[name])
                     elif not has_default:
                         _check_absent(fits)
+                    elif name in uuid_defaults:
+                        fits(uuid_defaults[name])
             except _Misfit as misfit:
                 misfit.parts.append(f".{name}")
                 raise
@@ -179,6 +186,12 @@ class _Compiler:
             raise _Misfit(f"{_shown(value)} is none of {', '.join(names)}")
 
         return check
+
+
+def _has_uuid_default(field: Mapping[str, Any]) -> bool:
+    """Such a default needs a check, because registries accept any string for it, such as an empty one."""
+    branches = field["type"] if isinstance(field["type"], list) else [field["type"]]
+    return isinstance(field.get("default"), str) and any(isinstance(one, dict) and one.get("logicalType") == "uuid" for one in branches[:1])
 
 
 def _check_absent(fits: Check) -> None:
@@ -286,12 +299,35 @@ def _logical(accepted: type, plain: Check) -> Check:
     return check
 
 
+def _uuid_text(plain: Check) -> Check:
+    def check(value: Any) -> None:
+        plain(value)
+        try:
+            UUID(value)
+        except ValueError:
+            raise _Misfit(f"{_shown(value)} is not a UUID") from None
+
+    return check
+
+
+def _time_of_day(plain: Check, units_per_day: int) -> Check:
+    def check(value: Any) -> None:
+        plain(value)
+        if not 0 <= value < units_per_day:
+            raise _Misfit(f"{value} is not a time of day; the range is 0 to {units_per_day - 1}")
+
+    return check
+
+
 def _decimal(schema: Mapping[str, Any], plain: Check) -> Check:
     precision, scale = schema["precision"], schema.get("scale", 0)
 
     def check(value: Any) -> None:
         if not isinstance(value, Decimal):
             plain(value)
+            # Readers round a number that exceeds the precision.
+            if isinstance(value, bytes | bytearray) and abs(int.from_bytes(value, signed=True)) >= 10**precision:
+                raise _Misfit(f"{_shown(value)} needs more than the {precision} digits that the schema keeps")
             return
         _, digits, exponent = value.as_tuple()
         if not isinstance(exponent, int):

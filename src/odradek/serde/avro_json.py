@@ -136,7 +136,10 @@ def _number(kind: Callable[[str], object], data: Any) -> Any:
 def _bytes(data: Any) -> Converted:
     """As `odradek consume` prints them: text, or what is none in base64."""
     if isinstance(data, dict) and list(data) == ["base64"] and isinstance(data["base64"], str):
-        return base64.b64decode(data["base64"]), True
+        try:
+            return base64.b64decode("".join(data["base64"].split()), validate=True), True
+        except ValueError:
+            return data, False
     return (data.encode(), True) if isinstance(data, str) else (data, False)
 
 

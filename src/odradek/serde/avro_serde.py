@@ -69,7 +69,7 @@ class AvroSerde:
         self._choice = SchemaChoice(self._registry, settings, subject=subject, rules=rules)
         self._is_strict = self._choice.settings[setting.VALIDATE_STRICT]
         self._schemas: ParsedSchemas[ParsedAvro] = ParsedSchemas(self._choice, self._parse)
-        self._readers: BoundedCache[tuple[Schema, Schema], Callable[[bytes], Any]] = BoundedCache(PARSED_MAX)
+        self._readers: BoundedCache[tuple[Schema, Schema, bool], Callable[[bytes], Any]] = BoundedCache(PARSED_MAX)
         self._class = AvroClass(schema) if isinstance(schema, type) else None
         self._schemas.own = None if schema is None else self._own(self._class.schema if self._class is not None else schema)
 
@@ -116,11 +116,13 @@ class AvroSerde:
         written = self._choice.written_with(frame, topic, is_key=is_key)
         writer = self._schemas.parsed(written.schema)
         payload = self._choice.rules.applied(written, frame.payload, Phase.BYTES, is_writing=False)
-        # A class can only be made of what its own schema has.
-        wanted = None if self._class is not None else self._choice.for_reading(topic, written, writer.name, is_key=is_key)
+        choose = self._choice.for_reading if self._class is None else self._choice.for_reading_class
+        wanted = choose(topic, written, writer.name, is_key=is_key)
         own = self._schemas.own if wanted is None else wanted.schema.schema
         is_migrated = wanted is not None and bool(wanted.migrations)
-        read = self._reader(written.schema, written.schema if own is None or is_migrated else own)
+        # In a union of several records, the name selects the class. Migration rules see plain records.
+        names_records = self._class is not None and not is_migrated
+        read = self._reader(written.schema, written.schema if own is None or is_migrated else own, names_records=names_records)
         where = f"{topic}: a record was written with schema {frame.schema_id} ({writer.name or 'no name'})"
         try:
             value = payload if writer.is_bytes else read(payload)
@@ -142,16 +144,22 @@ class AvroSerde:
         parsed = self._schemas.parsed(wanted.schema)
         try:
             payload = _encoded(parsed, value)
+            result = self._reader(wanted.schema, wanted.schema, names_records=False)(payload)
+            _check_not_coerced(value, result)
+            if self._class is not None and self._schemas.own is not None:
+                return self._reader(wanted.schema, self._schemas.own, names_records=True)(payload)
+        except SchemaMismatch as error:
+            raise SerdeError(f"{topic}: the class cannot read version {wanted.version}: {error}; give new fields a default") from error
         except (ValueError, TypeError, LookupError, OverflowError, AttributeError) as error:
             what = f"{topic}: migration rules have made a value that is no {parsed.name or 'such value'} of version {wanted.version}"
             raise SerdeError(f"{what}: {error}") from error
-        return self._reader(wanted.schema, wanted.schema)(payload)
+        return result
 
-    def _reader(self, writer: Schema, reader: Schema) -> Callable[[bytes], Any]:
+    def _reader(self, writer: Schema, reader: Schema, *, names_records: bool) -> Callable[[bytes], Any]:
         parsed = self._schemas.parsed
-        # In a union of several records, the name selects the class.
-        names_records = self._class is not None
-        return self._readers.get((writer, reader), lambda: avro_reader(parsed(writer), parsed(reader), names_records=names_records))
+        return self._readers.get(
+            (writer, reader, names_records), lambda: avro_reader(parsed(writer), parsed(reader), names_records=names_records)
+        )
 
     def _own(self, schema: Any) -> Schema:
         if isinstance(schema, Schema):
@@ -173,6 +181,18 @@ class AvroSerde:
             raise SerdeError(f"the schema is one of {schema.schema_type}, not of Avro: another serde reads it")
         referenced = {name: one.text for name, one in self._registry.referenced(schema).items()}
         return parse_avro(schema.text, referenced, is_strict=self._is_strict)
+
+
+def _check_not_coerced(given: Any, read: Any) -> None:
+    """Raises ValueError if fastavro forced a value into its type: it writes 1.5 as the integer 1, and "false" as true."""
+    if isinstance(given, dict) and isinstance(read, dict):
+        for name in given.keys() & read.keys():
+            _check_not_coerced(given[name], read[name])
+    elif isinstance(given, list) and isinstance(read, list):
+        for pair in zip(given, read, strict=True):
+            _check_not_coerced(*pair)
+    elif isinstance(read, int) and isinstance(given, int | float | str) and given != read:
+        raise ValueError(f"{given!r} would become {read!r}")
 
 
 def _encoded(parsed: ParsedAvro, value: Any) -> bytes:

@@ -203,6 +203,11 @@ def kind_of(hint: Any, where: str, metadata: Sequence[Any] = ()) -> Kind:
     raise Misuse(f"{where}: a schema has nothing like {hint}; {_instead(hint)}")
 
 
+def converted_items(convert: Callable[[Any], Any], values: Any) -> Any:
+    """The list to write for a collection. A string is returned unchanged, so that validation rejects it instead of splitting it."""
+    return values if isinstance(values, str) else [convert(one) for one in values]
+
+
 def belongs_to(kind: Kind, value: Any) -> bool:
     """Whether a value of Python belongs to a branch of a union."""
     match kind:

@@ -14,7 +14,7 @@ import ssl
 import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Final, final
 from urllib.parse import unquote, urlsplit
 
@@ -42,7 +42,7 @@ class RegistryAddress:
     host: str
     port: int
     prefix: str = ""
-    user_info: str | None = None
+    user_info: str | None = field(default=None, repr=False)
 
     def __str__(self) -> str:
         host = f"[{self.host}]" if ":" in self.host else self.host
@@ -56,13 +56,15 @@ def parse_registry_address(text: str) -> RegistryAddress:
         Misuse: it is no address.
     """
     url = text.strip()
-    parts = urlsplit(url if "://" in url else f"http://{url}")
     try:
+        parts = urlsplit(url if "://" in url else f"http://{url}")
         host, port = parts.hostname, parts.port
     except ValueError:
         host = port = None
     if not host or parts.scheme not in ("http", "https"):
-        raise Misuse(f"{text!r} is no address of a registry: write it as http://127.0.0.1:8081")
+        shown = f"***@{text.rpartition('@')[2]}" if "@" in text else text
+        hint = ", and percent-encode special characters in the credentials" if "@" in text else ""
+        raise Misuse(f"{shown!r} is no address of a registry: write it as http://127.0.0.1:8081{hint}")
     is_tls = parts.scheme == "https"
     user_info = None if parts.username is None else f"{unquote(parts.username)}:{unquote(parts.password or '')}"
     return RegistryAddress(is_tls, host, port or (443 if is_tls else 80), parts.path.rstrip("/"), user_info)
@@ -149,6 +151,9 @@ class HttpExchange:
     def _exchange(self, address: RegistryAddress, method: str, path: str, data: bytes | None) -> tuple[int, bytes]:
         headers = dict(self._headers)
         if (authorization := self._authorization(address)) is not None:
+            # http.client would put the whole header into its error message.
+            if "\n" in authorization or "\r" in authorization:
+                raise Misuse("the bearer token contains a line break; strip it if the token was read from a file")
             headers["Authorization"] = authorization
         while True:
             connection, is_used = self._connection(address)

@@ -16,7 +16,22 @@ from operator import itemgetter
 from typing import Any, Final, NamedTuple, final
 from uuid import UUID
 
-from odradek.serde.class_types import NULL, EnumOf, Kind, ListOf, MapOf, RecordOf, Scalar, UnionOf, branch_for, fields_of, is_model, made
+from odradek.serde.class_types import (
+    NULL,
+    EnumOf,
+    Kind,
+    ListOf,
+    MapOf,
+    RecordOf,
+    Scalar,
+    UnionOf,
+    branch_for,
+    converted_items,
+    fields_of,
+    is_model,
+    made,
+)
+from odradek.serde.errors import UnfitValue
 
 DRAFT_7: Final = "http://json-schema.org/draft-07/schema#"
 DRAFT_2020: Final = "https://json-schema.org/draft/2020-12/schema"
@@ -45,9 +60,28 @@ def _exactly(*types: type) -> Callable[[Any], Any]:
     return checked
 
 
+def _integer(value: Any) -> Any:
+    """JSON Schema accepts 5.0 as an integer, but an `int` field cannot be read from it."""
+    return int(value) if isinstance(value, float) and value.is_integer() else value
+
+
+def _decimal_text(value: Any) -> str:
+    """A float is converted first, because formatting it would keep only six decimal places."""
+    return format(Decimal(str(value)) if isinstance(value, float) else value, "f")
+
+
+def _uuid_text(value: Any) -> str:
+    """Validators do not check `format`, so the value is checked here."""
+    try:
+        UUID(str(value))
+    except ValueError:
+        raise UnfitValue("", f"{value!r} is not a UUID") from None
+    return str(value)
+
+
 _SCALARS: Final[Mapping[type, _Form]] = {
     bool: _Form({"type": "boolean"}, _same, _exactly(bool)),
-    int: _Form({"type": "integer"}, _same, _exactly(int)),
+    int: _Form({"type": "integer"}, _integer, _exactly(int)),
     float: _Form({"type": "number"}, _same, _exactly(float, int)),
     str: _Form({"type": "string"}, _same, _exactly(str)),
     type(None): _Form({"type": "null"}, _same, _same),
@@ -56,8 +90,8 @@ _SCALARS: Final[Mapping[type, _Form]] = {
     datetime.date: _Form({"type": "string", "format": "date"}, datetime.date.isoformat, datetime.date.fromisoformat),
     datetime.time: _Form({"type": "string", "format": "time"}, datetime.time.isoformat, datetime.time.fromisoformat),
     # As text, because most readers make a binary fraction of a number.
-    Decimal: _Form({"type": "string", "pattern": r"^-?\d+(\.\d+)?$"}, lambda value: format(value, "f"), Decimal),
-    UUID: _Form({"type": "string", "format": "uuid"}, str, UUID),
+    Decimal: _Form({"type": "string", "pattern": r"^-?\d+(\.\d+)?$"}, _decimal_text, Decimal),
+    UUID: _Form({"type": "string", "format": "uuid"}, _uuid_text, UUID),
 }
 
 
@@ -122,7 +156,7 @@ class JsonClass:
             if field.has_default:
                 # In draft 7, what stands beside a `$ref` does not count.
                 if "$ref" not in inner.schema:
-                    properties[field.name]["default"] = inner.to_plain(field.default)
+                    properties[field.name]["default"] = _default(inner, field.default)
             else:
                 required.append(field.name)
         schema = {"title": record.__name__, "type": "object", "properties": properties, "additionalProperties": False}
@@ -154,6 +188,14 @@ class JsonClass:
         return _Form({"oneOf" if is_nullable else "anyOf": [form.schema for _, form in forms]}, to_plain, from_plain)
 
 
+def _default(form: _Form, value: Any) -> Any:
+    """A placeholder such as `id: UUID = None` is allowed as a default. It is rejected only when it is written."""
+    try:
+        return form.to_plain(value)
+    except UnfitValue:
+        return str(value)
+
+
 def _kept(plain: Any, again: Any) -> tuple[bool, int]:
     """How much of a JSON value survives being read and written again: whether all of it does, and how many of its properties."""
     are_objects = isinstance(plain, dict) and isinstance(again, dict)
@@ -182,7 +224,7 @@ def _enum(type_: type[enum.Enum]) -> _Form:
 def _list(item: _Form, make: Callable[[Any], Any]) -> _Form:
     return _Form(
         {"type": "array", "items": item.schema},
-        lambda values: [item.to_plain(one) for one in values],
+        lambda values: converted_items(item.to_plain, values),
         lambda plain: make(item.from_plain(one) for one in _exactly(list)(plain)),
     )
 

@@ -126,7 +126,8 @@ class JsonSchemaSerde:
         frame = self._choice.frame(data, headers, is_key=is_key)
         written = self._choice.written_with(frame, topic, is_key=is_key)
         name = self._schemas.parsed(written.schema).name
-        wanted = None if self._class is not None else self._choice.for_reading(topic, written, name, is_key=is_key)
+        choose = self._choice.for_reading if self._class is None else self._choice.for_reading_class
+        wanted = choose(topic, written, name, is_key=is_key)
         payload = self._choice.rules.applied(written, frame.payload, Phase.BYTES, is_writing=False)
         try:
             value = self._decode(payload)

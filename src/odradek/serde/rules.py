@@ -96,7 +96,12 @@ class Rules:
                 return value
             raise RuleFailed(rule, f"{type(error).__name__}: {error}") from error
         if rule.get("kind") != "CONDITION":
-            return outcome
+            if outcome is not None or value is None:
+                return outcome
+            # A consumer would take None for a tombstone.
+            if not _is_ignored(rule, is_writing=is_writing):
+                raise RuleFailed(rule, "the transform returned no value")
+            return value
         if not outcome and not _is_ignored(rule, is_writing=is_writing):
             raise RuleFailed(rule, rule.get("doc") or f"{rule.get('expr') or 'its condition'} is not true")
         return value

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
-from typing import NamedTuple, final
+from typing import Final, NamedTuple, final
 from uuid import UUID
 
 from odradek.base.errors import Misuse
@@ -16,13 +16,15 @@ from odradek.config.client import serde_settings as setting
 from odradek.config.client.load import Given, load_client_settings
 from odradek.config.settings import Settings
 from odradek.records.record import Header
-from odradek.serde.errors import SerdeError
+from odradek.serde.errors import RegistryRefused, SerdeError
 from odradek.serde.frame import Frame, header_of, prefix_of, read_frame
 from odradek.serde.migrations import Migration, Migrations
 from odradek.serde.registered_schema import RegisteredSchema, Schema
 from odradek.serde.registry_client import RegistryClient
 from odradek.serde.rules import Phase, RuleExecutor, Rules
 from odradek.serde.subject_names import NamedSubjects, NamelessSubject, SubjectNames
+
+_VERSION_NOT_FOUND: Final = 40402
 
 
 class Wanted(NamedTuple):
@@ -109,6 +111,18 @@ class SchemaChoice:
         subject = self.subject(topic, is_key, name)
         newest = self.registry.latest(subject, metadata=self._metadata)
         return Wanted(newest, self._migrations.between(subject, written, newest))
+
+    def for_reading_class(self, topic: str, written: RegisteredSchema, name: str | None, *, is_key: bool) -> Wanted | None:
+        """Like `for_reading`, but None unless migration rules apply. A class is otherwise read with its own schema."""
+        try:
+            wanted = self.for_reading(topic, written, name, is_key=is_key)
+        except NamelessSubject:
+            return None
+        except RegistryRefused as error:
+            if error.refusal.status != 404 or error.refusal.code == _VERSION_NOT_FOUND:
+                raise
+            return None
+        return wanted if wanted is not None and wanted.migrations else None
 
     def framed(
         self,
