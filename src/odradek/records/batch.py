@@ -1,7 +1,7 @@
-"""Reading record batches: where they lie in a piece of a log, and the records in them.
+"""Reads record batches: iterates over the batches in log data and decodes their records.
 
-A piece of a log is any run of batches; the last may be cut off, as in a fetch response or a file after a crash. Batches of magic
-2 are decoded here, messages of magic 0 and 1 by `records.legacy`, which old segments can still hold.
+The last batch may be truncated, as in a fetch response or in a file after a crash. This module decodes magic 2. `records.legacy` decodes
+magic 0 and 1, which old segments can still contain.
 """
 
 from __future__ import annotations
@@ -18,25 +18,23 @@ from odradek.records.record import Header, Record, read_records
 
 __all__ = ["BatchAt", "BatchHeader", "Codec", "Header", "Record", "check_crc", "decode_records", "iterate_batches", "parse_header"]
 
-# What one batch may become when decompressed. Kafka streams and has no limit; ours is far above any `max.message.bytes` in use
-# and keeps one hostile batch from taking the memory of the node.
+# The maximum decompressed size of a batch. Kafka streams and has no limit. Ours is far above any `max.message.bytes` in use and keeps one
+# malicious batch from exhausting the node's memory.
 DECOMPRESSED_SIZE_MAX: Final = 256 << 20
 
 
 class BatchAt(NamedTuple):
-    """A batch of any magic and where it begins in the data; it ends at `position + header.size`."""
+    """A batch of any magic and its position in the data. It ends at `position + header.size`."""
 
     position: int
     header: BatchHeader
 
 
 def iterate_batches(data: bytes, position: int = 0, end: int | None = None) -> Iterator[BatchAt]:
-    """The whole batches of `data`, in order; a batch that is cut off at the end is not one of them.
-
-    Checksums are not looked at (`check_crc`).
+    """Yield the complete batches of `data` in order, ignoring a truncated last batch. Checksums are not verified (`check_crc`).
 
     Raises:
-        CorruptRecords: a size or a magic that no batch can have.
+        CorruptRecords: a batch has an invalid size or magic.
     """
     end = len(data) if end is None else end
     while True:
@@ -51,10 +49,10 @@ def iterate_batches(data: bytes, position: int = 0, end: int | None = None) -> I
 
 
 def check_crc(data: bytes, position: int, header: BatchHeader) -> None:
-    """Compare the checksum of a batch of any magic with its bytes.
+    """Verify the checksum of a batch of any magic.
 
     Raises:
-        CorruptRecords: they differ.
+        CorruptRecords: the checksum does not match.
     """
     if header.magic != CURRENT_MAGIC:
         check_legacy_crc(data, position, header)
@@ -64,10 +62,10 @@ def check_crc(data: bytes, position: int, header: BatchHeader) -> None:
 
 
 def decode_records(data: bytes, position: int = 0, *, size_max: int = DECOMPRESSED_SIZE_MAX) -> list[Record]:
-    """The records of the batch of any magic at `position`; a control batch's too. The checksum is not looked at.
+    """Decode the records of the batch at `position`, of any magic and including control records. The checksum is not verified.
 
     Raises:
-        CorruptRecords: the batch is cut off, malformed, or larger than `size_max` when decompressed.
+        CorruptRecords: the batch is truncated, malformed, or larger than `size_max` when decompressed.
     """
     size = batch_size_at(data, position, len(data))
     if size <= 0:
@@ -96,10 +94,10 @@ def batch_body(data: bytes, position: int, header: BatchHeader, *, size_max: int
 
 
 def known_codec(header: BatchHeader) -> Codec:
-    """The codec of a batch.
+    """Return the codec of a batch.
 
     Raises:
-        CorruptRecords: there is none of that number.
+        CorruptRecords: the codec id is unknown.
     """
     try:
         return Codec(header.codec())

@@ -1,4 +1,4 @@
-"""Writing record batches of magic 2: all at once (`encode_batch`) or record by record up to a size (`BatchBuilder`)."""
+"""Writes record batches of magic 2: in one call (`encode_batch`) or record by record up to a size (`BatchBuilder`)."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from odradek.wire.checksum import crc32c
 NO_PRODUCER_EPOCH: Final = -1
 NO_SEQUENCE: Final = -1
 
-# From the attributes on, which is what the checksum covers.
+# The header fields that the checksum covers, starting at the attributes.
 _CHECKED = Struct(">hiqqqhii")
 _FRONT = Struct(">qiibI")
 _NO_FRONT: Final = bytes(_FRONT.size)
@@ -38,9 +38,9 @@ def encode_batch(
     append_time_ms: int = NO_TIMESTAMP,
     leader_epoch: int = NO_LEADER_EPOCH,
 ) -> bytes:
-    """One batch of `records`, numbered from `base_offset` on whatever their own `offset` says.
+    """Encode `records` as one batch with consecutive offsets from `base_offset`, ignoring their own `offset`.
 
-    With LogAppendTime the batch bears `append_time_ms`, and readers see that instead of the records' timestamps.
+    With LogAppendTime the batch carries `append_time_ms`, which readers see instead of the records' timestamps.
 
     Raises:
         Misuse: there are no records, or a value does not fit its field.
@@ -91,7 +91,7 @@ def assemble_batch(
     base_sequence: int,
     record_count: int,
 ) -> bytes:
-    """A batch around a body that is encoded and compressed already, with its checksum."""
+    """Build a batch, with header and checksum, from an already encoded and compressed body."""
     checked = _CHECKED.pack(
         attributes, last_offset_delta, base_timestamp, max_timestamp, producer_id, producer_epoch, base_sequence, record_count
     )
@@ -111,7 +111,7 @@ def batch_of_pieces(
     base_sequence: int,
     record_count: int,
 ) -> bytearray:
-    """The same as a producer sends it, around a body that lies in pieces: they are copied only once."""
+    """Like `assemble_batch`, for a producer's batch whose body is in pieces. The pieces are copied only once."""
     checked = _CHECKED.pack(
         attributes, record_count - 1, base_timestamp, max_timestamp, producer_id, producer_epoch, base_sequence, record_count
     )
@@ -122,7 +122,7 @@ def batch_of_pieces(
 
 
 class BatchBuilder:
-    """Gathers records until a batch is full. The estimate is of the uncompressed size, as a producer with no history takes it."""
+    """Collects records until a batch is full. Like a producer without compression history, it estimates the uncompressed size."""
 
     __slots__ = ("_records", "_size")
 
@@ -135,7 +135,7 @@ class BatchBuilder:
 
     @property
     def size(self) -> int:
-        """Bytes of the batch without compression; no less than it will have."""
+        """An upper bound on the batch's uncompressed size in bytes."""
         return self._size
 
     def append(self, key: bytes | None, value: bytes | None, *, timestamp: int = NO_TIMESTAMP, headers: Sequence[Header] = ()) -> None:
@@ -145,12 +145,11 @@ class BatchBuilder:
         self._size += record_size_bound(record)
 
     def records(self) -> Sequence[Record]:
-        """What was added so far."""
         return self._records
 
 
 def record_size_bound(record: Record) -> int:
-    """A size that `record` does not exceed in a batch, whatever its deltas are."""
+    """Return an upper bound on the encoded size of `record`, for any offset and timestamp delta."""
     # Length 5, attributes 1, timestamp 10, offset 5, key 5, value 5, headers 5.
     size = 36 + len(record.key or b"") + len(record.value or b"")
     return size + sum(10 + 4 * len(header.key) + len(header.value or b"") for header in record.headers)

@@ -1,7 +1,7 @@
-"""Records as columns: numbers as Arrow keeps them, and where keys, values and headers lie in the bytes of the batches.
+"""Decodes records into columns: numbers in Arrow's layout, and the positions of keys, values and headers in the batch data.
 
-Nothing here makes an object for a record, and the bytes themselves stay where they are. `odradek.tables.record_columns` turns this into
-arrays. Compiled by mypyc; the same source runs interpreted.
+It creates no per-record objects and does not copy the data. `odradek.tables.record_columns` converts the result to arrays. Compiled by
+mypyc; the module also runs interpreted.
 """
 
 from __future__ import annotations
@@ -14,15 +14,15 @@ from mypy_extensions import i32, i64, u8
 from odradek.records.key_values import NotPlain, RecordCursor
 
 NO_TIME: Final[i64] = -1
-# Beyond this a base timestamp is no time, and adding to it could leave 64 bits.
+# A base timestamp beyond this is not a real time, and adding a delta could overflow 64 bits.
 TIMESTAMP_MAX: Final[i64] = 1 << 62
-# A header takes so many bytes at least.
+# The minimum encoded size of a record header.
 HEADER_SIZE_MIN: Final[i64] = 2
 
 
 @final
 class PartColumn:
-    """One part (the key, say) of each record: where it begins and ends, as pairs of 32-bit numbers that never go back."""
+    """One part of each record, such as the key, as non-decreasing pairs of 32-bit start and end positions."""
 
     __slots__ = ("_bounds", "_nulls", "count", "null_count")
 
@@ -33,7 +33,7 @@ class PartColumn:
         self._nulls = BytesWriter()
 
     def add(self, begin: i64, end: i64, shift: i64) -> None:
-        """One more, so far behind where it says; a null begins before 0 and ends where it would stand."""
+        """Append a range, offset by `shift`. A null has a negative `begin`, and `end` is the position where it would be."""
         if begin < 0:
             self.null_count += 1
             self._nulls.append(u8(1))
@@ -45,17 +45,17 @@ class PartColumn:
         self.count += 1
 
     def bounds(self) -> bytes:
-        """Begin and end of each."""
+        """Return the start and end position of each entry."""
         return self._bounds.getvalue()
 
     def nulls(self) -> bytes:
-        """A byte for each: 1 where it is null."""
+        """Return one byte per entry: 1 if it is null."""
         return self._nulls.getvalue()
 
 
 @final
 class RecordColumns:
-    """Gathers records out of one piece of memory, which is shorter than 2 GiB."""
+    """Collects the records of one buffer, which must be smaller than 2 GiB."""
 
     __slots__ = (
         "_header_ends",
@@ -71,7 +71,7 @@ class RecordColumns:
 
     def __init__(self) -> None:
         self.count: i64 = 0
-        # Whether every record has a time.
+        # Whether every record has a timestamp.
         self.are_times_known = True
         self.keys = PartColumn()
         self.values = PartColumn()
@@ -95,14 +95,13 @@ class RecordColumns:
         first_offset: i64,
         until_offset: i64,
     ) -> None:
-        """The uncompressed records of one batch, between `begin` and `end` of `data`, as far as their offsets are wanted.
+        """Add the records of the uncompressed batch in `data[begin:end]` that have offsets from `first_offset` up to `until_offset`.
 
-        `data` is the piece of memory itself, or a copy of what lies there from `shift` on.
-
-        With `append_time_ms`, which is not negative, that is the time of all of them.
+        `data` is the buffer itself, or a copy of its contents starting at `shift`. A non-negative `append_time_ms` is the timestamp of all
+        records.
 
         Raises:
-            NotPlain: a record is malformed; `odradek.records.record` says how.
+            NotPlain: a record is malformed. `odradek.records.record` can report the details.
         """
         cursor = RecordCursor(data, begin, end, record_count, base_offset)
         has_times = base_timestamp > -TIMESTAMP_MAX and base_timestamp < TIMESTAMP_MAX
@@ -125,15 +124,15 @@ class RecordColumns:
                 self.count += 1
 
     def offsets(self) -> bytes:
-        """The offset of each record, in 64 bits."""
+        """Return the records' offsets as int64."""
         return self._offsets.getvalue()
 
     def timestamps(self) -> bytes:
-        """The time of each record, in 64 bits; negative where it has none."""
+        """Return the records' timestamps as int64, negative if a record has none."""
         return self._timestamps.getvalue()
 
     def header_ends(self) -> bytes:
-        """How many headers there are up to and with each record, in 32 bits, behind a first 0."""
+        """Return the cumulative header count after each record as int32, starting with 0."""
         return self._header_ends.getvalue()
 
     def _add_headers(self, cursor: RecordCursor, end: i64, is_wanted: bool, shift: i64) -> None:

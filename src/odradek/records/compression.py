@@ -1,10 +1,10 @@
-"""The codecs of record batches, behind one pair of functions; a library is loaded when its codec is first used.
+"""Compression codecs for record batches. Each library is imported on first use.
 
-gzip comes with Python, lz4 blocks with lz4, raw snappy with cramjam, zstd with zstandard. The framing is what Kafka's Java code reads and
-writes: snappy in blocks as snappy-java has them (`records.snappy_framing`), lz4 in frames of independent blocks
-(`records.lz4_framing`), gzip and zstd plain.
+gzip uses the standard library, lz4 uses `lz4`, snappy uses `cramjam`, and zstd uses `zstandard`. The framing matches Kafka's Java code:
+snappy-java blocks (`records.snappy_framing`), lz4 frames of independent blocks (`records.lz4_framing`), and plain gzip and zstd.
 
-Decompression is bounded by `size_max` while it runs, whatever the data claims: a gigabyte of zeros fits a few kilobytes.
+Decompression enforces `size_max` while it runs, regardless of the size that the data declares, because a gigabyte of zeros compresses to a
+few kilobytes.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 class Codec(IntEnum):
-    """A compression codec; the value is what stands in the batch's attributes."""
+    """A compression codec. The value is its id in the batch attributes."""
 
     NONE = 0
     GZIP = 1
@@ -29,13 +29,14 @@ class Codec(IntEnum):
     ZSTD = 4
 
 
-# What Kafka takes when no level is configured (`CompressionType.java`); snappy has no levels.
+# Kafka's default levels (`CompressionType.java`). Snappy has no levels.
 LEVEL_DEFAULT: Final = {Codec.GZIP: -1, Codec.SNAPPY: 0, Codec.LZ4: 9, Codec.ZSTD: 3}
-# As zlib names a stream with gzip's header and the largest window.
+# zlib's `wbits` for a gzip header with the largest window.
 _GZIP_WINDOW_BITS: Final = 31
 _GZIP_MAGIC: Final = b"\x1f\x8b"
 _PIECE_SIZE: Final = 1 << 20
-# Compressors at hand, by level, as many as threads have used at once. Those of higher levels take tens of megabytes, and long for a batch.
+# Idle compressors by level, one for each concurrent thread so far. Higher levels are not pooled: they take tens of megabytes, and their
+# compression time dominates.
 _IDLE_ZSTD: Final[dict[int, list[ZstdCompressor]]] = {}
 _KEPT_ZSTD_LEVEL_MAX: Final = 6
 # zstd levels up to 22 use windows up to 128 MiB, which is also what Java's decoder accepts.
@@ -43,10 +44,10 @@ _ZSTD_WINDOW_SIZE_MAX: Final = 1 << 27
 
 
 def codec_named(name: str) -> Codec:
-    """The codec of a value of `compression.type`; Kafka spells none `uncompressed` on brokers and `none` in producers.
+    """Return the codec for a `compression.type` value. Brokers use `uncompressed` where producers use `none`.
 
     Raises:
-        ValueError: there is none of that name ("producer" is not a codec).
+        ValueError: the name is unknown ("producer" is not a codec).
     """
     if name == "uncompressed":
         return Codec.NONE
@@ -57,7 +58,7 @@ def codec_named(name: str) -> Codec:
 
 
 def compress(codec: Codec, data: bytes, level: int | None = None) -> bytes:
-    """`data` compressed; `level` None is Kafka's default of the codec."""
+    """Compress `data`. A `level` of None means Kafka's default for the codec."""
     if codec is Codec.NONE:
         return data
     level = LEVEL_DEFAULT[codec] if level is None else level
@@ -77,10 +78,10 @@ def compress(codec: Codec, data: bytes, level: int | None = None) -> bytes:
 
 
 def decompress(codec: Codec, data: bytes, size_max: int) -> bytes:
-    """What was compressed.
+    """Decompress `data`.
 
     Raises:
-        CorruptRecords: `data` is malformed, ends early, or holds more than `size_max` bytes.
+        CorruptRecords: `data` is malformed, truncated, or larger than `size_max` when decompressed.
     """
     match codec:
         case Codec.NONE:
@@ -116,7 +117,7 @@ def _gzip(data: bytes, level: int) -> bytes:
 def _gunzip(data: bytes, size_max: int) -> bytes:
     pieces: list[bytes] = []
     size = 0
-    # A stream can consist of several members; what is not a member ends it, as in Java.
+    # A gzip stream can have several members. As in Java, any other trailing data ends it.
     while not pieces or data.startswith(_GZIP_MAGIC):
         decompressor = zlib.decompressobj(_GZIP_WINDOW_BITS)
         try:
@@ -136,7 +137,7 @@ def _gunzip(data: bytes, size_max: int) -> bytes:
 def _zstd(data: bytes, level: int) -> bytes:
     import zstandard
 
-    # A compressor serves one thread at a time; setting up its tables takes as long as a small batch.
+    # A compressor is not thread-safe, and creating one takes as long as compressing a small batch.
     idle = _IDLE_ZSTD.get(level)
     try:
         compressor = zstandard.ZstdCompressor(level=level) if idle is None else idle.pop()
@@ -151,7 +152,7 @@ def _zstd(data: bytes, level: int) -> bytes:
 
 
 def _unzstd(data: bytes, size_max: int) -> bytes:
-    # A frame that ends early is not an error to the library; the records that are then missing are one to whoever counts them.
+    # The library does not report a truncated frame. The caller detects the missing records when it counts them.
     import zstandard
 
     reader = zstandard.ZstdDecompressor(max_window_size=_ZSTD_WINDOW_SIZE_MAX).stream_reader(data, read_across_frames=True)

@@ -1,8 +1,9 @@
-"""Control batches: markers that end transactions, and what the metadata quorum writes about itself.
+"""Control batches: transaction markers and KRaft control records (`ControlRecordType.java`).
 
-The key of a control record is a version and a type; its value is a message of `protocol.internal_records` that this room takes as
-bytes, but for the end marker of a transaction, which brokers read on their hot path and write (`end_marker`) (`ControlRecordType.java`).
-mypyc compiles this module; it also runs as it stands.
+The key of a control record is a version and a type. Its value is a message from `protocol.internal_records`, which this package treats as
+bytes. The exception is the transaction marker, which brokers read and write on the hot path (`end_marker`).
+
+Compiled by mypyc; the module also runs interpreted.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ END_MARKER_VERSION: Final = 0
 
 
 class ControlType(IntEnum):
-    """What a control record says."""
+    """The type of a control record."""
 
     UNKNOWN = -1
     ABORT = 0
@@ -46,7 +47,7 @@ class ControlRecord:
 
 @final
 class EndMarker:
-    """The value of a transaction's marker: the epoch of the coordinator that wrote it."""
+    """A transaction marker: commit or abort, and the epoch of the coordinator that wrote it."""
 
     __slots__ = ("control_type", "coordinator_epoch")
 
@@ -61,10 +62,10 @@ def control_key(control_type: ControlType) -> bytes:
 
 
 def control_type_of(key: bytes | None) -> ControlType:
-    """What a control record says; UNKNOWN for a type from the future, which readers skip.
+    """Return the type in a control record's key. A type from a newer release is UNKNOWN, and readers skip it.
 
     Raises:
-        CorruptRecords: the key is too short, or has a negative version.
+        CorruptRecords: the key is too short or has a negative version.
     """
     if key is None or len(key) < _KEY.size:
         raise CorruptRecords("a control record has no key that says its type")
@@ -78,10 +79,10 @@ def control_type_of(key: bytes | None) -> ControlType:
 
 
 def end_marker_of(record: Record) -> EndMarker:
-    """The marker in the record of a control batch of a transaction.
+    """Decode a transaction marker from a control record.
 
     Raises:
-        CorruptRecords: it is not a commit or an abort, or its value is malformed.
+        CorruptRecords: the record is not a commit or abort marker, or its value is malformed.
     """
     control_type = control_type_of(record.key)
     if control_type not in (ControlType.ABORT, ControlType.COMMIT):
@@ -95,7 +96,7 @@ def end_marker_of(record: Record) -> EndMarker:
 
 
 def encode_control_batch(records: Sequence[ControlRecord], *, timestamp: int, base_offset: int = 0, leader_epoch: int = -1) -> bytes:
-    """A control batch of the metadata quorum, of one or several records."""
+    """Encode one or more KRaft control records as a batch."""
     return encode_batch(
         [Record(0, timestamp, control_key(record.control_type), record.value) for record in records],
         base_offset=base_offset,

@@ -1,6 +1,7 @@
-"""The control batch that ends a transaction of a producer in one partition: written, and read where it has the form that we write.
+"""A fast encoder and decoder for the control batch that holds a transaction marker.
 
-One is written, and read again by the log, for every transaction and partition. `control` reads those of any form.
+Every transaction writes one to each of its partitions, and the log reads it back. The decoder handles only the layout that the encoder
+writes; `control` reads any layout.
 """
 
 from __future__ import annotations
@@ -17,9 +18,9 @@ from odradek.records.plain_batch import batch_around
 NO_SEQUENCE: Final[i64] = -1
 KEY_SIZE: Final[i64] = 4
 VALUE_SIZE: Final[i64] = 6
-# Size, attributes, timestamp delta, offset delta and number of headers are a byte each, as are the sizes of key and value.
+# One byte each for the size, attributes, timestamp delta, offset delta, header count, key size and value size.
 RECORD_SIZE: Final[i64] = 7 + KEY_SIZE + VALUE_SIZE
-# Size, attributes, both deltas, and the size of the key; small numbers that are signed are doubled.
+# Size, attributes, both deltas and key size. Zigzag encoding doubles small non-negative numbers.
 FRONT: Final = bytes([(RECORD_SIZE - 1) << 1, 0, 0, 0, KEY_SIZE << 1])
 TYPE_AT: Final[i64] = 7
 EPOCH_AT: Final[i64] = 12
@@ -35,7 +36,7 @@ def encode_end_marker(
     base_offset: i64 = 0,
     leader_epoch: i64 = -1,
 ) -> bytes:
-    """The batch that commits or aborts; `coordinator_epoch` is that of the coordinator that decided so."""
+    """Encode a commit or abort marker batch. `coordinator_epoch` is the epoch of the coordinator that decided the outcome."""
     assert control_type is ControlType.ABORT or control_type is ControlType.COMMIT
     body = BytesWriter()
     body.write(FRONT)
@@ -50,7 +51,7 @@ def encode_end_marker(
 
 
 def read_end_marker(data: bytes, start: i64, header: BatchHeader) -> EndMarker | None:
-    """The marker in the control batch at `start`; None where it has another form than ours, or ends no transaction."""
+    """Decode the marker in the control batch at `start`. Return None if it has another layout or is not a transaction marker."""
     record = start + HEADER_SIZE
     if header.attributes & CODEC_MASK != 0 or header.size != HEADER_SIZE + RECORD_SIZE or data[record : record + len(FRONT)] != FRONT:
         return None

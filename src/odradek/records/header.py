@@ -1,13 +1,13 @@
-"""The 61-byte header of a record batch (magic 2): reading it, checking a producer's batch by it, and stamping it.
+"""The 61-byte header of a record batch (magic 2): parsing, validation of produced batches, and stamping.
 
-This is the hot part of the room: the path from frame to log calls it for every batch, so mypyc compiles it. Nothing in it makes
-an object that it does not return, nothing raises on the way of a good batch, and a body is never copied: the checksum runs over a
-`memoryview`. The same source runs interpreted, and a test holds both to the same bytes.
+The produce path calls this module for every batch, so mypyc compiles it. It avoids temporary objects, raises nothing for a valid batch, and
+computes the checksum of a large body over a `memoryview` instead of a copy. The module also runs interpreted, and a test checks that both
+produce the same bytes.
 
-`check_batch` decides with header and checksum alone, as `ProduceRequest.validateRecords`, `UnifiedLog.analyzeAndValidateRecords`
-and `LogValidator.validateBatch` do and in their order. What a batch holds is looked at only where `needs_looking_into` says so, by
-`records.validation`; otherwise the bytes of the producer go to the log as they came, but for base offset and leader epoch, which
-the checksum leaves out.
+`check_batch` uses only the header and the checksum, in the same order as `ProduceRequest.validateRecords`,
+`UnifiedLog.analyzeAndValidateRecords` and `LogValidator.validateBatch`. `records.validation` inspects the records only if
+`needs_looking_into` requires it. Otherwise the producer's bytes are appended unchanged, except for the base offset and leader epoch, which
+the checksum does not cover.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from odradek.base.error_numbers import CORRUPT_MESSAGE, INVALID_RECORD, MESSAGE_
 from odradek.wire.checksum import crc32c
 
 HEADER_SIZE: Final[i64] = 61
-# Base offset and length: what precedes the bytes that the length counts.
+# The size of the base offset and length fields, which the length does not include.
 LENGTH_END: Final[i64] = 12
 MAGIC_POSITION: Final[i64] = 16
 CRC_POSITION: Final[i64] = 17
@@ -41,20 +41,20 @@ CODEC_ZSTD: Final[i64] = 4
 ZSTD_PRODUCE_VERSION_MIN: Final[i64] = 7
 # A record without key, value and headers: seven fields of a byte each.
 RECORD_SIZE_MIN: Final[i64] = 7
-# What no codec exceeds: a block of zstd is 4 bytes at least and becomes 128 KiB at most; the others stay far below.
+# An upper bound for all codecs. A 4-byte zstd block expands to at most 128 KiB, and the others stay far below that.
 COMPRESSION_RATIO_MAX: Final[i64] = 1 << 15
 SEQUENCE_MAX: Final[i64] = 0x7FFF_FFFF
 UINT32_MASK: Final[i64] = 0xFFFF_FFFF
-# The last of offsets and timestamps.
+# The largest offset or timestamp.
 INT64_MAX: Final[i64] = 0x7FFF_FFFF_FFFF_FFFF
 
-# Instead of an error code: the batch may be appended.
+# Returned instead of an error code if the batch may be appended.
 ACCEPTED: Final[i64] = 0
 
 # Below this size copying the bytes costs less than making a memoryview of them.
 CRC_COPY_SIZE_MAX: Final[i64] = 2048
 
-# Found without looking into the module's names, which costs a tenth of a small checksum.
+# A Final alias avoids a global name lookup, which costs a tenth of a small checksum.
 _CRC32C: Final = crc32c
 
 _OFFSET = Struct(">q")
@@ -119,11 +119,11 @@ class BatchHeader:
         return f"BatchHeader(offsets {self.base_offset} to {self.last_offset()}, {self.size} bytes, attributes {self.attributes:#x})"
 
     def codec(self) -> i64:
-        """The number of the compression codec; 5 to 7 mean nothing."""
+        """Return the compression codec id. 5 to 7 are invalid."""
         return self.attributes & CODEC_MASK
 
     def is_log_append_time(self) -> bool:
-        """Whether every record bears `max_timestamp`, the time of the append."""
+        """Whether the timestamp type is LogAppendTime, so that every record's timestamp is `max_timestamp`."""
         return self.attributes & LOG_APPEND_TIME_FLAG != 0
 
     def is_transactional(self) -> bool:
@@ -133,7 +133,7 @@ class BatchHeader:
         return self.attributes & CONTROL_FLAG != 0
 
     def has_delete_horizon(self) -> bool:
-        """Whether the cleaner has put the time of removal where the base timestamp was."""
+        """Whether the log cleaner has replaced the base timestamp with the delete horizon."""
         return self.attributes & DELETE_HORIZON_FLAG != 0
 
     def has_producer_id(self) -> bool:
@@ -143,18 +143,18 @@ class BatchHeader:
         return self.base_offset + self.last_offset_delta
 
     def next_offset(self) -> i64:
-        """The offset behind the last record, counting records that compaction took away."""
+        """Return the offset after the last record, including records removed by compaction."""
         return self.base_offset + self.last_offset_delta + 1
 
     def last_sequence(self) -> i64:
-        """The sequence number of the last record, -1 without sequence numbers; 2^31-1 is followed by 0."""
+        """Return the last record's sequence number, or -1 if the batch has none. Sequences wrap from 2^31-1 to 0."""
         if self.base_sequence < 0:
             return -1
         return (self.base_sequence + self.last_offset_delta) & SEQUENCE_MAX
 
 
 def parse_header(frame: bytes, position: i64) -> BatchHeader:
-    """The header that begins at `position`; the caller has made sure that its 61 bytes are there (`batch_size_at`).
+    """Parse the header at `position`. The caller must ensure that all 61 bytes are present (`batch_size_at`).
 
     Raises:
         IndexError: `frame` ends inside the header.
@@ -186,9 +186,9 @@ def parse_header(frame: bytes, position: i64) -> BatchHeader:
 
 
 def batch_size_at(frame: bytes, position: i64, end: i64) -> i64:
-    """The size of the batch of any magic at `position`, 0 if it does not end before `end`, -1 if it cannot be a batch.
+    """Return the size of the batch of any magic at `position`: 0 if it extends past `end`, -1 if it is invalid.
 
-    A size and a magic that are there are checked even if the rest is missing, as `ByteBufferLogInputStream` does.
+    As in `ByteBufferLogInputStream`, the size and magic are validated even if the rest of the batch is missing.
     """
     if end - position < LENGTH_END:
         return 0
@@ -206,7 +206,7 @@ def batch_size_at(frame: bytes, position: i64, end: i64) -> i64:
 
 
 def computed_crc(frame: bytes, position: i64, size: i64) -> i64:
-    """The CRC-32C of the batch of `size` bytes at `position`, which covers all from the attributes on."""
+    """Compute the CRC-32C of the batch of `size` bytes at `position`, from the attributes to the end."""
     start = position + ATTRIBUTES_POSITION
     if size <= CRC_COPY_SIZE_MAX:
         return _CRC32C(frame[start : position + size])
@@ -214,16 +214,15 @@ def computed_crc(frame: bytes, position: i64, size: i64) -> i64:
 
 
 def is_crc_right(frame: bytes, position: i64, size: i64) -> bool:
-    """Whether the batch of `size` bytes at `position` is what its writer made."""
+    """Whether the stored checksum of the batch of `size` bytes at `position` is correct."""
     stored = i64(read_i32_be(frame, position + CRC_POSITION))
     return computed_crc(frame, position, size) == stored & UINT32_MASK
 
 
 def check_batch(frame: bytes, start: i64, end: i64, produce_version: i64, message_bytes_max: i64) -> i64:
-    """The error code of what a producer sent for one partition, 0 for one good batch of magic 2.
+    """Validate the records that a producer sent for one partition. Return an error code, or 0 for one valid batch of magic 2.
 
-    An incomplete batch behind the first is tolerated and not part of it: the batch ends where its own size says, which can be
-    before `end`. Null or no records are start == end.
+    An incomplete batch after the first is ignored, so the accepted batch can end before `end`. For null or empty records, start == end.
     """
     size = batch_size_at(frame, start, end)
     if size < 0:
@@ -232,7 +231,7 @@ def check_batch(frame: bytes, start: i64, end: i64, produce_version: i64, messag
         return INVALID_RECORD
     attributes = i64(read_i16_be(frame, start + ATTRIBUTES_POSITION))
     codec = attributes & CODEC_MASK
-    # Kafka trips over a codec that does not exist and returns UNKNOWN_SERVER_ERROR; a client can act on this one.
+    # Kafka returns UNKNOWN_SERVER_ERROR for an unknown codec. This code is more useful to clients.
     if codec > CODEC_ZSTD or (codec == CODEC_ZSTD and produce_version < ZSTD_PRODUCE_VERSION_MIN):
         return UNSUPPORTED_COMPRESSION_TYPE
     if start + size != end:
@@ -251,7 +250,7 @@ def check_batch(frame: bytes, start: i64, end: i64, produce_version: i64, messag
     last_offset_delta = i64(read_i32_be(frame, start + 23))
     if record_count <= 0 or last_offset_delta + 1 != record_count or attributes & CONTROL_FLAG != 0:
         return INVALID_RECORD
-    # A body is not looked into, but a handful of bytes must not take two thousand million offsets.
+    # The body is not inspected, but a few bytes must not be able to claim two billion offsets.
     body_size_max = size - HEADER_SIZE if codec == 0 else (size - HEADER_SIZE) * COMPRESSION_RATIO_MAX
     if record_count * RECORD_SIZE_MIN > body_size_max:
         return INVALID_RECORD
@@ -264,10 +263,10 @@ def check_batch(frame: bytes, start: i64, end: i64, produce_version: i64, messag
 def needs_looking_into(
     header: BatchHeader, is_every_record_checked: bool, target_codec: i64, timestamp_latest_ms: i64, is_log_append_time: bool
 ) -> bool:
-    """Whether the slow path (`records.validation`) has to see this batch before it is appended.
+    """Whether the slow path (`records.validation`) must inspect this batch before it is appended.
 
-    `is_every_record_checked` and `target_codec` (-1: what the producer chose) come from the topic's settings once
-    (`ProduceRules`); `timestamp_latest_ms` is now plus what the topic allows. The maximum timestamp of the header is believed.
+    `is_every_record_checked` and `target_codec` (-1: keep the producer's) come from the topic's `ProduceRules`. `timestamp_latest_ms` is
+    the latest timestamp that the topic allows now. The header's maximum timestamp is trusted.
     """
     if is_every_record_checked or header.attributes & LOG_APPEND_TIME_FLAG != 0:
         return True
@@ -283,9 +282,9 @@ def stamp(buffer: bytearray, position: i64, base_offset: i64, leader_epoch: i64)
 
 
 def write_stamped_front(out: BytesWriter, base_offset: i64, size: i64, leader_epoch: i64) -> None:
-    """Write the first 16 bytes of a batch of `size` bytes; the producer's own bytes follow from there on.
+    """Write the first 16 bytes of a batch of `size` bytes. The producer's own bytes follow them.
 
-    Number by number: `struct` would pack them into an object of its own first.
+    Each number is written separately, because `struct` would allocate a temporary object.
     """
     write_i64_be(out, base_offset)
     write_i32_be(out, i32(size - LENGTH_END))
@@ -293,9 +292,9 @@ def write_stamped_front(out: BytesWriter, base_offset: i64, size: i64, leader_ep
 
 
 def append_time_header(frame: bytes, position: i64, size: i64, base_offset: i64, leader_epoch: i64, append_time_ms: i64) -> bytes:
-    """The 61 bytes of the batch at `position` with the time of the append: maximum timestamp, flag and checksum anew.
+    """Return the header of the batch at `position`, restamped for LogAppendTime with a new timestamp, flag and checksum.
 
-    The body stays where it is; it follows at `position + HEADER_SIZE`.
+    The body is not copied. It starts at `position + HEADER_SIZE`.
     """
     header = bytearray(frame[position : position + HEADER_SIZE])
     stamp(header, 0, base_offset, leader_epoch)
@@ -308,7 +307,7 @@ def append_time_header(frame: bytes, position: i64, size: i64, base_offset: i64,
 
 
 def restamp_timestamps(buffer: bytearray, position: i64, size: i64, max_timestamp: i64, is_log_append_time: bool) -> None:
-    """Set maximum timestamp and timestamp type of the batch at `position` of a buffer, in place, and the checksum with them."""
+    """Set the maximum timestamp and timestamp type of the batch at `position` in place, and update its checksum."""
     attributes: i64 = buffer[position + ATTRIBUTES_POSITION] << 8 | buffer[position + ATTRIBUTES_POSITION + 1]
     attributes = attributes & 0x7FF7 | (LOG_APPEND_TIME_FLAG if is_log_append_time else 0)
     _ATTRIBUTES.pack_into(buffer, position + ATTRIBUTES_POSITION, attributes)
@@ -318,5 +317,5 @@ def restamp_timestamps(buffer: bytearray, position: i64, size: i64, max_timestam
 
 
 def restamp_append_time(buffer: bytearray, position: i64, size: i64, append_time_ms: i64) -> None:
-    """Give the batch at `position` of a buffer the time of the append, in place (`message.timestamp.type=LogAppendTime`)."""
+    """Stamp the batch at `position` with the append time in place (`message.timestamp.type=LogAppendTime`)."""
     restamp_timestamps(buffer, position, size, append_time_ms, True)

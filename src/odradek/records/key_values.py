@@ -1,7 +1,7 @@
-"""The records of a batch part by part, for whoever reads millions of them: a coordinator that loads, or a table that is made of a topic.
+"""A cursor over a batch's records, for readers of millions of them, such as a loading coordinator or a table export.
 
-Compiled by mypyc. A coordinator goes from key to key and value to value (`advance`), and leaves headers to `records.record`. What is wrong
-is left to it by everybody: it says what.
+Coordinators read only keys and values (`advance`) and leave batches with headers to `records.record`. All callers also leave malformed
+batches to that module, which reports the details. Compiled by mypyc.
 """
 
 from __future__ import annotations
@@ -16,12 +16,12 @@ KeyValue = tuple[int, bytes | None, bytes | None]
 VARINT_SIZE_MAX: Final[i64] = 5
 VARLONG_SIZE_MAX: Final[i64] = 10
 UINT32_MAX: Final[i64] = 0xFFFF_FFFF
-# Where a key or a value begins that is null.
+# The start position of a null key or value.
 NULL_POSITION: Final[i64] = -1
 
 
 class NotPlain(Exception):
-    """The batch holds something that is not read here."""
+    """The batch contains something that the fast reader does not handle."""
 
 
 def values_in(body: bytes, record_count: i64) -> list[bytes]:
@@ -42,10 +42,10 @@ def values_in(body: bytes, record_count: i64) -> list[bytes]:
 
 @final
 class RecordCursor:
-    """Goes through the `record_count` uncompressed records that lie between `begin` and `end` of `data`, and makes no objects of them.
+    """Iterates over the `record_count` uncompressed records in `data[begin:end]` without creating objects.
 
-    After each step `key_begin` and `key_end`, `value_begin` and `value_end` are positions in `data`; where a null begins is -1.
-    `timestamp_delta` counts from the base timestamp of the batch.
+    After each step, `key_begin`, `key_end`, `value_begin` and `value_end` are positions in `data`; a null starts at -1. `timestamp_delta`
+    is relative to the batch's base timestamp.
     """
 
     __slots__ = (
@@ -78,10 +78,10 @@ class RecordCursor:
         self.value_end: i64 = NULL_POSITION
 
     def advance(self) -> bool:
-        """Go to the next record; False behind the last.
+        """Move to the next record. Return False after the last one.
 
         Raises:
-            NotPlain: it has headers, or it is malformed, or there is something behind the last one.
+            NotPlain: the record has headers or is malformed, or bytes follow the last record.
         """
         if not self.advance_to_headers():
             return False
@@ -92,11 +92,12 @@ class RecordCursor:
         return True
 
     def advance_to_headers(self) -> bool:
-        """Go to the next record and stop before its headers, which are to be read: their number (`varint`), key and value of each
-        (`part`), and `end_record`. False behind the last record.
+        """Move to the next record and stop before its headers. Return False after the last record.
+
+        The caller must then read the header count (`varint`) and each header's key and value (`part`), and call `end_record`.
 
         Raises:
-            NotPlain: it is malformed, or there is something behind the last one.
+            NotPlain: the record is malformed, or bytes follow the last record.
         """
         if self._left <= 0:
             if self._position != self._end:
@@ -119,14 +120,14 @@ class RecordCursor:
 
     @property
     def position(self) -> i64:
-        """Behind what was read last."""
+        """The position after the last field read."""
         return self._position
 
     def end_record(self) -> None:
-        """The headers were read.
+        """Finish the record after reading its headers.
 
         Raises:
-            NotPlain: something else follows them.
+            NotPlain: bytes follow the headers.
         """
         if self._position != self._record_end:
             raise NotPlain
@@ -140,7 +141,7 @@ class RecordCursor:
         return None if self.value_begin < 0 else self.data[self.value_begin : self.value_end]
 
     def varint(self) -> i64:
-        """A zigzag number of 32 bits."""
+        """Read a 32-bit zigzag varint."""
         value: i64 = 0
         shift: i64 = 0
         while True:
@@ -159,7 +160,7 @@ class RecordCursor:
         return (value >> 1) ^ -(value & 1)
 
     def _varlong(self) -> i64:
-        """A zigzag number of 64 bits. One that needs the last of them, as no time does, comes out as another."""
+        """Read a 64-bit zigzag varint. A value that needs the top bit, which no real timestamp does, is decoded incorrectly."""
         value: i64 = 0
         shift: i64 = 0
         while True:
@@ -178,7 +179,7 @@ class RecordCursor:
         return (value >> 1) ^ -(value & 1)
 
     def part(self) -> i64:
-        """Go past a key or a value; returns where it begins, `NULL_POSITION` if it is null."""
+        """Skip a key or value. Return its start position, or `NULL_POSITION` if it is null."""
         size = self.varint()
         if size < 0:
             return NULL_POSITION

@@ -1,7 +1,7 @@
-"""Messages of magic 0 and 1, which Kafka wrote before 0.11 and old segments can still hold. They are read, never written.
+"""Reads messages of magic 0 and 1, which Kafka wrote before 0.11 and old segments can still contain. Odradek never writes them.
 
-A message stands alone, or it is the wrapper of a compressed set of messages, whose offset is that of the last message inside. Inside
-a wrapper of magic 1 offsets count from 0; inside one of magic 0 they are absolute (`AbstractLegacyRecordBatch.java`).
+A message is either standalone or the wrapper of a compressed message set. A wrapper has the offset of its last inner message. Inner offsets
+are relative with magic 1 and absolute with magic 0 (`AbstractLegacyRecordBatch.java`).
 """
 
 from __future__ import annotations
@@ -26,12 +26,12 @@ _CHECKED_POSITION: Final = 16
 
 
 def legacy_header(data: bytes, position: int) -> BatchHeader:
-    """What can be said of a message without decompressing it, as a header of magic 0 or 1.
+    """Build a `BatchHeader` for a message of magic 0 or 1 without decompressing it.
 
-    `base_offset` is the offset of the last record, and `record_count` is -1 if the message wraps others.
+    `base_offset` is the offset of the last record, and `record_count` is -1 for a wrapper.
 
     Raises:
-        CorruptRecords: the message is shorter than its magic allows.
+        CorruptRecords: the message is too short for its magic.
     """
     offset, length, checksum, magic, attributes = _FRONT.unpack_from(data, position)
     timestamp = NO_TIMESTAMP
@@ -44,10 +44,10 @@ def legacy_header(data: bytes, position: int) -> BatchHeader:
 
 
 def check_legacy_crc(data: bytes, position: int, header: BatchHeader) -> None:
-    """Compare the checksum of a message, an ordinary CRC-32, with its bytes.
+    """Verify a message's checksum, which is a plain CRC-32.
 
     Raises:
-        CorruptRecords: they differ.
+        CorruptRecords: the checksum does not match.
     """
     with memoryview(data) as view:
         computed = zlib.crc32(view[position + _CHECKED_POSITION : position + header.size])
@@ -56,10 +56,10 @@ def check_legacy_crc(data: bytes, position: int, header: BatchHeader) -> None:
 
 
 def read_legacy_records(data: bytes, position: int, size_max: int) -> list[Record]:
-    """The records of the whole message at `position`, one or those it wraps.
+    """Return the record of the complete message at `position`, or the records that it wraps.
 
     Raises:
-        CorruptRecords: it is malformed, or larger than `size_max` when decompressed.
+        CorruptRecords: the message is malformed, or larger than `size_max` when decompressed.
     """
     header = legacy_header(data, position)
     try:
@@ -70,7 +70,7 @@ def read_legacy_records(data: bytes, position: int, size_max: int) -> list[Recor
         return [record]
     inner = _read_set(_unwrapped(record, header, size_max))
     if header.magic == 1:
-        # The last of the set has the wrapper's offset; some producers left the wrapper at 0, which no set of several can end with.
+        # The last inner message has the wrapper's offset. Some producers left that at 0, which is impossible for several messages.
         shift = header.base_offset - inner[-1].offset if header.base_offset else 0
         for entry in inner:
             entry.offset += shift

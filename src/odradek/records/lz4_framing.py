@@ -1,12 +1,11 @@
-"""LZ4 frames as Kafka's Java code writes and reads them (`Lz4BlockOutputStream.java`, `Lz4BlockInputStream.java`).
+"""LZ4 frames compatible with Kafka's Java code (`Lz4BlockOutputStream.java`, `Lz4BlockInputStream.java`).
 
-A frame is a descriptor, blocks that know nothing of each other, and an end mark. Written: blocks of 64 KiB, no checksum but the
-descriptor's. Read: any block size, checksums of blocks, content size and content checksum (neither of which is compared, as in
-Java). Blocks that depend on their predecessor are refused, since no Java consumer could read them. What follows the end mark is
-ignored.
+A frame is a descriptor, independent blocks and an end mark. The writer uses 64 KiB blocks and only the descriptor checksum. The reader
+accepts any block size and block checksums. As in Java, it accepts a content size and content checksum without verifying them. It rejects
+dependent blocks, which no Java consumer could read, and ignores data after the end mark.
 
-The framing is ours and not a library's for two reasons: writers of magic 0 computed a wrong descriptor checksum that must be
-overlooked, and the size of what comes out has to be bounded while it comes out.
+The framing does not use a library for two reasons: the wrong descriptor checksum of magic 0 writers must be tolerated, and the output size
+must be bounded during decompression.
 """
 
 from __future__ import annotations
@@ -21,11 +20,11 @@ _MAGIC: Final = b"\x04\x22\x4d\x18"
 # Version 1, independent blocks, no checksums; blocks of 64 KiB; and the checksum of these two bytes.
 _DESCRIPTOR: Final = b"\x60\x40\x82"
 _BLOCK_SIZE: Final = 1 << 16
-# How frames of Java's clients begin, and ours.
+# The start of the frames that Java clients and Odradek write.
 _USUAL_FRONT: Final = _MAGIC + _DESCRIPTOR
 _END_MARK: Final = bytes(4)
 _STORED_FLAG: Final = 0x8000_0000
-# Kafka's levels reach 17 because lz4-java's do; the library itself has twelve and treats everything above as the twelfth.
+# Kafka's levels go up to 17, like lz4-java's. The C library has twelve and treats higher levels as 12.
 _LIBRARY_LEVEL_MAX: Final = 12
 _FAST_LEVEL: Final = 9
 
@@ -38,7 +37,7 @@ _VERSION: Final = 0x40
 
 
 def write_frame(data: bytes, level: int) -> bytes:
-    """`data` in one frame. Level 9 is the fast compressor, not the ninth of the thorough ones: that is Kafka's default."""
+    """Compress `data` into one frame. Level 9, Kafka's default, selects the fast compressor instead of a high-compression level."""
     frame = bytearray(_MAGIC + _DESCRIPTOR)
     view = memoryview(data)
     for start in range(0, len(data), _BLOCK_SIZE):
@@ -64,10 +63,10 @@ def _compressed_block(block: memoryview, level: int) -> bytes:
 
 
 def read_frame(data: bytes, size_max: int, *, is_descriptor_checked: bool = True) -> bytes:
-    """What the frame holds.
+    """Decompress a frame.
 
     Raises:
-        CorruptRecords: it is malformed, ends early, or holds more than `size_max` bytes.
+        CorruptRecords: the frame is malformed, truncated, or larger than `size_max` when decompressed.
     """
     flags, block_size_max, position = _read_descriptor(data, is_descriptor_checked)
     pieces: list[bytes] = []
@@ -137,7 +136,7 @@ _MASK: Final = 0xFFFF_FFFF
 
 
 def xxh32(data: bytes) -> int:
-    """xxHash of 32 bits with seed 0. Descriptors are two or ten bytes; blocks with checksums are rare enough for Python."""
+    """xxHash32 with seed 0. Pure Python suffices: descriptors are two or ten bytes, and block checksums are rare."""
     position = 0
     if len(data) >= 16:
         lanes = [(_PRIME_1 + _PRIME_2) & _MASK, _PRIME_2, 0, -_PRIME_1 & _MASK]

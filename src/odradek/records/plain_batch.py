@@ -1,8 +1,7 @@
-"""A batch of magic 2 as coordinators and controllers write it: not compressed, all records of one time, without headers.
+"""A fast encoder for the batches that coordinators and controllers write: magic 2, uncompressed, one timestamp, no headers.
 
-`builder.encode_batch` makes every other batch, and the same bytes of these (a test compares them) in five times the time.
-
-mypyc compiles this module; it also runs as it stands.
+`builder.encode_batch` handles all other batches. It produces the same bytes for these (a test compares them) but is five times slower.
+Compiled by mypyc; the module also runs interpreted.
 """
 
 from __future__ import annotations
@@ -16,7 +15,7 @@ from odradek.records.header import ATTRIBUTES_POSITION, CURRENT_MAGIC, LENGTH_EN
 from odradek.wire.checksum import crc32c
 
 NOBODY: Final[i64] = -1
-# Attributes, timestamp delta and number of headers, all zero, of a byte each.
+# Attributes, timestamp delta and header count: one zero byte each.
 CONSTANT_SIZE: Final[i64] = 3
 # The size -1 as a signed varint.
 NULL_SIZE: Final[u8] = 1
@@ -35,7 +34,7 @@ class PlainBatch:
         self._body = BytesWriter()
 
     def add(self, key: bytes | None, value: bytes | None) -> None:
-        """One record more; without a value it is a tombstone."""
+        """Add a record. A value of None makes it a tombstone."""
         body = self._body
         delta = self._count
         size = CONSTANT_SIZE + varint_size(delta) + _field_size(key) + _field_size(value)
@@ -49,7 +48,7 @@ class PlainBatch:
         self._count = delta + 1
 
     def encoded(self, base_sequence: i64) -> bytes:
-        """The batch of what was added, which is something; offset and leader epoch are for the log to say."""
+        """Encode the batch, which must not be empty. The log assigns the offset and leader epoch."""
         return batch_around(self._body.getvalue(), self._count, 0, self._timestamp_ms, NOBODY, NOBODY, base_sequence, 0, NOBODY)
 
 
@@ -76,7 +75,7 @@ def batch_around(
     base_offset: i64,
     leader_epoch: i64,
 ) -> bytes:
-    """The batch of `record_count` records of one time, which `body` holds as they are written."""
+    """Build a batch from `body`, which holds `record_count` encoded records with the same timestamp."""
     checked = BytesWriter()
     write_i16_be(checked, i16(attributes))
     write_i32_be(checked, i32(record_count - 1))
@@ -103,7 +102,7 @@ def batch_around(
 
 
 def varint_size(value: i64) -> i64:
-    """Bytes of `value`, which is not negative, as a signed varint."""
+    """Return the size of the non-negative `value` as a signed varint."""
     size: i64 = 1
     value <<= 1
     while value >= 0x80:
@@ -113,7 +112,7 @@ def varint_size(value: i64) -> i64:
 
 
 def write_varint(out: BytesWriter, value: i64) -> None:
-    """Append `value`, which is not negative, as a signed varint: doubled, seven bits a byte."""
+    """Append the non-negative `value` as a signed (zigzag) varint."""
     value <<= 1
     while value >= 0x80:
         out.append(u8((value & 0x7F) | 0x80))

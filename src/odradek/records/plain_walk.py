@@ -1,7 +1,6 @@
-"""Through a piece of log at the pace that a million batches ask for, as far as they are plain: of magic 2, and of no transaction.
+"""A fast scan over plain batches (magic 2, non-transactional), for logs with a million of them. Compiled by mypyc.
 
-Compiled by mypyc. Whoever gathers gets each batch as positions in the piece, or as its uncompressed records; every other batch is left
-to `records.batch`.
+The gatherer gets each batch as a range of the data or as its decompressed records. All other batches are left to `records.batch`.
 """
 
 from __future__ import annotations
@@ -28,21 +27,21 @@ class Gatherer(Protocol):
     """Takes plain records in the order of their offsets."""
 
     def take_batch(self, data: bytes, begin: int, end: int, record_count: int, base_offset: int, first_offset: int) -> None:
-        """The uncompressed records of a batch between `begin` and `end` of `data`; those below `first_offset` do not count.
+        """Take the uncompressed records in `data[begin:end]`, ignoring those below `first_offset`.
 
         Raises:
-            NotPlain: the batch has to be read otherwise. What was taken of it counts, and comes again.
+            NotPlain: the batch needs the general decoder. Records already taken are kept and will be passed again.
         """
         ...
 
     def take(self, record: KeyValue) -> None:
-        """One record that was read otherwise."""
+        """Take one record from the general decoder."""
         ...
 
 
 @final
 class PlainBatches:
-    """A walk through `data`, whole batches. `records_count` are the records that were taken, whether they counted or not."""
+    """A scan over the whole batches in `data`. `records_count` counts the records passed on, including ignored ones."""
 
     __slots__ = ("_data", "position", "records_count")
 
@@ -52,10 +51,10 @@ class PlainBatches:
         self.records_count: i64 = 0
 
     def give_to(self, gatherer: Gatherer, first_offset: i64, records_max: i64) -> bool:
-        """Go on until some `records_max` more records are taken; False where a batch is not plain, or none, or the end.
+        """Pass about `records_max` more records to `gatherer`. Return False at the end, or at a batch that is not plain or invalid.
 
         Raises:
-            CorruptRecords: a batch fails its checksum, or cannot be decompressed.
+            CorruptRecords: a batch fails its checksum or cannot be decompressed.
         """
         data = self._data
         end: i64 = len(data)

@@ -1,6 +1,6 @@
-"""What a topic asks of the batches that producers send, worked out of its settings once: the hot path asks for it with every batch.
+"""A topic's validation rules for produced batches, precomputed from its config because the produce path needs them for every batch.
 
-mypyc compiles this module; it also runs as it stands.
+Compiled by mypyc; the module also runs interpreted.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ KEEPS_CODEC: Final = -1
 
 @final
 class ProduceRules:
-    """The rules of one topic. A value: settings that change make new ones."""
+    """The rules of one topic. Immutable: a config change creates a new instance."""
 
     __slots__ = (
         "is_compacted",
@@ -33,7 +33,6 @@ class ProduceRules:
     )
 
     def __init__(self, configuration: LogConfiguration) -> None:
-        """The rules of a topic with this configuration."""
         is_log_append_time = configuration.message_timestamp_type is TimestampType.LOG_APPEND_TIME
         has_earliest = configuration.message_timestamp_before_max_ms < INT64_MAX and not is_log_append_time
         self.message_bytes_max: i64 = configuration.max_message_bytes
@@ -41,10 +40,10 @@ class ProduceRules:
         self.is_log_append_time: bool = is_log_append_time
         self.timestamp_before_max_ms: i64 = configuration.message_timestamp_before_max_ms
         self.timestamp_after_max_ms: i64 = configuration.message_timestamp_after_max_ms
-        # -1: what the producer chose.
+        # -1 keeps the producer's codec.
         self.target_codec: i64 = KEEPS_CODEC
         self.target_level: int | None = None
-        # Whether no header can say that a batch is good: keys and minimum timestamps are in no header.
+        # Whether the batch header is not enough for validation, because it has neither the keys nor the minimum timestamp.
         self.is_every_record_checked: bool = configuration.is_compacted or has_earliest
         if configuration.compression_type != PRODUCER_CODEC:
             self._aim_at(codec_named(configuration.compression_type), configuration)
@@ -59,7 +58,7 @@ class ProduceRules:
             self.target_level = configuration.compression_zstd_level
 
     def timestamp_latest_ms(self, now_ms: i64) -> i64:
-        """The latest timestamp a record may have; always a number of 64 bits."""
+        """Return the latest timestamp that a record may have, capped at the int64 maximum."""
         if self.timestamp_after_max_ms > INT64_MAX - now_ms:
             return INT64_MAX
         return now_ms + self.timestamp_after_max_ms

@@ -1,7 +1,7 @@
-"""One record and its bytes inside a batch (magic 2): variable-length numbers, deltas to the batch's first offset and timestamp.
+"""Records and their encoding inside a batch of magic 2: varints, and offset and timestamp deltas (`DefaultRecord.java`).
 
-A block of records is read in one loop with the one-byte case of every number written out, since nearly all of them are one byte
-and a call for each would cost more than all the rest. Whatever is malformed leaves as `CorruptRecords` (`DefaultRecord.java`).
+The read loop inlines the one-byte case of every varint, because nearly all are one byte and a call for each would dominate the cost.
+Malformed data raises `CorruptRecords`.
 """
 
 from __future__ import annotations
@@ -13,13 +13,13 @@ from odradek.base.quick_dataclass import dataclass
 from odradek.base.quick_tuple import NamedTuple
 from odradek.wire.varint import read_varint, read_varlong, write_varint, write_varlong
 
-# A record costs at least: length, attributes, two deltas, key and value sizes, count of headers.
+# One byte each for the length, attributes, two deltas, key size, value size and header count.
 RECORD_SIZE_MIN = 7
 _INT64_MIN = -(1 << 63)
 
 
 class Header(NamedTuple):
-    """A header of a record. Bytes of a key that are not UTF-8 survive as surrogates, so that a record can be written back."""
+    """A record header. Key bytes that are not valid UTF-8 are kept as surrogates, so that the record can be written back."""
 
     key: str
     value: bytes | None
@@ -63,7 +63,7 @@ def _read_records(body: bytes, record_count: int, base_offset: int, base_timesta
         end = position + size
         if size < RECORD_SIZE_MIN - 1 or end > len(body):
             raise CorruptRecords(f"record {index} announces {size} bytes, {len(body) - position} are left")
-        # The byte of attributes at `position` means nothing so far.
+        # The attributes byte at `position` is unused.
         byte = body[position + 1]
         if byte < 0x80:
             timestamp = base_timestamp + (byte >> 1 ^ -(byte & 1))
@@ -94,7 +94,7 @@ def _read_records(body: bytes, record_count: int, base_offset: int, base_timesta
 
 
 def _wrapped(timestamp: int) -> int:
-    """`timestamp` as the 64-bit arithmetic of every other implementation leaves it."""
+    """Wrap `timestamp` to a signed 64-bit value, as other implementations do on overflow."""
     return (timestamp - _INT64_MIN) % (1 << 64) + _INT64_MIN
 
 
@@ -115,7 +115,7 @@ def _read_bytes(body: bytes, position: int, end: int) -> tuple[bytes | None, int
 
 def _read_headers(body: bytes, position: int, end: int) -> tuple[Sequence[Header], int]:
     count, position = read_varint(body, position)
-    # Two bytes are the least that a header takes.
+    # A header takes at least two bytes.
     if count < 0 or count * 2 > end - position:
         raise CorruptRecords(f"{count} headers announced, {end - position} bytes are left of the record")
     headers: list[Header] = []

@@ -1,11 +1,10 @@
-"""What the records of a batch have in common, found without an object for any of them: enough to take a batch, not to refuse it.
+"""Summarizes a batch's records without creating objects. The summary is enough to accept a batch, but not to reject it.
 
-A broker that has to look into every batch (`records.validation`) wants to know whether the structure is right, the offsets follow one
-another, each record has a key, and between which times they lie. Whoever finds that something is wrong reads the records one by one, and
-can say which it is.
+`records.validation` needs to know whether the structure is valid, the offsets are consecutive and every record has a key, and the range of
+the timestamps. If a check fails, it decodes the records to find the invalid ones.
 
-mypyc compiles this module; it also runs as it stands. Compiled code keeps Python's lock until it returns: so a thread goes through a large
-batch in portions, and lets the event loop run in between.
+Compiled by mypyc; the module also runs interpreted. Compiled code holds the GIL until it returns, so a thread scans a large batch in chunks
+to let the event loop run.
 """
 
 from __future__ import annotations
@@ -16,16 +15,16 @@ from mypy_extensions import i64
 
 from odradek.records.key_values import NotPlain, RecordCursor
 
-# Beyond these no sum of two leaves 64 bits.
+# Within these bounds, a timestamp plus a delta cannot overflow 64 bits.
 TIMESTAMP_MAX: Final[i64] = 1 << 62
 TIMESTAMP_DELTA_MAX: Final[i64] = 1 << 61
-# A header takes so many bytes at least.
+# The minimum encoded size of a record header.
 HEADER_SIZE_MIN: Final[i64] = 2
 
 
 @final
 class RecordSurvey:
-    """Of the `record_count` records that are the uncompressed `body` of a batch; complete when `go_on` has said so."""
+    """A summary of the `record_count` records in the uncompressed `body`. It is complete when `go_on` returns True."""
 
     __slots__ = ("_base_timestamp", "_cursor", "_next_offset", "_size", "has_null_key", "is_in_sequence", "max_timestamp", "min_timestamp")
 
@@ -41,10 +40,10 @@ class RecordSurvey:
         self.max_timestamp: i64 = -TIMESTAMP_MAX
 
     def go_on(self, records_max: i64) -> bool:
-        """Look at so many more records; whether that was the last of them.
+        """Scan up to `records_max` more records. Return whether the scan is complete.
 
         Raises:
-            NotPlain: a record is malformed, something follows the last one, or a time is none.
+            NotPlain: a record is malformed, bytes follow the last one, or a timestamp is out of bounds.
         """
         cursor = self._cursor
         base_timestamp = self._base_timestamp

@@ -1,7 +1,7 @@
-"""Snappy in the blocks of snappy-java, which every Kafka client writes and reads; also called xerial framing.
+"""The snappy-java block format (xerial framing), which every Kafka client reads and writes.
 
-A header of 16 bytes, then blocks, each behind its size as a big-endian integer and compressed by itself. As snappy-java does,
-reading also takes data without the header for one raw block, and a header again between two blocks (streams that were joined).
+A 16-byte header is followed by independently compressed blocks, each prefixed with its big-endian size. Like snappy-java, the reader also
+accepts one raw block without a header, and repeated headers between blocks (concatenated streams).
 """
 
 from __future__ import annotations
@@ -17,15 +17,15 @@ else:
     cramjam = LargeLibrary("cramjam")
 
 _MAGIC: Final = b"\x82SNAPPY\x00"
-# Both the version of the format and the oldest that can read it are 1.
+# The format version and the minimum compatible version are both 1.
 _HEADER: Final = _MAGIC + b"\x00\x00\x00\x01\x00\x00\x00\x01"
 _BLOCK_SIZE: Final = 1 << 15
-# Three bytes can stand for 64, so a block that claims to grow more than this is lying, and nothing is allocated for it.
+# Three bytes expand to at most 64, so a block that declares a higher ratio is corrupt and is rejected before allocation.
 _GROWTH_MAX: Final = 32
 
 
 def write_blocks(data: bytes) -> bytes:
-    """`data` in framed blocks of 32 KiB."""
+    """Compress `data` into framed blocks of 32 KiB."""
     framed = bytearray(_HEADER)
     view = memoryview(data)
     for start in range(0, len(data), _BLOCK_SIZE):
@@ -36,10 +36,10 @@ def write_blocks(data: bytes) -> bytes:
 
 
 def read_blocks(data: bytes, size_max: int) -> bytes:
-    """What framed blocks, or one raw block, hold.
+    """Decompress framed blocks or one raw block.
 
     Raises:
-        CorruptRecords: they are malformed, end early, or hold more than `size_max` bytes.
+        CorruptRecords: the data is malformed, truncated, or larger than `size_max` when decompressed.
     """
     if not data.startswith(_MAGIC):
         return _decompressed_block(data, size_max)

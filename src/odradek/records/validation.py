@@ -1,11 +1,11 @@
-"""The slow path of Produce: a batch whose records have to be looked at, or which the topic wants otherwise than the producer made it.
+"""The slow path of Produce: validates a batch's records and converts the batch to the topic's format.
 
-The hot path has checked header and checksum (`header.check_batch`) and found a reason to look closer (`header.needs_looking_into`):
-the topic is compacted and takes no record without a key, a timestamp may lie outside what the topic allows, or the topic has a codec
-of its own. Every record is then checked, as `LogValidator` does for every batch; one bad record refuses the whole batch, and the response
-says which records and why (KIP-467). Only for that, objects are made of them: that all is well, `record_survey` sees without.
+The fast path has already checked the header and checksum (`header.check_batch`). It calls this module (`header.needs_looking_into`) if the
+topic is compacted and requires keys, a timestamp may be out of range, or the topic has its own codec. Every record is then checked, as
+`LogValidator` does for all batches. One invalid record fails the whole batch, and the response lists the invalid records (KIP-467). Records
+are decoded into objects only for that; `record_survey` accepts a valid batch without them.
 
-Leaves to the log: offsets, leader epoch, and the time of the append (`message.timestamp.type=LogAppendTime`), which are stamped later.
+The log later stamps the offsets, the leader epoch and the append time (`message.timestamp.type=LogAppendTime`).
 """
 
 from __future__ import annotations
@@ -27,19 +27,19 @@ from odradek.records.produce_rules import KEEPS_CODEC, ProduceRules
 from odradek.records.record import Record, read_records
 from odradek.records.record_survey import RecordSurvey
 
-# A producer learns the fate of every record from the code; these are the reasons, and a batch of a million bad records needs no more.
+# The error code already covers every record. This limits the per-record details for a batch with a million invalid records.
 RECORD_ERRORS_MAX: Final = 1000
-# Records that are looked at without a pause: some tenths of a millisecond.
+# Records scanned between pauses: a few tenths of a millisecond.
 PORTION_RECORDS: Final = 4096
 
-# What the records of one batch may take in memory here, unless the node says otherwise, and what each takes besides its bytes: from a
-# compressed megabyte of zeroes come gigabytes of records.
+# The default memory limit for a batch's decoded records, and the overhead per record. A megabyte of compressed zeros can expand to
+# gigabytes of records.
 OPENED_BYTES_MAX: Final = 128 << 20
 RECORD_OVERHEAD_BYTES: Final = 256
 
 
 class RecordError(NamedTuple):
-    """Why one record of a batch was refused; `batch_index` counts from 0 within the batch."""
+    """The reason why a record was rejected. `batch_index` is its zero-based index in the batch."""
 
     batch_index: int
     message: str
@@ -47,7 +47,7 @@ class RecordError(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class ValidationResult:
-    """What becomes of a batch: with `replacement` None it stays as it is. `message` and `record_errors` are for the producer."""
+    """The result of validation. The batch is unchanged if `replacement` is None. The other fields go into the response."""
 
     error_code: ErrorCode = ErrorCode.NONE
     replacement: bytes | None = None
@@ -59,7 +59,7 @@ ACCEPTED_AS_IT_IS: Final = ValidationResult()
 
 
 def do_not_pause() -> None:
-    """For who is in a hurry."""
+    """The default `pause`, which does nothing."""
 
 
 def validate_batch(
@@ -71,9 +71,9 @@ def validate_batch(
     position: int = 0,
     pause: Callable[[], None] = do_not_pause,
 ) -> ValidationResult:
-    """Check every record of the batch at `position` that `check_batch` has accepted, and give the batch the form that the topic has.
+    """Validate every record of a batch that `check_batch` has accepted, and convert the batch to the topic's format.
 
-    A large batch is gone through in portions, with a `pause` between two of them.
+    A large batch is scanned in chunks, with a call to `pause` between them.
     """
     header = parse_header(data, position)
     overhead = RECORD_OVERHEAD_BYTES * header.record_count
@@ -84,7 +84,7 @@ def validate_batch(
     except TooMuchToOpen as error:
         return ValidationResult(ErrorCode.MESSAGE_TOO_LARGE, message=f"{error}; odradek.opened.batch.max.bytes={opened_bytes_max}")
     except CorruptRecords as error:
-        # Kafka's code for what its codecs trip over; the sentence is ours.
+        # Kafka returns this code for decompression failures. The message is ours.
         return ValidationResult(ErrorCode.UNKNOWN_SERVER_ERROR, message=str(error))
     try:
         survey = None if header.is_log_append_time() else _survey(body, header, pause)
@@ -100,7 +100,7 @@ def validate_batch(
     if refusal is not None:
         return refusal
     codec = _codec_of(header, rules)
-    # Some old clients number the records of a compressed batch wrongly; Kafka writes such a batch anew instead of refusing it.
+    # Some old clients write wrong offsets in compressed batches. Kafka rebuilds such a batch instead of rejecting it.
     is_misnumbered = (codec is not Codec.NONE or codec != header.codec()) and any(
         record.offset != offset for offset, record in enumerate(records, header.base_offset)
     )
@@ -110,7 +110,7 @@ def validate_batch(
 
 
 def _survey(body: bytes, header: BatchHeader, pause: Callable[[], None]) -> RecordSurvey | None:
-    """What the records have in common; None where one of them is malformed."""
+    """Summarize the records. Return None if one is malformed."""
     survey = RecordSurvey(body, header.record_count, header.base_timestamp)
     try:
         while not survey.go_on(PORTION_RECORDS):
@@ -121,7 +121,7 @@ def _survey(body: bytes, header: BatchHeader, pause: Callable[[], None]) -> Reco
 
 
 def _is_good(survey: RecordSurvey, rules: ProduceRules, now_ms: int) -> bool:
-    """Whether nothing is wrong with any record; if not, they are read to find out which it is."""
+    """Whether all records are valid. If not, the caller decodes them to find the invalid ones."""
     if not survey.is_in_sequence or (rules.is_compacted and survey.has_null_key):
         return False
     is_in_time = now_ms - rules.timestamp_before_max_ms <= survey.min_timestamp and survey.max_timestamp <= rules.timestamp_latest_ms(
@@ -146,7 +146,7 @@ def _error_in(records: Sequence[Record], header: BatchHeader, rules: ProduceRule
             record_errors.append(RecordError(index, reason))
     if not record_errors:
         return None
-    # Kafka returns the timestamp's code as soon as one record has a wrong one, whatever else is wrong.
+    # Kafka returns INVALID_TIMESTAMP if any record has an invalid timestamp, regardless of other errors.
     code = ErrorCode.INVALID_TIMESTAMP if has_wrong_timestamp else ErrorCode.INVALID_RECORD
     message = (
         f"{len(record_errors)} of {len(records)} records were refused; record {record_errors[0].batch_index}: {record_errors[0].message}"
@@ -155,13 +155,13 @@ def _error_in(records: Sequence[Record], header: BatchHeader, rules: ProduceRule
 
 
 def _timestamp_check(header: BatchHeader, rules: ProduceRules, now_ms: int) -> Callable[[int], str]:
-    """A function from a record's timestamp to the reason why it is refused, empty if it is not."""
+    """Return a function that maps a timestamp to the reason for rejecting it, or to an empty string."""
     append_time_reason = "a producer must not set the timestamp type to LogAppendTime" if header.is_log_append_time() else ""
     earliest_ms = now_ms - rules.timestamp_before_max_ms
     latest_ms = now_ms + rules.timestamp_after_max_ms
 
     def reason(timestamp: int) -> str:
-        # The type in the header only counts where there is no timestamp to check: so it is in Kafka.
+        # As in Kafka, the header's timestamp type is checked only when there is no timestamp to check.
         if rules.is_log_append_time or timestamp == NO_TIMESTAMP:
             return append_time_reason
         if earliest_ms <= timestamp <= latest_ms:
@@ -196,7 +196,7 @@ def _within_size(batch: bytes, rules: ProduceRules) -> ValidationResult:
 
 
 def _recompressed(header: BatchHeader, body: bytes, max_timestamp: int, codec: Codec, level: int | None) -> bytes:
-    """The same records under another codec; they are copied as they are, since nothing in them depends on it."""
+    """Recompress the batch with another codec. The encoded records do not depend on the codec and are copied unchanged."""
     kept_attributes = header.attributes & ~(0x07 | LOG_APPEND_TIME_FLAG)
     return assemble_batch(
         compress(codec, body, level),

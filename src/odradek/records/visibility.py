@@ -1,7 +1,7 @@
-"""Which batches of a piece of a log its readers see: no markers, and for readers of committed records nothing of aborted transactions.
+"""Decides which fetched batches a consumer sees: no control batches and, with `read_committed`, no aborted records.
 
-A response to a fetch names the aborted transactions that reach into it by their producer and their first offset; each ends at its
-producer's next abort marker (`CompletedFetch.java`). Compaction can take that marker away, but only with all records of the transaction.
+A fetch response lists the overlapping aborted transactions by producer id and first offset. Each ends at that producer's next abort marker
+(`CompletedFetch.java`). Compaction can remove the marker, but only together with all records of the transaction.
 """
 
 from __future__ import annotations
@@ -24,17 +24,17 @@ class AbortedProducer(NamedTuple):
 
 @final
 class Visibility:
-    """Asked about each batch of the piece in turn. Without aborted transactions everything but markers is seen."""
+    """Call `shows` for each batch in order. Without aborted transactions, every batch except control batches is visible."""
 
     def __init__(self, aborted: Iterable[AbortedProducer] = ()) -> None:
         self._to_come = deque(sorted(aborted))
         self._aborted: set[int] = set()
 
     def shows(self, data: bytes, position: int, header: BatchHeader) -> bool:
-        """Whether readers see the records of this batch.
+        """Whether the records of this batch are visible.
 
         Raises:
-            CorruptRecords: it is a marker that cannot be read.
+            CorruptRecords: the batch is a malformed marker.
         """
         while self._to_come and self._to_come[0].first_offset <= header.last_offset():
             self._aborted.add(self._to_come.popleft().producer_id)
