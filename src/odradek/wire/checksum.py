@@ -1,4 +1,4 @@
-"""CRC-32C (Castagnoli), the checksum of Kafka's record batches, snapshots of producers and checkpoints of the quorum."""
+"""CRC-32C (Castagnoli), the checksum of Kafka's record batches, producer snapshots and metadata snapshots."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ from importlib.util import find_spec, module_from_spec
 
 
 def _native_crc32c() -> Callable[..., int]:
-    """The function of the `crc32c` package, without the package around it.
+    """Load the `crc32c` extension directly, bypassing its package.
 
-    The package's own `__init__` looks up its version and with it loads `importlib.metadata` and the e-mail parser: a tenth of the time
-    that a node takes to start. Where the extension is not found under its usual name, the package is imported as it is.
+    The package's `__init__` looks up its version, which imports `importlib.metadata` and the email parser and takes a tenth of a node's
+    start time. If the extension is not found under its usual name, the package is imported normally.
     """
     package = find_spec("crc32c")
     extension = None if package is None else PathFinder.find_spec("crc32c._crc32c", package.submodule_search_locations)
@@ -25,5 +25,5 @@ def _native_crc32c() -> Callable[..., int]:
     return native
 
 
-# The checksum of some bytes; a second argument is the checksum of what came before them.
+# crc32c(data[, checksum of the preceding data])
 crc32c = _native_crc32c()

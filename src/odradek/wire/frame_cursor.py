@@ -1,4 +1,4 @@
-"""Reading a request in place: a position in a frame that never passes the frame's end. Compiled by mypyc."""
+"""A bounds-checked cursor that parses a request in place. Compiled by mypyc."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ from mypy_extensions import i64, mypyc_attr
 from odradek.base.errors import ProtocolViolation
 
 VARINT_SHIFT_MAX: Final[i64] = 28
-# The smallest array element: an index and a null set of records. An array longer than the frame could hold is refused unread.
+# The smallest array element: an index and null records. An array that cannot fit into the frame is rejected before parsing.
 ELEMENT_SIZE_MIN: Final[i64] = 2
-# Names are kept in records behind a size of 16 bits.
+# Records store names with an int16 length.
 NAME_SIZE_MAX: Final[i64] = 0x7FFF
-# Behind API key, version and correlation id.
+# After the API key, API version and correlation id.
 CLIENT_ID_POSITION: Final[i64] = 8
 
 
@@ -31,7 +31,7 @@ class FrameCursor:
         self.end = end
 
     def take(self, size: i64) -> i64:
-        """The position of the next `size` bytes, which are passed over."""
+        """Skip `size` bytes and return their start position."""
         position = self.position
         if size < 0 or size > self.end - position:
             raise ProtocolViolation(f"a field of {size} bytes does not fit into the request")
@@ -87,8 +87,8 @@ class FrameCursor:
         return text_of(self.data[position : position + size])
 
     def client_id(self) -> str | None:
-        """The client's name for itself, which names nothing here: as with Apache Kafka, who cannot spell it in UTF-8 is served too."""
-        # It keeps its old encoding in every version of the header.
+        """Read the client id. As in Apache Kafka, invalid UTF-8 is tolerated, because the id identifies no resource."""
+        # The client id uses the non-compact encoding in every header version.
         size = self.string_size(False)
         if size < 0:
             return None
@@ -96,23 +96,22 @@ class FrameCursor:
         return self.data[position : position + size].decode("utf-8", "replace")
 
     def skip_client_id(self) -> None:
-        """As `client_id`, for those who do not ask."""
         size = self.string_size(False)
         if size > 0:
             self.take(size)
 
     def name(self, is_flexible: bool) -> str | None:
-        """A string that a record can bear as a name; None if it is null, or too long with its size."""
+        """Read a name to be stored in a record. Return None if it is null or, including its length prefix, too long."""
         before = self.position
         name = self.nullable_string(is_flexible)
         return None if self.position - before > NAME_SIZE_MAX else name
 
 
 def text_of(encoded: bytes) -> str:
-    """UTF-8 as text.
+    """Decode UTF-8.
 
     Raises:
-        ProtocolViolation: it is not UTF-8.
+        ProtocolViolation: the bytes are not valid UTF-8.
     """
     try:
         return encoded.decode()

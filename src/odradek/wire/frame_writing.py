@@ -1,6 +1,6 @@
-"""What the hand-written responses are made of beside numbers of fixed size. Compiled by mypyc.
+"""Writers for the variable-size parts of hand-written responses. Compiled by mypyc.
 
-`BytesWriter` and not `struct` and `bytearray`, which are called through the interpreter's objects for every number.
+They use `BytesWriter`, because `struct` and `bytearray` need a call through Python objects for every number.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from mypy_extensions import i16, i32, i64, u8
 
 
 def write_unsigned_varint(out: BytesWriter, value: i64) -> None:
-    """Append `value`, which is not negative, seven bits a byte."""
+    """Append the non-negative `value` as an unsigned varint."""
     while value >= 0x80:
         out.append(u8((value & 0x7F) | 0x80))
         value >>= 7
@@ -18,7 +18,7 @@ def write_unsigned_varint(out: BytesWriter, value: i64) -> None:
 
 
 def write_length(out: BytesWriter, length: i64, is_flexible: bool) -> None:
-    """The length of an array, as the version has it."""
+    """Append an array length, in the compact encoding if `is_flexible`."""
     if is_flexible:
         write_unsigned_varint(out, length + 1)
     else:
@@ -26,7 +26,7 @@ def write_length(out: BytesWriter, length: i64, is_flexible: bool) -> None:
 
 
 def write_string_size(out: BytesWriter, size: i64, is_flexible: bool) -> None:
-    """What precedes the bytes of a string."""
+    """Append a string's length prefix."""
     if is_flexible:
         write_unsigned_varint(out, size + 1)
     else:
@@ -34,7 +34,7 @@ def write_string_size(out: BytesWriter, size: i64, is_flexible: bool) -> None:
 
 
 def finished_frame(out: BytesWriter) -> bytes:
-    """The bytes of a frame, whose first four, written as 0, now say how many follow them."""
+    """Fill in the frame's size in its first four bytes, and return the frame."""
     size = len(out) - 4
     out[0] = (size >> 24) & 0xFF
     out[1] = (size >> 16) & 0xFF

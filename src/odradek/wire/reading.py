@@ -1,9 +1,8 @@
-"""What generated decoders call for everything that has no fixed size: strings, bytes, counts of arrays, tagged fields.
+"""The readers that generated decoders use for variable-size fields: strings, bytes, array counts and tagged fields.
 
-Every reader takes the whole frame and a position and returns the value and the position behind it. Lengths are compared
-with what is left of the frame before anything is allocated, so a frame can never cost more memory than a small multiple
-of its own size. Invalid UTF-8 leaves as `UnicodeDecodeError`, and data that ends inside a fixed-size number as
-`struct.error`; the `decode` of a message turns both into `ProtocolViolation` (`wire.refusals`).
+Each reader takes the frame and a position, and returns the value and the next position. Lengths are checked against the remaining bytes
+before any allocation, so decoding takes at most a small multiple of the frame's size in memory. Invalid UTF-8 raises `UnicodeDecodeError`,
+and a truncated fixed-size number raises `struct.error`. A message's `decode` converts both to `ProtocolViolation` (`wire.refusals`).
 """
 
 from __future__ import annotations
@@ -14,7 +13,7 @@ from odradek.base.errors import ProtocolViolation
 from odradek.base.identifiers import UUID_SIZE, Uuid
 from odradek.wire.varint import read_unsigned_varint
 
-# Kafka refuses longer strings in both encodings, although the compact one could carry them.
+# Kafka rejects longer strings in both encodings, although the compact one could represent them.
 STRING_SIZE_MAX = 32_767
 
 _INT16 = Struct(">h")
@@ -55,12 +54,12 @@ def _string(data: bytes, position: int, size: int) -> tuple[str, int]:
     end = position + size
     if end > len(data):
         raise _truncated(position, size, len(data))
-    # Frames of a client's fetches are views, which cannot decode themselves.
+    # The client passes fetch responses as memoryviews, which have no `decode`.
     return str(data[position:end], "utf-8"), end
 
 
 def read_string(data: bytes, position: int) -> tuple[str, int]:
-    """A string behind an int16 length."""
+    """Read a string with an int16 length."""
     size: int = _INT16.unpack_from(data, position)[0]
     if size < 0:
         raise _null_refused(position)
@@ -68,7 +67,7 @@ def read_string(data: bytes, position: int) -> tuple[str, int]:
 
 
 def read_nullable_string(data: bytes, position: int) -> tuple[str | None, int]:
-    """A string behind an int16 length; a negative length is null."""
+    """Read a string with an int16 length. A negative length is null."""
     size: int = _INT16.unpack_from(data, position)[0]
     if size < 0:
         return None, position + 2
@@ -76,7 +75,7 @@ def read_nullable_string(data: bytes, position: int) -> tuple[str | None, int]:
 
 
 def read_compact_string(data: bytes, position: int) -> tuple[str, int]:
-    """A string behind its length plus one as a varint."""
+    """Read a string prefixed with its length plus one as a varint."""
     size, position = read_unsigned_varint(data, position)
     if size == 0:
         raise _null_refused(position)
@@ -84,7 +83,7 @@ def read_compact_string(data: bytes, position: int) -> tuple[str, int]:
 
 
 def read_compact_nullable_string(data: bytes, position: int) -> tuple[str | None, int]:
-    """A string behind its length plus one as a varint; zero is null."""
+    """Read a string prefixed with its length plus one as a varint. Zero is null."""
     size, position = read_unsigned_varint(data, position)
     if size == 0:
         return None, position
@@ -99,7 +98,7 @@ def _bytes(data: bytes, position: int, size: int) -> tuple[bytes, int]:
 
 
 def read_bytes(data: bytes, position: int) -> tuple[bytes, int]:
-    """Bytes behind an int32 length; a copy."""
+    """Read a copy of bytes with an int32 length."""
     size: int = _INT32.unpack_from(data, position)[0]
     if size < 0:
         raise _null_refused(position)
@@ -107,7 +106,7 @@ def read_bytes(data: bytes, position: int) -> tuple[bytes, int]:
 
 
 def read_nullable_bytes(data: bytes, position: int) -> tuple[bytes | None, int]:
-    """Bytes behind an int32 length; a negative length is null."""
+    """Read bytes with an int32 length. A negative length is null."""
     size: int = _INT32.unpack_from(data, position)[0]
     if size < 0:
         return None, position + 4
@@ -115,7 +114,7 @@ def read_nullable_bytes(data: bytes, position: int) -> tuple[bytes | None, int]:
 
 
 def read_compact_bytes(data: bytes, position: int) -> tuple[bytes, int]:
-    """Bytes behind their length plus one as a varint; a copy."""
+    """Read a copy of bytes prefixed with their length plus one as a varint."""
     size, position = read_unsigned_varint(data, position)
     if size == 0:
         raise _null_refused(position)
@@ -123,7 +122,7 @@ def read_compact_bytes(data: bytes, position: int) -> tuple[bytes, int]:
 
 
 def read_compact_nullable_bytes(data: bytes, position: int) -> tuple[bytes | None, int]:
-    """Bytes behind their length plus one as a varint; zero is null."""
+    """Read bytes prefixed with their length plus one as a varint. Zero is null."""
     size, position = read_unsigned_varint(data, position)
     if size == 0:
         return None, position
@@ -178,27 +177,23 @@ def read_compact_nullable_count(data: bytes, position: int, element_size_min: in
 
 
 def read_int8_elements(data: bytes, position: int, count: int) -> tuple[list[int], int]:
-    """`count` numbers of one byte. Here and below the caller has compared `count` with what is left."""
+    """Read `count` int8 values. For all element readers, the caller has checked `count` against the remaining bytes."""
     return list(unpack_from(f">{count}b", data, position)), position + count
 
 
 def read_int16_elements(data: bytes, position: int, count: int) -> tuple[list[int], int]:
-    """`count` numbers of two bytes."""
     return list(unpack_from(f">{count}h", data, position)), position + 2 * count
 
 
 def read_int32_elements(data: bytes, position: int, count: int) -> tuple[list[int], int]:
-    """`count` numbers of four bytes."""
     return list(unpack_from(f">{count}i", data, position)), position + 4 * count
 
 
 def read_int64_elements(data: bytes, position: int, count: int) -> tuple[list[int], int]:
-    """`count` numbers of eight bytes."""
     return list(unpack_from(f">{count}q", data, position)), position + 8 * count
 
 
 def read_uuid_elements(data: bytes, position: int, count: int) -> tuple[list[Uuid], int]:
-    """`count` UUIDs."""
     end = position + UUID_SIZE * count
     return [Uuid(data[start : start + UUID_SIZE]) for start in range(position, end, UUID_SIZE)], end
 
@@ -222,7 +217,7 @@ def read_compact_string_elements(data: bytes, position: int, count: int) -> tupl
 
 
 def read_tag(data: bytes, position: int) -> tuple[int, int, int]:
-    """The number of one tagged field, where its value begins, and where it ends; the end lies inside the data."""
+    """Read a tagged field's header. Return its tag and the start and end of its value, which is within the data."""
     if type(data) is LimitedFrame:
         data.spend(1)
     tag, position = read_unsigned_varint(data, position)
@@ -234,7 +229,7 @@ def read_tag(data: bytes, position: int) -> tuple[int, int, int]:
 
 
 def skip_tagged_fields(data: bytes, position: int) -> int:
-    """The position behind a section of tagged fields, none of which this side knows (KIP-482)."""
+    """Skip a section of unknown tagged fields (KIP-482) and return the position after it."""
     count, position = read_unsigned_varint(data, position)
     for _ in range(count):
         _, _, position = read_tag(data, position)

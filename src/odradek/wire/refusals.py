@@ -10,7 +10,7 @@ from struct import error as struct_error
 
 from odradek.base.errors import Misuse, ProtocolViolation
 
-# Data that ends early, invalid UTF-8. IndexError is a subscript behind the end.
+# Truncated data or invalid UTF-8. IndexError means a read past the end.
 MALFORMED = (struct_error, IndexError, UnicodeDecodeError)
 # A number that does not fit its field, a value of a wrong type, text with a lone surrogate.
 UNENCODABLE = (struct_error, TypeError, AttributeError, UnicodeEncodeError)
@@ -27,7 +27,7 @@ def malformed(name: str, version: int, error: Exception) -> ProtocolViolation:
 
 
 def tag_size_mismatch(name: str, tag: int) -> ProtocolViolation:
-    """A tagged field announced another size than its value has."""
+    """A tagged field's declared size does not match its value."""
     return ProtocolViolation(f"{name} tag {tag} has another size than it announces")
 
 
@@ -37,10 +37,10 @@ def unencodable_version(name: str, version: int) -> Misuse:
 
 
 def unencodable(name: str, version: int, error: Exception) -> Misuse:
-    """A field holds what its type cannot carry."""
+    """A field has a value that its type cannot represent."""
     return Misuse(f"{name} version {version} cannot be encoded: {error}")
 
 
 def unsupported_field(name: str, field: str, version: int) -> Misuse:
-    """A field was set that this version lacks and that Kafka does not allow to drop silently."""
+    """A field is set that this version lacks and that Kafka does not mark as ignorable."""
     return Misuse(f"{name}.{field} is set, version {version} cannot carry it")

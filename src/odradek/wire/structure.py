@@ -1,14 +1,14 @@
-"""What every generated class inherits: equality and a readable form, from the fields that `__slots__` names.
+"""The base class of generated messages: equality and `repr` based on `__slots__`.
 
-Not a dataclass: that decorator compiles its methods anew at every start, for four hundred classes a tenth of a second. The generated
-`__init__` is source like any other and comes out of the bytecode cache.
+The classes are not dataclasses, because that decorator compiles its methods at every start, which takes a tenth of a second for four
+hundred classes. The generated `__init__` is ordinary source and is loaded from the bytecode cache.
 """
 
 from __future__ import annotations
 
 from typing import Any, ClassVar
 
-# The default of parameters whose own default has to be a fresh value. Any, since it stands in for lists and structs of every type.
+# The sentinel for parameters that need a fresh default value. It is typed Any because it replaces lists and structs of every type.
 FRESH: Any = object()
 
 

@@ -1,8 +1,8 @@
-"""Variable-length integers: seven bits a byte, least significant first, the top bit says that more follows.
+"""Variable-length integers: seven bits per byte, least significant first, with the top bit as the continuation flag.
 
-Kafka has three: the unsigned 32-bit one of the flexible protocol versions, and the zigzag ones of 32 and 64 bits inside
-record batches (`ByteUtils.java`). Readers take a position and return the one behind the value; nothing is read beyond the
-longest legal form, so that a run of 0xff bytes cannot make a number grow without end.
+Kafka has three kinds (`ByteUtils.java`): unsigned 32-bit in flexible protocol versions, and zigzag 32-bit and 64-bit in record batches.
+Readers return the value and the next position. They never read past the longest valid encoding, so a run of 0xff bytes cannot produce an
+unbounded number.
 """
 
 from __future__ import annotations
@@ -13,10 +13,10 @@ UNSIGNED_VARINT_MAX = 0xFFFF_FFFF
 
 
 def read_unsigned_varint(data: bytes, position: int) -> tuple[int, int]:
-    """The number at `position`, at most five bytes long, and the position behind it.
+    """Read an unsigned varint of at most five bytes. Return it and the next position.
 
     Raises:
-        ProtocolViolation: the data ends inside the number, or it has more than 32 bits.
+        ProtocolViolation: the number is truncated or has more than 32 bits.
     """
     try:
         byte = data[position]
@@ -58,7 +58,7 @@ def write_unsigned_varint(out: bytearray, value: int) -> None:
 
 
 def unsigned_varint_size(value: int) -> int:
-    """Bytes that `value` takes."""
+    """Return the encoded size of `value` in bytes."""
     assert value >= 0
     return max(1, (value.bit_length() + 6) // 7)
 
@@ -122,5 +122,5 @@ def write_varlong(out: bytearray, value: int) -> None:
 
 
 def varint_size(value: int) -> int:
-    """Bytes that `value` takes as a zigzag number, of 32 or of 64 bits."""
+    """Return the size of `value` in bytes as a 32-bit or 64-bit zigzag varint."""
     return unsigned_varint_size((value << 1) ^ (value >> 63))

@@ -1,7 +1,7 @@
-"""What generated encoders call for everything that has no fixed size; the mirror of `wire.reading`.
+"""The writers that generated encoders use for variable-size fields; the counterpart of `wire.reading`.
 
-All append to a `bytearray`. `None` reaches a writer without `nullable` in its name only when a caller put it into a field
-that this version cannot carry as null; that is `Misuse`, as is anything that does not fit its length.
+All writers append to a `bytearray`. They raise `Misuse` for a value that is too long, and for `None` in a field that is not nullable in
+this version.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ def _encoded(value: str) -> bytes:
 
 
 def write_string(out: bytearray, value: str | None) -> None:
-    """A string behind an int16 length."""
+    """Append a string with an int16 length."""
     if value is None:
         raise _null_refused()
     encoded = _encoded(value)
@@ -42,7 +42,7 @@ def write_string(out: bytearray, value: str | None) -> None:
 
 
 def write_nullable_string(out: bytearray, value: str | None) -> None:
-    """A string behind an int16 length, -1 for null."""
+    """Append a string with an int16 length, or -1 for null."""
     if value is None:
         out += _INT16_NULL
     else:
@@ -50,7 +50,7 @@ def write_nullable_string(out: bytearray, value: str | None) -> None:
 
 
 def write_compact_string(out: bytearray, value: str | None) -> None:
-    """A string behind its length plus one as a varint."""
+    """Append a string prefixed with its length plus one as a varint."""
     if value is None:
         raise _null_refused()
     encoded = _encoded(value)
@@ -59,7 +59,7 @@ def write_compact_string(out: bytearray, value: str | None) -> None:
 
 
 def write_compact_nullable_string(out: bytearray, value: str | None) -> None:
-    """A string behind its length plus one as a varint, 0 for null."""
+    """Append a string prefixed with its length plus one as a varint, or 0 for null."""
     if value is None:
         out.append(0)
     else:
@@ -67,7 +67,7 @@ def write_compact_nullable_string(out: bytearray, value: str | None) -> None:
 
 
 def write_bytes(out: bytearray, value: bytes | bytearray | memoryview | None) -> None:
-    """Bytes behind an int32 length."""
+    """Append bytes with an int32 length."""
     if value is None:
         raise _null_refused()
     out += _INT32.pack(len(value))
@@ -75,7 +75,7 @@ def write_bytes(out: bytearray, value: bytes | bytearray | memoryview | None) ->
 
 
 def write_nullable_bytes(out: bytearray, value: bytes | bytearray | memoryview | None) -> None:
-    """Bytes behind an int32 length, -1 for null."""
+    """Append bytes with an int32 length, or -1 for null."""
     if value is None:
         out += _INT32_NULL
     else:
@@ -83,7 +83,7 @@ def write_nullable_bytes(out: bytearray, value: bytes | bytearray | memoryview |
 
 
 def write_compact_bytes(out: bytearray, value: bytes | bytearray | memoryview | None) -> None:
-    """Bytes behind their length plus one as a varint."""
+    """Append bytes prefixed with their length plus one as a varint."""
     if value is None:
         raise _null_refused()
     write_unsigned_varint(out, len(value) + 1)
@@ -91,7 +91,7 @@ def write_compact_bytes(out: bytearray, value: bytes | bytearray | memoryview | 
 
 
 def write_compact_nullable_bytes(out: bytearray, value: bytes | bytearray | memoryview | None) -> None:
-    """Bytes behind their length plus one as a varint, 0 for null."""
+    """Append bytes prefixed with their length plus one as a varint, or 0 for null."""
     if value is None:
         out.append(0)
     else:
@@ -129,27 +129,23 @@ def write_compact_nullable_count(out: bytearray, elements: Sized | None) -> None
 
 
 def write_int8_elements(out: bytearray, elements: Sequence[int]) -> None:
-    """Numbers of one byte; the count has been written."""
+    """Append int8 values. For all element writers, the caller has already written the count."""
     out += pack(f">{len(elements)}b", *elements)
 
 
 def write_int16_elements(out: bytearray, elements: Sequence[int]) -> None:
-    """Numbers of two bytes."""
     out += pack(f">{len(elements)}h", *elements)
 
 
 def write_int32_elements(out: bytearray, elements: Sequence[int]) -> None:
-    """Numbers of four bytes."""
     out += pack(f">{len(elements)}i", *elements)
 
 
 def write_int64_elements(out: bytearray, elements: Sequence[int]) -> None:
-    """Numbers of eight bytes."""
     out += pack(f">{len(elements)}q", *elements)
 
 
 def write_uuid_elements(out: bytearray, elements: Sequence[Uuid]) -> None:
-    """UUIDs."""
     for element in elements:
         if len(element) != UUID_SIZE:
             raise Misuse(f"a UUID of {len(element)} bytes")
