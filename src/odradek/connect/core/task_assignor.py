@@ -25,7 +25,7 @@ class Share:
     revoked: set[TaskId] = field(default_factory=set)
 
     def load(self, task: TaskId) -> int:
-        """Count the assigned work of the same kind as `task`. Connectors cost almost nothing, so they are balanced separately from tasks."""
+        """Count the assigned work of the same kind as `task`. Connectors are cheap, so they are balanced separately from tasks."""
         return sum((one.task == CONNECTOR) == (task.task == CONNECTOR) for one in self.work)
 
 

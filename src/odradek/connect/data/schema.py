@@ -27,7 +27,7 @@ INTEGER_BITS: Final[Mapping[str, int]] = {"int8": 8, "int16": 16, "int32": 32, "
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Schema:
-    """`keys` describes a map's keys, `items` the values of a map or array, and `fields` a struct. `default` is None if there is no default."""
+    """`keys` describes a map's keys, `items` the values of a map or array, and `fields` a struct. `default` is None if unset."""
 
     type: TypeName
     is_optional: bool = False

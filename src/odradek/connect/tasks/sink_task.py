@@ -1,7 +1,7 @@
-"""A sink at work: a member of the group `connect-NAME` that reads records, has them written, and commits what is safe.
+"""Runs a sink task: a member of the group `connect-NAME` that consumes records, passes them to the connector, and commits offsets.
 
-Offsets are committed after `flush` alone, so nothing is lost; what was written since comes again after a crash. While a connector is busy
-or waits to try again, its consumer is asked with all partitions paused, so that the group does not take it for dead.
+Offsets are committed only after `flush`, so nothing is lost, and records written since then are redelivered after a crash. While the
+connector is busy or backing off, the task polls with all partitions paused, so that it stays in the group.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from odradek.connect.tasks.record_errors import RecordErrors
 log = logging.getLogger("odradek.connect")
 
 GROUP_PREFIX: Final = "connect-"
-# After so long the consumer is asked while a connector writes; the group's limit is minutes.
+# How often to poll while the connector is busy. `max.poll.interval.ms` is typically minutes.
 BUSY_S: Final = 20.0
 IDLE_S: Final = 0.5
 RETRY_S: Final = 1.0
@@ -35,7 +35,7 @@ RETRY_S_MAX: Final = 60.0
 
 
 class Intake(Protocol):
-    """From bytes to what a connector gets. `stage` and `class_name` say who has raised, when `read` does."""
+    """Deserializes and transforms consumed records. If `read` raises, `stage` and `class_name` identify the failing step."""
 
     stage: Stage
     class_name: str
@@ -45,13 +45,13 @@ class Intake(Protocol):
         ...
 
     def plain(self, records: Sequence[ConsumerRecord]) -> list[ConnectRecord]:
-        """The first records, as far as they have no headers and nothing fails; `read` takes what follows."""
+        """The fast path: convert the leading records, up to the first one that has headers or fails. `read` handles the rest."""
         ...
 
 
 @final
 class SinkTask:
-    """`run` is its whole life. It is also what the connector sees as its context."""
+    """`run` covers the task's whole lifecycle. The object is also the connector's `SinkContext`."""
 
     def __init__(self, plan: TaskPlan, settings: SinkSettings, intake: Intake, errors: RecordErrors, host: Host, signals: Signals) -> None:
         self.connector = plan.id.connector
@@ -64,26 +64,26 @@ class SinkTask:
         self._errors = errors
         self._host = host
         self._signals = signals
-        # Where each partition goes on once everything that was read is written; and what of that the group knows.
+        # The offset after the last record passed to the connector, and the committed offset, for each partition.
         self._written: dict[TopicPartition, int] = {}
         self._committed: dict[TopicPartition, int] = {}
         self._rewound: dict[TopicPartition, int] = {}
-        # What the connector has now; and the same by place, as soon as it has reported a record.
+        # The current batch. The index by topic, partition and offset is built when the connector first reports a record.
         self._originals: Sequence[ConsumerRecord] = ()
         self._original_at: dict[tuple[str, int | None, int | None], ConsumerRecord] = {}
         self._topics: set[str] = set()
         # True during a poll whose only purpose is to stay in the group.
         self._is_holding = False
         self._call: asyncio.Future[None] | None = None
-        # Where partitions go on if the write in progress succeeds.
+        # The next offset of each partition if the write in progress succeeds.
         self._being_written: dict[TopicPartition, int] = {}
         # The partitions that were revoked or lost since the current batch was received, even if they have come back.
         self._released: set[TopicPartition] = set()
         self._flush_failure: Exception | None = None
 
     async def run(self, sink: SinkConnector[Any]) -> None:
-        """Until told to stop; raises what the task fails with."""
-        # A task that starts again, here or elsewhere, takes the place of the one before at once, and that can commit nothing any more.
+        """Run until stopped. Raises the error that fails the task."""
+        # With static membership, a task restarted on any worker immediately replaces its predecessor, which can no longer commit.
         needed = {
             "group.id": f"{GROUP_PREFIX}{self.connector}",
             "group.instance.id": f"{GROUP_PREFIX}{self._plan.id}",
@@ -125,7 +125,7 @@ class SinkTask:
                 flushed_s = loop.time()
 
     async def _rest(self) -> None:
-        """Stay a member of the group, and take nothing."""
+        """While paused, stay in the group without consuming."""
         await self._commit()
         while self._signals.is_paused and not self._signals.stop.is_set():
             await self._poll_paused(IDLE_S)
@@ -179,7 +179,7 @@ class SinkTask:
     async def _read(
         self, records: Sequence[ConsumerRecord], positions: dict[TopicPartition, int]
     ) -> tuple[list[ConnectRecord], ToleranceExceeded | None]:
-        """The records for the connector, up to one that ends the task. Then `positions` are where a restarted task has to go on."""
+        """Convert records up to the first that fails the task. In that case, rewind `positions` to the first unconverted offsets."""
         for topic in {record.topic for record in records} - self._topics:
             self._topics.add(topic)
             self._host.on_topic(topic)
@@ -188,7 +188,7 @@ class SinkTask:
             record = records[index]
             try:
                 converted = self._intake.read(record)
-            except Exception as error:  # converters and transformations, also others' ones
+            except Exception as error:  # any converter or transformation error, including third-party ones
                 try:
                     converted = await self._read_again(record, error)
                 except ToleranceExceeded as exceeded:
@@ -219,7 +219,7 @@ class SinkTask:
         await self._errors.give_up(failure, record)
 
     async def _busy(self, call: Awaitable[None]) -> None:
-        """Wait for the connector, and keep the place in the group while it takes its time."""
+        """Await a connector call, polling periodically to stay in the group."""
         running = asyncio.ensure_future(call)
         self._call = running
         try:
@@ -232,10 +232,10 @@ class SinkTask:
             if not running.done():
                 running.cancel()
 
-    # What the connector may ask for
+    # The connector's context
 
     async def report(self, record: ConnectRecord, error: Exception) -> None:
-        """Give up one record (`ErrantRecordReporter`, KIP-610)."""
+        """Report an errant record (`ErrantRecordReporter`, KIP-610)."""
         if not self._original_at:
             self._original_at = {(one.topic, one.partition, one.offset): one for one in self._originals}
         original = self._original_at.get((record.original_topic, record.original_partition, record.offset))
@@ -272,7 +272,7 @@ class SinkTask:
             raise self._flush_failure
 
     async def _commit(self) -> None:
-        """Have everything made safe, and the group told."""
+        """Flush the connector and commit the offsets."""
         try:
             await self._busy(self._flush())
         except RetriableError as error:
@@ -298,7 +298,7 @@ class SinkTask:
             return
         self._committed |= new
 
-    # Partitions that come and go
+    # Rebalance callbacks
 
     async def _assigned(self, partitions: Collection[TopicPartition]) -> None:
         if self._is_holding:
@@ -316,7 +316,7 @@ class SinkTask:
         self._released.update(partitions)
         written = {one: self._written.pop(one) for one in partitions if one in self._written}
         if self._call is not None:
-            # Never two calls at once; what that one raises is told to whoever waits for it.
+            # Connector calls must not overlap. An error of the running call is raised where that call is awaited.
             await asyncio.wait([self._call])
             if not self._call.cancelled() and self._call.exception() is None:
                 written |= {one: self._being_written[one] for one in partitions if one in self._being_written}
@@ -324,7 +324,7 @@ class SinkTask:
             try:
                 await self._flush()
                 await self._commit_safe(written)
-            except Exception as error:  # the connector's; whoever has the partitions next writes the records again
+            except Exception as error:  # any connector error; the next owner of the partitions writes the records again
                 log.warning("records were not made safe in time", extra={"task": str(self._plan.id), "reason": str(error)})
         for one in partitions:
             self._committed.pop(one, None)

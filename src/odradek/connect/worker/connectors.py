@@ -219,7 +219,7 @@ class Connectors:
             await self.write([fencing_record(name, configs.task_counts.get(name, 0))])
 
     async def restart(self, name: str, *, includes_tasks: bool, only_failed: bool) -> JsonObject | None:
-        """Restart a connector, and optionally its tasks. If either option is set, return the status with the affected parts as RESTARTING."""
+        """Restart a connector, and optionally its tasks. With either option, return the status with those parts as RESTARTING."""
         await self.lead()
         if name not in self.store.state.configs.connectors:
             raise HttpRefusal(404, f"Unknown connector: {name}")
