@@ -1,1 +1,1 @@
-"""A schema registry with the REST interface and the topic of Confluent's: `core` decides, `routes` speak HTTP, the rest is between them."""
+"""A schema registry compatible with Confluent's REST API and `_schemas` topic. `core` holds the logic and `routes` the HTTP layer."""

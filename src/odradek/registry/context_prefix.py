@@ -1,4 +1,4 @@
-"""Paths below `/contexts/{context}`: the same routes, with subjects that are in that context where they do not say another one."""
+"""Rewrites paths under `/contexts/{context}` to the ordinary routes, qualifying unqualified subjects with that context."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from odradek.web.paths import quoted_segment
 
 _BEFORE_SUBJECT: Final = frozenset({"subjects", "deks", "config", "mode"})
 _SUBJECT_PARAMETERS: Final = ("subject", "subjectPrefix")
-# Which parameter names the context where a path has no subject.
+# The query parameter that carries the context if the path has no subject.
 _PARAMETER_BY_LIST: Final = {"subjects": "subjectPrefix", "schemas": "subjectPrefix"}
 
 
 def without_context_prefix(path: str, query: str) -> tuple[str, str]:
-    """The path and query that mean the same without the prefix; other paths stay as they are."""
+    """Return the equivalent path and query without the prefix. Other paths are unchanged."""
     segments = path.split("/")
     if len(segments) < 4 or segments[1] != "contexts":
         return path, query

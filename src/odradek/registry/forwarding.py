@@ -13,7 +13,7 @@ from odradek.web.application import REQUEST_ID, Reply
 from odradek.web.exchange import exchanged
 from odradek.web.refusal import HttpRefusal
 
-# Says that a request was forwarded: two registries that take one another for the leader must not play ping-pong.
+# Marks a forwarded request, so that two registries that each consider the other the leader do not forward it in a loop.
 FORWARDED: Final = "X-Forward"
 # The sender's topic. A registry of another topic may have taken over the address of a leader that has stopped.
 FORWARDED_TOPIC: Final = "X-Forward-Topic"
@@ -27,10 +27,10 @@ def check_topic(request: Request, topic: str) -> None:
 
 
 async def forwarded(request: Request, url: str, topic: str, tls: ssl.SSLContext | None = None) -> Reply:
-    """The leader's response.
+    """Forward a request and return the leader's response.
 
     Raises:
-        Refusal: it cannot be reached, or the request comes from another registry already.
+        Refusal: the leader is unreachable, or the request has already been forwarded once.
     """
     if request.headers.get(FORWARDED) is not None:
         raise Refusal(Code.LEADER_UNKNOWN, f"Leader not known: this registry was taken for it, and takes {url} for it")

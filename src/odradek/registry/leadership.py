@@ -44,13 +44,13 @@ _CONFIRM_S: Final = 5.0
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ElectionSettings:
-    """`host` is the name under which the other registries reach this one; None takes that of the address it listens on."""
+    """`host` is the name advertised to other registries. If None, it is derived from the listen address."""
 
     group: str = GROUP_DEFAULT
     host: str | None = None
     is_eligible: bool = True
     heartbeat_s: float = 3.0
-    # How long the others wait for a member that says nothing.
+    # The session timeout, after which the group removes a silent member.
     session_s: float = 10.0
     # How long a request waits for a leader to be elected.
     wait_s: float = 15.0
@@ -76,7 +76,7 @@ class LedElsewhere(Exception):
 
 @final
 class Leadership:
-    """`run` is a task as long as the registry serves. `read_to_end` and `catch_up` are those of the topic."""
+    """`run` runs as an asyncio task for the registry's lifetime. `read_to_end` and `catch_up` are the schemas topic's methods."""
 
     def __init__(
         self,
@@ -87,7 +87,7 @@ class Leadership:
         catch_up: Callable[[], Awaitable[None]],
     ) -> None:
         self._settings = settings
-        # Since `run`: only a server that listens has an address to be known by.
+        # Set by `run`, because the server has an address to advertise only once it listens.
         self._membership: GroupMembership | None = None
         self._read_to_end = read_to_end
         self._catch_up = catch_up
@@ -99,19 +99,19 @@ class Leadership:
 
     @property
     def is_leading(self) -> bool:
-        """Whether this registry may write. After a pause of the whole process it may not, before any heartbeat says so."""
+        """Whether this registry may write. After a long process pause it is false even before a heartbeat has failed."""
         return self._is_elected and self._membership is not None and self._membership.is_in_session
 
     @property
     def is_leader_known(self) -> bool:
-        """Whether some registry can write: this one, or another that it would ask."""
+        """Whether a leader is known: this registry, or another one to forward writes to."""
         return self._known.is_set()
 
     async def confirm(self) -> bool:
-        """Whether the coordinator says, now, that this registry leads still.
+        """Send a heartbeat to confirm that this registry is still the leader.
 
         Raises:
-            Refusal: it says nothing.
+            Refusal: the coordinator is unreachable or has moved.
         """
         assert self._membership is not None, "a registry that is no member was never elected"
         try:
@@ -125,11 +125,11 @@ class Leadership:
         return self.is_leading
 
     async def require(self) -> None:
-        """Return once this registry may write.
+        """Wait until this registry may write.
 
         Raises:
-            LedElsewhere: another one does.
-            Refusal: nobody does in time.
+            LedElsewhere: another registry is the leader.
+            Refusal: no leader was elected in time.
         """
         try:
             async with asyncio.timeout(self._settings.wait_s):
@@ -142,7 +142,7 @@ class Leadership:
             raise LedElsewhere(self._elected, self._topic, self._catch_up, self._settings.leader_tls)
 
     async def run(self, access: GroupAccess, identity: Identity, settled: Callable[[], Awaitable[None]]) -> None:
-        """Be a member until cancelled. `settled` waits for the end of what is being written."""
+        """Stay in the group until cancelled. `settled` waits for the write in progress to finish."""
         session_s = self._settings.session_s
         terms = GroupTerms(protocol_type=PROTOCOL_TYPE, protocol=PROTOCOL, session_s=session_s, rebalance_s=REBALANCE_S)
         self._membership = membership = GroupMembership(access.coordinator, terms)

@@ -1,4 +1,4 @@
-"""A registry: what the routes ask of it. Decisions are made one after the other, written, and answered when the state has them."""
+"""The registry operations behind the routes. Changes are serialized, written to the topic, and acknowledged once replayed."""
 
 from __future__ import annotations
 
@@ -38,14 +38,14 @@ from odradek.schema.parsed_schema import ParsedSchema
 
 Response = TypeVar("Response")
 
-# Each is one write that another registry was ahead of.
+# An attempt fails only if another registry wrote a conflicting record first.
 _ATTEMPTS_MAX: Final = 10
 
 
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Rules:
-    """What an operator may choose."""
+    """The operator's settings for the registry's behavior."""
 
     level: CompatibilityLevel = CompatibilityLevel.BACKWARD
     incompatible_code: Code = Code.INCOMPATIBLE
@@ -53,14 +53,14 @@ class Rules:
 
 
 class Topic(Protocol):
-    """`SchemasTopic`, as far as a registry needs it."""
+    """The part of `SchemasTopic` that the registry uses."""
 
     async def write(self, records: Sequence[TopicRecord]) -> None: ...
 
 
 @final
 class Registry:
-    """`state` is for everybody to read; it changes only by what comes back from the topic."""
+    """Any code may read `state`. It changes only by replaying the topic."""
 
     def __init__(self, state: State, topic: Topic, schemas: SchemaReader, rules: Rules, leadership: Leadership) -> None:
         self.state = state
@@ -68,12 +68,12 @@ class Registry:
         self._topic = topic
         self._schemas = schemas
         self._leadership = leadership
-        # A decision holds only as long as nothing else is decided, and it may have to wait for a comparison.
+        # A decision is valid only while no other change is made, and it may have to await a compatibility check.
         self._deciding = asyncio.Lock()
 
     @property
     def is_writable(self) -> bool:
-        """Whether a registry is elected that writes."""
+        """Whether a leader is available for writes."""
         return self._leadership.is_leader_known
 
     def config_of(self, subject: str | None) -> SubjectConfig:
@@ -81,19 +81,19 @@ class Registry:
 
     @asynccontextmanager
     async def _alone(self) -> AsyncIterator[None]:
-        """Nothing else is decided in the block, here or elsewhere. Raises LedElsewhere where another registry decides."""
+        """Hold exclusive write access across all registries for the block. Raises LedElsewhere if another registry is the leader."""
         while True:
             await self._leadership.require()
             async with self._deciding:
-                # There may have been an election while this waited.
+                # An election may have happened while waiting for the lock.
                 if self._leadership.is_leading and await self._written_back():
                     yield
                     return
 
     async def _written_back(self) -> bool:
-        """Write what holds over what was overruled; False where another registry leads by now.
+        """Overwrite overruled records with the winning state. Returns False if another registry is now the leader.
 
-        Two have written at once, so the coordinator is asked which of them was late.
+        Two registries have written concurrently, so the coordinator must confirm which one is the leader.
         """
         if not self.state.overruled:
             return True
@@ -104,15 +104,15 @@ class Registry:
         return True
 
     async def settled(self) -> None:
-        """Wait for the end of what is being decided."""
+        """Wait for the change in progress to finish."""
         async with self._deciding:
             pass
 
     async def register(self, subject: str, request: SchemaRequest, *, normalize: bool, is_forced: bool = False) -> SchemaVersion:
-        """The version that a schema has under a subject, which is new if it had none.
+        """Return the schema's version in a subject, registering a new version if there is none.
 
         Raises:
-            Refusal: it is none, does not fit to the older ones, or nothing may change now.
+            Refusal: the schema is invalid or incompatible, or the subject is read-only.
         """
         if not is_valid(subject):
             raise Refusal(Code.INVALID_SUBJECT, f"The specified subject '{subject}' is not a valid.")
@@ -130,7 +130,7 @@ class Registry:
         raise Refusal(Code.STORE_FAILED, "other registries have written at the same time, again and again; try again")
 
     async def _refuse_other_id(self, subject: str, request: SchemaRequest, *, normalize: bool) -> None:
-        """Raises Refusal if a request gives an id to a schema of the subject that has another one. Only an import may."""
+        """Raises Refusal if the requested ID differs from the schema's existing ID in the subject. Only imports may do that."""
         if request.id is None or mode_in_force(self.state, subject) in (Mode.IMPORT, Mode.FORWARD):
             return
         known = await self._find(subject, replace(request, id=None), normalize=normalize)
@@ -138,7 +138,7 @@ class Registry:
             raise Refusal(Code.ID_MISMATCH, f"The given id {request.id} is not that of the schema, which has the id {known.id}.")
 
     async def _register(self, subject: str, request: SchemaRequest, *, normalize: bool, is_forced: bool) -> SchemaVersion | None:
-        """None if the record of another registry was there first, which has its id or its number."""
+        """Returns None if another registry's record took the ID or the version number first."""
         mode = check_mode(self.state, subject, request)
         is_import = mode is Mode.IMPORT
         config = self.config_of(subject)
@@ -165,7 +165,7 @@ class Registry:
     async def _understood(
         self, subject: str, request: SchemaRequest, config: SubjectConfig, *, normalize: bool, is_import: bool = False
     ) -> tuple[Content, ParsedSchema]:
-        """What a request for a new version means."""
+        """Complete, resolve and parse the schema of a registration request."""
         content = request.content if is_import else filled_in(self.state, subject, request, config)
         content = replace(content, references=with_versions(self.state, subject, content.references))
         texts = reference_texts(self.state, context_of(subject), content.references, deleted=is_import)
@@ -184,7 +184,7 @@ class Registry:
     async def _incompatible(
         self, versions: Sequence[SchemaVersion], content: Content, parsed: ParsedSchema, config: SubjectConfig
     ) -> list[str]:
-        """What is wrong with the first version that does not fit, newest first, and with fields whose names are reserved."""
+        """Return the reserved field violations, and the incompatibilities with the newest incompatible version."""
         reserved: list[str] = []
         if config.validate_fields:
             before = versions[-1].content.metadata if versions else None
@@ -197,10 +197,10 @@ class Registry:
         return reserved
 
     async def incompatibilities(self, subject: str, request: SchemaRequest, version: int | None, *, normalize: bool) -> list[str]:
-        """Why a schema could not be registered, as seen by one version, by the latest, or with None by those that the level concerns.
+        """Check a schema against one version or the latest. With None, check it against all that the compatibility level covers.
 
         Raises:
-            Refusal: it is no schema.
+            Refusal: the schema is invalid.
         """
         config = self.config_of(subject)
         content, parsed = await self._understood(subject, request, config, normalize=normalize)
@@ -210,10 +210,10 @@ class Registry:
         return await self._incompatible(versions, content, parsed, config)
 
     async def change(self, decide: Callable[[], tuple[Response, Sequence[TopicRecord]]]) -> Response:
-        """Have something decided when nothing else is, and write it.
+        """Run `decide` with exclusive write access, and write the records that it returns.
 
         Raises:
-            Refusal: what `decide` refuses, or the cluster does not take it.
+            Refusal: `decide` rejected the change, or the write failed.
         """
         async with self._alone():
             response, records = decide()
@@ -222,19 +222,19 @@ class Registry:
             return response
 
     async def parsed(self, version: SchemaVersion) -> ParsedSchema:
-        """A version that is there already, with deleted ones that it refers to."""
+        """Parse a stored version, whose references may be soft-deleted."""
         texts = reference_texts(self.state, context_of(version.subject), version.content.references, deleted=True)
         return await self._schemas.read(version.content, texts, is_new=False)
 
     async def formatted(self, version: SchemaVersion, form: str) -> str:
-        """The text of a version as `format=...` asks for it."""
+        """Return a version's text in the format that the `format` parameter requests."""
         return version.content.schema if not form else (await self.parsed(version)).formatted(form)
 
     async def look_up(self, subject: str, request: SchemaRequest, *, normalize: bool, deleted: bool) -> SchemaVersion:
-        """The version that a schema has under a subject.
+        """Find the schema's version in a subject.
 
         Raises:
-            Refusal: there is no such subject, or the schema is not in it.
+            Refusal: the subject does not exist or does not contain the schema.
         """
         if not self.state.versions(subject, deleted=deleted):
             raise subject_not_found(subject)
@@ -298,7 +298,7 @@ class Registry:
 
 
 def _as_kept(content: Content, parsed: ParsedSchema, *, normalize: bool) -> Content:
-    """The content with the text by which schemas are told apart."""
+    """Return the content with the canonical text by which schemas are compared."""
     if not normalize:
         return replace(content, schema=parsed.canonical_text)
     references = tuple(sorted(dict.fromkeys(content.references), key=lambda one: (one.name, one.subject, one.version)))

@@ -1,4 +1,4 @@
-"""Schemas as their formats understand them: parsed and compared away from the event loop, and remembered for the next request."""
+"""Parses and compares schemas outside the event loop, and caches the parsed schemas."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from odradek.schema.formats import lookup_key
 from odradek.schema.parsed_schema import Difference, InvalidSchema, ParsedSchema, SchemaType
 
 REMEMBERED_MAX: Final = 1_000
-# More than any schema that people write; a larger one is data.
+# Far larger than any hand-written schema. A larger text is probably data.
 TEXT_LENGTH_MAX: Final = 5 * 1024 * 1024
 
 
@@ -27,7 +27,7 @@ class Parse(Protocol):
 
 @final
 class SchemaReader:
-    """Everything here is a function of texts, so nothing that is remembered grows old."""
+    """All results depend only on schema texts, so cache entries never become stale."""
 
     def __init__(self, parse: Parse, work: TimedWork) -> None:
         self._parse = parse
@@ -37,10 +37,10 @@ class SchemaReader:
         self._lookup_keys: OrderedDict[int, tuple[ParsedSchema, str]] = OrderedDict()
 
     async def read(self, content: Content, texts: Mapping[str, str], *, is_new: bool) -> ParsedSchema:
-        """A schema with those it refers to.
+        """Parse a schema with its references.
 
         Raises:
-            Refusal: it is none, or understanding it takes too long.
+            Refusal: the schema is invalid, or parsing takes too long.
         """
         if content.schema_type not in SchemaType.__members__:
             raise invalid_schema(f"there is no schema type {content.schema_type}; there are {', '.join(SchemaType)}")
@@ -77,7 +77,7 @@ class SchemaReader:
         return known[1]
 
     async def differences(self, new: ParsedSchema, old: ParsedSchema, level: CompatibilityLevel) -> Sequence[Difference]:
-        """Why a level does not allow one schema after the other.
+        """Return the reasons why `new` is incompatible with `old` at a compatibility level.
 
         Raises:
             Refusal: the comparison takes too long.

@@ -1,4 +1,4 @@
-"""The topic `_schemas`: created or checked at the start, read into the state, and written so that a write counts once it is read."""
+"""The `_schemas` topic. It is created or checked at startup and replayed into the state. A write completes once it is read back."""
 
 from __future__ import annotations
 
@@ -36,17 +36,17 @@ from odradek.registry.core.topic_records import NoopKey, TopicRecord, Unreadable
 log = logging.getLogger("odradek.registry")
 
 TOPIC_DEFAULT: Final = "_schemas"
-# How brokers know the connections of registries.
+# The client name by which brokers identify registry connections.
 NAME: Final = "odradek-registry"
 _CATCH_UP_S: Final = 5.0
-# Says nothing; what matters is its offset.
+# A no-op record, written only to learn its offset.
 _END: Final = TopicRecord(NoopKey(), None)
 
 
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TopicSettings:
-    """How the cluster is reached. `client` are settings of Kafka's clients, for security and the like."""
+    """The cluster connection. `client` holds Kafka client settings, such as those for security."""
 
     bootstrap: str
     topic: str = TOPIC_DEFAULT
@@ -57,7 +57,7 @@ class TopicSettings:
 
 @final
 class SchemasTopic:
-    """`async with` it: then the state is as new as the topic was at that moment."""
+    """An async context manager. On entry, the state has caught up with the topic."""
 
     def __init__(self, settings: TopicSettings, state: State) -> None:
         self._settings = settings
@@ -79,7 +79,7 @@ class SchemasTopic:
         )
         await self._topics.__aenter__()
         try:
-            # Reading a long topic takes longer than any write may.
+            # Reading a long topic can take longer than the write timeout.
             async with asyncio.timeout(settings.start_timeout_s):
                 await self._append([_END])
         except BaseException as error:
@@ -95,10 +95,10 @@ class SchemasTopic:
     # Writing
 
     async def write(self, records: Sequence[TopicRecord]) -> None:
-        """Append records, and wait until the state has them.
+        """Append records and wait until the state reflects them.
 
         Raises:
-            Refusal: the cluster does not take them in time.
+            Refusal: the write failed or timed out.
         """
         try:
             async with asyncio.timeout(self._settings.write_timeout_s):
@@ -117,11 +117,11 @@ class SchemasTopic:
         await self._topics.write(self._settings.topic, written, partition=0)
 
     async def read_to_end(self) -> None:
-        """Wait until everything is read that anybody has written before now."""
+        """Wait until the state reflects all earlier writes by any registry."""
         await self.write([_END])
 
     async def catch_up(self) -> None:
-        """Wait a moment for what others have written, without writing."""
+        """Wait briefly for other registries' writes, without writing a no-op record."""
         with suppress(ClientError, TimeoutError):
             async with asyncio.timeout(_CATCH_UP_S):
                 await self._topics.catch_up()
@@ -136,13 +136,13 @@ class SchemasTopic:
             self._state.replay(record.key, record.value, record.timestamp_ms)
         except UnreadableRecord as error:
             log.warning("skipped a record in the schemas topic", extra={"offset": record.offset, "reason": str(error)})
-        except Exception:  # one record must not keep all others from being read
+        except Exception:  # one bad record must not block all later ones
             log.exception("failed to apply a record in the schemas topic", extra={"offset": record.offset})
 
-    # The topic itself
+    # Clients
 
     def _given(self, table: Collection[str]) -> dict[str, str]:
-        """What a client gets of the settings: producers know others than consumers."""
+        """Select the settings that apply to one client type, because producers and consumers have different settings."""
         return {name: value for name, value in self._settings.client.items() if name in table}
 
     @asynccontextmanager
@@ -155,7 +155,7 @@ class SchemasTopic:
         return {**self._given(CONSUMER_SETTINGS), BOOTSTRAP_SERVERS.name: self._settings.bootstrap}
 
     def group_access(self, group_id: str, url: str) -> AbstractAsyncContextManager[GroupAccess]:
-        """The way of the registry at `url` to the group of those that share the topic."""
+        """Connect the registry at `url` to the election group."""
         return group_access(group_id, self._consumer_settings(), kind=NAME, url=url, url_in=lambda metadata: identity_in(metadata).url)
 
 

@@ -1,4 +1,4 @@
-"""A registry as a whole: its topic, its state, and the application that answers for them."""
+"""Assembles a registry from its topic, its state and its HTTP application."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ CHECK_TIMEOUT_S: Final = 10.0
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RegistrySettings:
-    """All that an operator chooses."""
+    """All operator settings."""
 
     topic: TopicSettings
     address: ServerAddress
@@ -58,10 +58,10 @@ class RegistrySettings:
 
 @asynccontextmanager
 async def serving_registry(settings: RegistrySettings, parse: Parse) -> AsyncIterator[Served]:
-    """A registry that takes requests as long as the block runs.
+    """Serve a registry for the duration of the `async with` block.
 
     Raises:
-        StartRefused: the address or the topic is not as it has to be.
+        StartRefused: the address or the topic is unusable.
     """
     state = State()
     work = TimedWork(settings.check_timeout_s)
@@ -85,7 +85,7 @@ async def serving_registry(settings: RegistrySettings, parse: Parse) -> AsyncIte
 
 
 def _identity(served: Served, election: ElectionSettings, topic: str) -> Identity:
-    """How the other registries find this one. A server on every address is known by the name of its machine."""
+    """The identity advertised to other registries. A server that listens on all interfaces advertises its host name."""
     host = election.host or (gethostname() if served.host in ("", "0.0.0.0", "::") else served.host)
     return Identity(host=host, port=served.port, scheme=served.scheme, is_eligible=election.is_eligible, topic=topic)
 
@@ -102,7 +102,7 @@ def all_routes(registry: Registry, cluster_id: str, group_id: str = GROUP_DEFAUL
 
 
 def application(registry: Registry, settings: RegistrySettings, cluster_id: str, metrics: HttpMetrics | None = None) -> JsonApplication:
-    """What answers for one registry."""
+    """Build the HTTP application of a registry."""
     return JsonApplication(
         all_routes(registry, cluster_id, settings.election.group),
         media_types=MediaTypes(MEDIA_TYPES, (*MEDIA_TYPES, "application/octet-stream")),

@@ -1,7 +1,7 @@
-"""Work that only computes, in threads, so that others are served meanwhile, and not for longer than a limit.
+"""Runs CPU-bound work in threads with a time limit, so that other requests are served in the meantime.
 
-A schema can be written so that comparing it takes for ever. A thread that is over its time is stopped at its next step by an exception;
-what runs in C, such as one search of a regular expression, ends by itself.
+A schema can be crafted so that comparing it never finishes. A thread that exceeds the limit is interrupted by an exception at its next
+bytecode. C code, such as a single regular expression search, cannot be interrupted and runs to completion.
 """
 
 from __future__ import annotations
@@ -19,33 +19,33 @@ THREADS: Final = 4
 
 
 class WorkTookTooLong(Exception):
-    """The work was given up."""
+    """The work exceeded its time limit and was abandoned."""
 
 
 class _Stopped(BaseException):
-    """Raised in a thread that is over its time; no `except Exception` of the work holds it up."""
+    """Raised in a thread that has exceeded its limit. It is a BaseException so that `except Exception` does not catch it."""
 
 
 @final
 class TimedWork:
-    """Threads for everything that a server computes. `close` does not wait for them."""
+    """The server's thread pool for CPU-bound work. `close` does not wait for the threads."""
 
     def __init__(self, timeout_s: float, *, threads: int = THREADS) -> None:
         self.timeout_s = timeout_s
         self._pool = ThreadPoolExecutor(threads, thread_name_prefix="schemas")
 
     async def run(self, work: Callable[[], Result]) -> Result:
-        """The result of `work`, which touches nothing that others change.
+        """Run `work` and return its result. It must not access mutable shared state.
 
         Raises:
-            WorkTookTooLong: it did.
+            WorkTookTooLong: the work exceeded the time limit.
         """
         job = _Job(work)
         running = asyncio.get_running_loop().run_in_executor(self._pool, job.run)
         try:
             done, _ = await asyncio.wait([running], timeout=self.timeout_s)
         except asyncio.CancelledError:
-            # Nobody else would stop it, and a process does not end before its threads.
+            # Nothing else would stop the job, and a process cannot exit while its threads run.
             job.stop()
             running.add_done_callback(_forget)
             raise
@@ -80,7 +80,7 @@ class _Job(Generic[Result]):
             self._end()
 
     def _end(self) -> None:
-        """From here on the thread is not this job's. An exception that is on its way already comes in the loop, and not in the next job."""
+        """Detach the thread from this job. The empty loop receives a pending exception, so that it does not hit the next job."""
         try:
             with self._lock:
                 self._thread_id = None
@@ -97,6 +97,6 @@ class _Job(Generic[Result]):
 
 
 def _forget(running: asyncio.Future[Result]) -> None:
-    """What became of work that was given up interests nobody."""
+    """Discard the outcome of abandoned work."""
     if not running.cancelled():
         running.exception()

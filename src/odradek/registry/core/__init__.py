@@ -1,1 +1,1 @@
-"""What a registry decides and remembers, without a socket or a clock: state, `decide_...` and `replay`."""
+"""The registry's pure logic, without I/O or clocks: the state, the `decide_...` functions and `replay`."""

@@ -1,7 +1,7 @@
-"""Associations: which subjects a topic has for its keys and values, when they are not named after it.
+"""Associations link a topic to the subjects of its keys and values, as an alternative to naming subjects after the topic.
 
-A WEAK one only names a subject, which others may share and which can be changed. A STRONG one is frozen: its subject is that of the topic
-alone, is called after it, and goes with it. A topic has associations of one kind.
+A WEAK association can be changed, and other topics may share its subject. A STRONG association is frozen: its subject belongs to one topic,
+is named after it, and is deleted with it. All associations of a topic have the same lifecycle.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ WEAK: Final = "WEAK"
 @final
 @dataclass(frozen=True, slots=True)
 class Resource:
-    """A topic. Its id is another one when it was deleted and created again; its namespace is the cluster."""
+    """A topic. Its ID changes when it is recreated, and its namespace is the cluster."""
 
     name: str
     namespace: str
@@ -32,7 +32,7 @@ class Resource:
 
     @classmethod
     def read(cls, data: JsonObject, *, resource_id: str | None = None) -> Resource:
-        """Raises Refusal if a part is missing, or the id is not the one of the path."""
+        """Raises Refusal if a field is missing or the ID differs from the one in the path."""
         name, namespace, own_id = (text(data, part) for part in ("resourceName", "resourceNamespace", "resourceId"))
         if resource_id is not None and own_id not in (None, resource_id):
             raise invalid("resourceId", "is not the one in the path")
@@ -48,14 +48,14 @@ class Resource:
         return {"resourceName": self.name, "resourceNamespace": self.namespace, "resourceId": self.id, "resourceType": TOPIC}
 
     def subject(self, type_: str) -> str:
-        """The subject that is the topic's own."""
+        """The topic's dedicated subject."""
         return f":.{self.namespace}:{self.name}-{type_}"
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class AssociationKey:
-    """What there is one of: a topic has one subject for its keys, and one for its values."""
+    """The record key of an association. A topic has one subject for its keys and one for its values."""
 
     namespace: str
     name: str
@@ -80,7 +80,7 @@ class AssociationKey:
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Association:
-    """A subject of a topic."""
+    """Links a topic to a subject."""
 
     resource: Resource
     type: str
@@ -100,7 +100,7 @@ class Association:
 
     @classmethod
     def read(cls, key: AssociationKey, data: JsonObject, timestamp_ms: int) -> Association:
-        """One that a registry has written; its times are those of its records. Raises Refusal if a field has another type."""
+        """Parse a stored association. Its timestamps default to the record's. Raises Refusal if a field has the wrong type."""
         return cls(
             resource=Resource(key.name, key.namespace, text(data, "resourceId") or ""),
             type=key.type,
@@ -112,19 +112,19 @@ class Association:
         )
 
     def json(self) -> JsonObject:
-        """As it is listed, and written to the topic."""
+        """The representation in listings and in the schemas topic."""
         times: JsonObject = without_empty([("createTs", self.created_ms or None), ("updateTs", self.updated_ms or None)])
         return {"subject": self.subject, "guid": self.guid, **self.resource.json(), **self.part_json(), **times}
 
     def part_json(self) -> JsonObject:
-        """As it is in the response to a change, which says once of which topic it is."""
+        """The representation in the response to a change, which names the topic only once."""
         return {"subject": self.subject, "associationType": self.type, "lifecycle": self.lifecycle, "frozen": self.is_frozen}
 
 
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AssociationRequest:
-    """One association as a request has it. Without a lifecycle it is that of the others, or WEAK."""
+    """A requested association. Without a lifecycle, it uses that of the topic's other associations, or WEAK."""
 
     type: str
     subject: str
@@ -152,10 +152,10 @@ class AssociationRequest:
 def decide_associate(
     known: Iterable[Association], resource: Resource, wanted: Sequence[AssociationRequest], *, guids: Sequence[str], may_change: bool
 ) -> tuple[list[Association], list[Association]]:
-    """The associations that a request asks for, and those that they take the place of. `guids` are for new ones.
+    """Return the requested associations and the ones that they replace. `guids` are used for new associations.
 
     Raises:
-        Refusal: the topic has another one and `may_change` is not set, it is frozen, or the subject belongs to another topic.
+        Refusal: a different association exists and is frozen or `may_change` is not set, or the subject belongs to another topic.
     """
     everywhere = list(known)
     own = {one.type: one for one in everywhere if (one.resource.namespace, one.resource.name) == (resource.namespace, resource.name)}
@@ -206,6 +206,6 @@ def invalid(name: str, why: str) -> Refusal:
 
 
 def _time(data: JsonObject, name: str) -> int:
-    """Milliseconds do not fit into the numbers that requests have."""
+    """Read a timestamp in milliseconds, which exceeds the 32 bits that `whole` accepts."""
     value = data.get(name)
     return value if type(value) is int else 0

@@ -1,4 +1,4 @@
-"""Which older versions a new schema is compared with, and what is said about those that do not fit."""
+"""Selects the earlier versions against which a new schema is checked, and formats the incompatibility messages."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ OLD_SCHEMA_LENGTH_MAX: Final = 10 * 1024
 
 
 def compared_with(versions: Sequence[SchemaVersion], content: Content, config: SubjectConfig) -> Sequence[SchemaVersion]:
-    """The live versions that the level of a subject concerns, newest first."""
+    """The live versions that the subject's compatibility level covers, newest first."""
     group = config.compatibility_group
     if group:
         wanted = _property(content.metadata, group)
@@ -24,7 +24,7 @@ def compared_with(versions: Sequence[SchemaVersion], content: Content, config: S
 
 
 def level_of(config: SubjectConfig) -> CompatibilityLevel:
-    """The level in settings that hold, which always have one."""
+    """The compatibility level of an effective configuration, which always has one."""
     return CompatibilityLevel(config.compatibility_level or CompatibilityLevel.BACKWARD)
 
 
@@ -33,14 +33,14 @@ def _property(metadata: Metadata | None, name: str) -> str | None:
 
 
 def told(schema_type: str, differences: Iterable[Difference]) -> list[str]:
-    """As Confluent's registry words them; programs look for kind and path."""
+    """Format differences as Confluent's registry does, because programs parse the error type and the path."""
     if schema_type == AVRO:
         return [f"{{errorType:'{one.kind}', description:'{one.explanation}', additionalInfo:'{one.path}'}}" for one in differences]
     return [f'{{errorType:"{one.kind}", description:"{one.explanation} at path \'{one.path}\'"}}' for one in differences]
 
 
 def messages_for(old: SchemaVersion, differences: Sequence[Difference], config: SubjectConfig) -> list[str]:
-    """What is wrong with a new schema as an old one sees it, and which one that is."""
+    """Describe the incompatibilities with an earlier version, and identify that version."""
     text = old.content.schema
     text = text if len(text) <= OLD_SCHEMA_LENGTH_MAX else f"{text[:OLD_SCHEMA_LENGTH_MAX]}..."
     validates = str(bool(config.validate_fields)).lower()

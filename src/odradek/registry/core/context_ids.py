@@ -1,4 +1,4 @@
-"""The ids of one context: which schema each of them means, and who has it."""
+"""The schema IDs of one context: the schema of each ID, and the versions that use it."""
 
 from __future__ import annotations
 
@@ -10,33 +10,33 @@ if TYPE_CHECKING:
 
 @final
 class ContextIds:
-    """An id means one schema as long as any version carries it, even a softly deleted one. Digests tell schemas apart."""
+    """An ID identifies one schema as long as any version uses it, even a soft-deleted one. Schemas are compared by digest."""
 
     def __init__(self) -> None:
         self.highest = 0
         self._id_by_digest: dict[bytes, int] = {}
         self._digest_by_id: dict[int, bytes] = {}
-        # Most ids have one version; some, such as that of a text as key, have one in every subject.
+        # Most IDs have one version. Some, such as that of a string key schema, have one in every subject.
         self._only_version: dict[int, SchemaKey] = {}
         self._versions: dict[int, dict[SchemaKey, None]] = {}
-        # IMPORT can give one schema several ids; the first stays the one for new versions.
+        # IMPORT mode can give one schema several IDs. New versions keep getting the first.
         self._further_ids: dict[bytes, dict[int, None]] = {}
 
     @property
     def is_empty(self) -> bool:
-        """Whether no id means a schema now."""
+        """Whether no ID is in use."""
         return not self._digest_by_id
 
     def id_of(self, digest: bytes) -> int | None:
         return self._id_by_digest.get(digest)
 
     def versions_of(self, schema_id: int) -> list[SchemaKey]:
-        """Those that carry an id, as they came."""
+        """The versions that use an ID, in registration order."""
         only = self._only_version.get(schema_id)
         return list(self._versions.get(schema_id, ())) if only is None else [only]
 
     def is_other(self, schema_id: int, digest: bytes) -> bool:
-        """Whether the id means another schema already."""
+        """Whether the ID already identifies a different schema."""
         return self._digest_by_id.get(schema_id, digest) != digest
 
     def add(self, schema_id: int, digest: bytes, key: SchemaKey) -> None:
@@ -47,7 +47,7 @@ class ContextIds:
         versions = self._versions.get(schema_id)
         if versions is None:
             only = self._only_version.setdefault(schema_id, key)
-            # Mostly it is this very key; comparing two takes longer than all else here.
+            # It is usually the same object, and comparing two keys would cost more than the rest of this method.
             if only is key or only == key:
                 return
             versions = self._versions[schema_id] = {self._only_version.pop(schema_id): None}

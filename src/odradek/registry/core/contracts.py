@@ -1,4 +1,4 @@
-"""What a schema has beside its text: metadata and rules (data contracts). Clients carry rules out; the registry keeps and merges them."""
+"""Data contracts: the metadata and rules attached to a schema. The registry stores and merges rules, and clients execute them."""
 
 from __future__ import annotations
 
@@ -9,14 +9,14 @@ from typing import Final, final
 from odradek.base.json_value import JsonObject
 from odradek.registry.core.json_fields import objects, text, text_by_name, texts, truth, without_empty
 
-# The property by which a request with a number of its own has its version.
+# The metadata property that holds an explicitly requested version number.
 VERSION_PROPERTY: Final = "confluent:version"
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class Metadata:
-    """Tags by the path of a field, free properties, and the names of those that are secret."""
+    """Tags by field path, free-form properties, and the names of the sensitive properties."""
 
     tags: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     properties: Mapping[str, str] = field(default_factory=dict)
@@ -47,7 +47,7 @@ class Metadata:
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Rule:
-    """One rule; `type` names what carries it out in the client."""
+    """A data contract rule. `type` names the client's rule executor."""
 
     name: str | None = None
     doc: str | None = None
@@ -98,7 +98,7 @@ class Rule:
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RuleSet:
-    """Rules between versions, for values, and for whole messages."""
+    """Migration rules between versions, domain rules for values, and encoding rules for whole messages."""
 
     migration: tuple[Rule, ...] = ()
     domain: tuple[Rule, ...] = ()
@@ -119,7 +119,7 @@ class RuleSet:
         return (*self.migration, *self.domain, *self.encoding)
 
     def without(self, names: Collection[str]) -> RuleSet:
-        """The rules that are called otherwise."""
+        """Return the rule set without the named rules."""
         migration, domain, encoding = (
             tuple(rule for rule in rules if rule.name not in names) for rules in (self.migration, self.domain, self.encoding)
         )
@@ -137,7 +137,7 @@ class RuleSet:
 
 
 def merged_metadata(*layers: Metadata | None) -> Metadata | None:
-    """Later layers win, name by name; None where no layer is given."""
+    """Merge metadata by name, with later layers taking precedence. Returns None if all layers are None."""
     given = [layer for layer in layers if layer is not None]
     if len(given) < 2:
         return given[0] if given else None
@@ -151,7 +151,7 @@ def merged_metadata(*layers: Metadata | None) -> Metadata | None:
 
 
 def merged_rules(*layers: RuleSet | None) -> RuleSet | None:
-    """Later layers win, rule by rule of one name; None where no layer is given."""
+    """Merge rules by name, with later layers taking precedence. Returns None if all layers are None."""
     given = [layer for layer in layers if layer is not None]
     if len(given) < 2:
         return given[0] if given else None
@@ -167,7 +167,7 @@ def _merged(lists: Sequence[tuple[Rule, ...]]) -> tuple[Rule, ...]:
     by_name: dict[str | None, Rule] = {}
     for rules in lists:
         for rule in rules:
-            # One that comes again stands where it was said last.
+            # A redefined rule moves to the position of its last definition.
             by_name.pop(rule.name, None)
             by_name[rule.name] = rule
     return tuple(by_name.values())

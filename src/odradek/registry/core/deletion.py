@@ -1,6 +1,6 @@
-"""Deleting: first softly, so that ids still answer, then for good. Versions that others refer to stay.
+"""Deletes subjects and versions: first softly, so that their IDs still resolve, then permanently. Referenced versions are kept.
 
-A subject that has lost its last version loses its settings and its mode too.
+A subject that loses its last version also loses its configuration and its mode.
 """
 
 from __future__ import annotations
@@ -25,10 +25,10 @@ from odradek.registry.core.topic_records import (
 
 
 def decide_delete_subject(state: State, subject: str, *, is_permanent: bool) -> tuple[list[int], list[TopicRecord]]:
-    """The versions that go, and the records.
+    """Return the deleted version numbers and the records to write.
 
     Raises:
-        Refusal: there is no such subject, it is deleted already or not yet, or others refer to it.
+        Refusal: the subject does not exist, is referenced, or is in the wrong soft-deletion state.
     """
     refuse_read_only(state, subject)
     every, live = state.versions(subject, deleted=True), state.versions(subject)
@@ -46,10 +46,10 @@ def decide_delete_subject(state: State, subject: str, *, is_permanent: bool) -> 
 
 
 def decide_delete_version(state: State, subject: str, wanted: int, *, is_permanent: bool) -> tuple[int, list[TopicRecord]]:
-    """The version that goes, and the records; LATEST is the newest live one.
+    """Return the deleted version number and the records to write. LATEST is the newest live version.
 
     Raises:
-        Refusal: there is no such version, it is deleted already or not yet, or others refer to it.
+        Refusal: the version does not exist, is referenced, or is in the wrong soft-deletion state.
     """
     refuse_read_only(state, subject)
     every = state.versions(subject, deleted=True)
@@ -76,14 +76,14 @@ def decide_delete_version(state: State, subject: str, wanted: int, *, is_permane
 
 
 def decide_delete_context(state: State, context: str) -> list[TopicRecord]:
-    """Raises Refusal if the context has subjects, be they deleted softly."""
+    """Raises Refusal if the context has subjects, including soft-deleted ones."""
     if any(context_of(subject) == context for subject in state.subjects()):
         raise Refusal(Code.CONTEXT_NOT_EMPTY, f"The specified context '{context}' is not empty.")
     return [TopicRecord(ContextKey(context), None)] if context in state.contexts else []
 
 
 def _refuse_referenced(state: State, versions: Sequence[SchemaVersion], *, deleted: bool) -> None:
-    """What goes together may refer to one another."""
+    """References among the versions that are deleted together are allowed."""
     going = {(one.subject, one.version) for one in versions}
     for version in versions:
         if any((one.subject, one.version) not in going for one in state.referrers(version.subject, version.version, deleted=deleted)):
@@ -95,7 +95,7 @@ def _removals(versions: Sequence[SchemaVersion]) -> Iterator[TopicRecord]:
 
 
 def _leftovers(state: State, subject: str) -> Iterator[TopicRecord]:
-    """What would hold for a new subject of the same name."""
+    """Tombstones for the state that would otherwise apply to a new subject of the same name."""
     yield TopicRecord(DeleteSubjectKey(subject), None)
     if subject in state.configs:
         yield config_record(subject, None)

@@ -84,7 +84,7 @@ class Assignment:
 
 
 def identity_in(data: bytes) -> Identity:
-    """Who a member says that it is. One that cannot be read can lead nothing."""
+    """Parse a member's identity. A member with an unreadable identity is not eligible."""
     try:
         return Identity.read(_object(data))
     except (ValueError, Refusal):
@@ -92,7 +92,7 @@ def identity_in(data: bytes) -> Identity:
 
 
 def assignment_in(data: bytes) -> Assignment:
-    """What a member was told; nobody leads where it cannot be read."""
+    """Parse an assignment. An unreadable assignment has no leader."""
     try:
         fields = _object(data)
         leader = inner(fields, "master_identity")

@@ -1,4 +1,4 @@
-"""Fields of JSON objects as types. A field that is null counts as absent; one of another type is refused by its name."""
+"""Typed accessors for JSON fields. Null counts as absent, and a field of the wrong type is rejected with its name."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ def wrong(name: str, wanted: str, value: JsonValue) -> Refusal:
 
 
 def text(data: JsonObject, name: str) -> str | None:
-    """A string; numbers and booleans are taken as written, as Java's clients expect."""
+    """Read a string. Numbers and booleans are converted to strings, as Java clients expect."""
     value = data.get(name)
     if value is None or isinstance(value, str):
         return value
@@ -45,7 +45,7 @@ def truth(data: JsonObject, name: str) -> bool | None:
 
 
 def objects(data: JsonObject, name: str) -> list[JsonObject]:
-    """A list of objects; empty where there is none."""
+    """Read a list of objects, which is empty if the field is absent."""
     value = data.get(name)
     if value is None:
         return []
@@ -67,7 +67,7 @@ def inner(data: JsonObject, name: str) -> JsonObject | None:
 
 
 def texts(data: JsonObject, name: str) -> tuple[str, ...]:
-    """A list of strings; empty where there is none."""
+    """Read a list of strings, which is empty if the field is absent."""
     value = data.get(name)
     if value is None:
         return ()
@@ -77,12 +77,12 @@ def texts(data: JsonObject, name: str) -> tuple[str, ...]:
 
 
 def text_by_name(data: JsonObject, name: str) -> dict[str, str]:
-    """An object of strings; empty where there is none."""
+    """Read a map of strings, which is empty if the field is absent."""
     return {key: found for key in inner(data, name) or {} if (found := text(inner(data, name) or {}, key)) is not None}
 
 
 def without_empty(pairs: Mapping[str, object] | Sequence[tuple[str, object]]) -> JsonObject:
-    """As responses and records have it: strict clients fail at null and at empty lists."""
+    """Omit null and empty values, as responses and records do, because strict clients fail on them."""
     given = pairs.items() if isinstance(pairs, Mapping) else pairs
     kept: dict[str, object] = {name: value for name, value in given if value is not None and value not in ((), [], {})}
     return kept  # type: ignore[return-value]

@@ -1,7 +1,7 @@
-"""The records of which a topic of schemas mostly consists, read without making objects of their JSON: a start reads them all.
+"""A fast parser for the most common records in the schemas topic. It avoids JSON parsing, because startup reads every record.
 
-They are those that Confluent's registry, Karapace and this one write for a schema without references, metadata and rules. Whatever is
-spelt in another way is left to `topic_records`.
+It handles the records that Confluent's registry, Karapace and Odradek write for a schema without references, metadata or rules. All other
+records fall back to `topic_records`.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from typing import Final
 
 from odradek.registry.core.schema_version import AVRO, Content, SchemaVersion, digest_of_text
 
-# As they are written, with nothing in the subject that JSON would escape.
+# The exact serialized form, for subjects that need no JSON escaping.
 _KEY: Final = re.compile(rb'{"keytype":"SCHEMA","subject":"([^"\\\x00-\x1f:]+)","version":([1-9][0-9]{0,8}),"magic":1}')
 _BEFORE_TEXT: Final = re.compile(
     rb'{"subject":"[^"\\\x00-\x1f]+","version":[0-9]+,"id":([1-9][0-9]{0,8}),(?:"schemaType":"([A-Z]+)",)?"schema":"'
@@ -21,7 +21,7 @@ _DELETED: Final = b'","deleted":true}'
 
 
 def plain_key(data: bytes) -> tuple[str, int] | None:
-    """Subject and version."""
+    """Return the subject and version, or None if the key needs the full parser."""
     found = _KEY.fullmatch(data)
     if found is None:
         return None
@@ -32,7 +32,7 @@ def plain_key(data: bytes) -> tuple[str, int] | None:
 
 
 def plain_version(subject: str, number: int, data: bytes, timestamp_ms: int) -> SchemaVersion | None:
-    """The version in a record whose key has been read."""
+    """Parse the value of a record whose key `plain_key` has parsed, or return None if it needs the full parser."""
     found = _BEFORE_TEXT.match(data)
     is_deleted = data.endswith(_DELETED)
     end = len(data) - len(_DELETED if is_deleted else _LIVE)
@@ -40,7 +40,7 @@ def plain_version(subject: str, number: int, data: bytes, timestamp_ms: int) -> 
         return None
     escaped = data[found.end() : end]
     text = escaped.translate(None, b"\\")
-    # Each backslash was before a quotation mark, and no such mark without one: then this is what JSON would make of it, but quicker.
+    # If every backslash precedes a quote and every quote is escaped, removing the backslashes is a faster JSON unescape.
     if not len(escaped) - len(text) == text.count(b'"') == escaped.count(b'\\"'):
         return None
     schema_id, schema_type = found.groups()

@@ -1,4 +1,4 @@
-"""What the registry refuses: the codes of Confluent's registry, with its words. Programs look for parts of them."""
+"""The registry's errors, with the codes and messages of Confluent's registry. Programs match on parts of the messages."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import final
 
 
 class Code(IntEnum):
-    """`error_code` of a response; its first three digits are the HTTP status."""
+    """The `error_code` of a response. Its first three digits are the HTTP status."""
 
     BAD_REQUEST = 400
     SUBJECT_NOT_FOUND = 40401
@@ -48,7 +48,7 @@ class Code(IntEnum):
 
 @final
 class Refusal(Exception):
-    """A request that is not carried out."""
+    """A rejected request."""
 
     def __init__(self, code: Code, message: str) -> None:
         super().__init__(message)
@@ -73,7 +73,7 @@ def invalid_schema(why: str) -> Refusal:
 
 
 def incompatible(code: Code, subject: str, messages: Sequence[str]) -> Refusal:
-    """`code` is 409 or 40901: releases of Confluent's registry differ."""
+    """`code` is 409 or 40901, depending on the release of Confluent's registry to be matched."""
     earlier = f'Schema being registered is incompatible with an earlier schema for subject "{subject}"'
     return Refusal(code, f"{earlier}, details: [{', '.join(messages)}]")
 

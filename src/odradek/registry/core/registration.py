@@ -1,6 +1,6 @@
-"""Registering a schema: what is filled in, which version it may be already, and the records of a new one.
+"""Schema registration: applies defaults, finds a matching existing version, and builds the records of a new one.
 
-The steps are apart because two of them can take long and happen elsewhere: understanding the text, and comparing it with older versions.
+The steps are separate functions because parsing and compatibility checks can be slow and run elsewhere.
 """
 
 from __future__ import annotations
@@ -21,14 +21,14 @@ from odradek.registry.core.subject_config import Mode, SubjectConfig
 from odradek.registry.core.subjects import DEFAULT_CONTEXT, context_of, in_context
 from odradek.registry.core.topic_records import TENANT, ContextKey, SchemaKey, TopicRecord, schema_record
 
-# What refers to more has been written by a program that went wrong.
+# More references than this indicate a faulty client.
 REFERENCES_MAX = 1_000
 
 
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SchemaRequest:
-    """The body of a request that has a schema. Without `version` or `id` the registry chooses them."""
+    """A request body with a schema. The registry assigns `version` and `id` if they are absent."""
 
     content: Content
     version: int | None = None
@@ -50,10 +50,10 @@ class SchemaRequest:
 
 
 def filled_in(state: State, subject: str, request: SchemaRequest, config: SubjectConfig) -> Content:
-    """The content that a request means, with what it leaves to the latest version and to the settings.
+    """Complete a request's content with the values inherited from the latest version and from the configuration.
 
     Raises:
-        Refusal: it has no text, and there is no version to take it from.
+        Refusal: the schema text is empty, and there is no version to inherit it from.
     """
     latest = state.latest(subject)
     content = request.content
@@ -73,12 +73,12 @@ def filled_in(state: State, subject: str, request: SchemaRequest, config: Subjec
         number = state.highest_version(subject) + 1 if request.version == LATEST else request.version
         metadata = (metadata or Metadata()).with_property(VERSION_PROPERTY, str(number))
     rules = merged_rules(config.default_rule_set, content.rule_set or inherited.rule_set, config.override_rule_set)
-    # Empty ones keep what is inherited away; records do not have them, so that they must not count for the digest.
+    # Empty metadata and rule sets only suppress inheritance. They are not stored, so they must not affect the digest.
     return replace(content, metadata=None if metadata == Metadata() else metadata, rule_set=None if rules == RuleSet() else rules)
 
 
 def with_versions(state: State, subject: str, references: tuple[Reference, ...]) -> tuple[Reference, ...]:
-    """References to the latest version get its number."""
+    """Resolve references to the latest version to its number."""
     found = []
     for reference in references:
         latest = state.latest(in_context(context_of(subject), reference.subject)) if reference.version == LATEST else None
@@ -95,14 +95,14 @@ def check_reference_types(state: State, subject: str, content: Content) -> None:
 
 
 def reference_texts(state: State, context: str, references: tuple[Reference, ...], *, deleted: bool) -> dict[str, str]:
-    """The texts of all schemas that these references lead to, by name; those that others need come first.
+    """Return the texts of all transitively referenced schemas by name, with dependencies first.
 
     Raises:
-        Refusal: one does not exist, or is deleted and `deleted` ones do not count.
+        Refusal: a referenced version does not exist, or is soft-deleted and `deleted` is not set.
     """
     texts: dict[str, str] = {}
     opened: set[str] = set()
-    # A path of references can be long; it must not end in a RecursionError.
+    # Iterate, because a long chain of references must not cause a RecursionError.
     waiting: list[tuple[str, Reference, SchemaVersion | None]] = [(context, one, None) for one in reversed(references)]
     while waiting:
         where, reference, done = waiting.pop()
@@ -124,9 +124,9 @@ def reference_texts(state: State, context: str, references: tuple[Reference, ...
 
 
 def is_same(one: Content, other: Content, *, ignores_unsaid: bool = False) -> bool:
-    """Whether two contents are one schema, whatever number its metadata give it.
+    """Whether two contents are the same schema, ignoring the version property in their metadata.
 
-    With `ignores_unsaid` the metadata and rules count only where `one` has some: programs look for their schema by its text.
+    With `ignores_unsaid`, metadata and rules are compared only if `one` has them, because clients look up a schema by its text.
     """
     if (one.schema_type, one.schema, one.references) != (other.schema_type, other.schema, other.references):
         return False
@@ -143,10 +143,10 @@ def _unnumbered(metadata: Metadata | None) -> Metadata | None:
 
 
 def check_mode(state: State, subject: str, request: SchemaRequest) -> Mode:
-    """The mode in which a new version comes.
+    """Return the mode in which a new version is registered.
 
     Raises:
-        Refusal: none may come, or not with this id.
+        Refusal: the subject is read-only, or its mode forbids or requires an explicit ID.
     """
     mode = mode_in_force(state, subject)
     if mode.is_read_only:
@@ -159,10 +159,10 @@ def check_mode(state: State, subject: str, request: SchemaRequest) -> Mode:
 
 
 def new_version(state: State, subject: str, content: Content, request: SchemaRequest, *, is_import: bool) -> SchemaVersion:
-    """The version that a content becomes.
+    """Build the new version for a content.
 
     Raises:
-        Refusal: its number is not the next one, or its id means another schema.
+        Refusal: the requested number is not the next one, or the ID identifies a different schema.
     """
     following = state.highest_version(subject) + 1
     number = request.version if request.version is not None and request.version > 0 else following
@@ -177,12 +177,12 @@ def new_version(state: State, subject: str, content: Content, request: SchemaReq
 
 
 def _is_replaced(state: State, subject: str, number: int, schema_id: int) -> bool:
-    """Whether only the version that is written over has the id."""
+    """Whether the version being overwritten is the only one that uses the ID."""
     return [SchemaKey(subject, number)] == state.ids(context_of(subject)).versions_of(schema_id)
 
 
 def records_of(state: State, version: SchemaVersion) -> Iterator[TopicRecord]:
-    """What is written for a new version: its context if that is new, itself, and the end of deleted versions that it takes the place of."""
+    """Yield the records for a new version: its context if new, the version, and tombstones for soft-deleted duplicates."""
     context = context_of(version.subject)
     if context != DEFAULT_CONTEXT and context not in state.contexts:
         yield TopicRecord(ContextKey(context), {"tenant": TENANT, "context": context})
@@ -190,7 +190,7 @@ def records_of(state: State, version: SchemaVersion) -> Iterator[TopicRecord]:
     for old in state.versions(version.subject, deleted=True):
         if not old.is_deleted or old.version == version.version or old.digest != version.digest:
             continue
-        # Without it nothing that refers to it could be read.
+        # Keep a referenced version, or the schemas that refer to it would become unreadable.
         if not state.referrers(old.subject, old.version, deleted=True):
             yield TopicRecord(SchemaKey(old.subject, old.version), None)
 

@@ -1,6 +1,6 @@
-"""Names that no field may have, because one had them once: a schema lists them in the property `confluent:reserved` of its metadata.
+"""Reserved field names, which a schema lists in its `confluent:reserved` metadata property to prevent their reuse.
 
-They count for subjects with `validateFields`. Then a later version keeps the list, and has no field at its top that is on it.
+They are enforced for subjects with `validateFields`. A later version must keep the list and must not have a top-level field on it.
 """
 
 from __future__ import annotations
@@ -13,12 +13,12 @@ from odradek.registry.core.refusal import invalid_schema
 from odradek.schema.parsed_schema import Difference, ParsedSchema, SchemaType
 
 RESERVED_PROPERTY: Final = "confluent:reserved"
-# What begins like this in a JSON Schema means something to serializers.
+# Serializers reserve JSON Schema property names with this prefix.
 _OF_SERIALIZERS: Final = "$$"
 
 
 def reserved_differences(schema: ParsedSchema, metadata: Metadata | None, before: Metadata | None) -> Iterator[Difference]:
-    """What contradicts the list of a new schema, or is missing from it; `before` is the metadata of the version before it."""
+    """Yield fields that use a reserved name, and names removed from the list. `before` is the previous version's metadata."""
     is_json = schema.schema_type is SchemaType.JSON
     removed, taken = (
         ("RESERVED_PROPERTY_REMOVED", "RESERVED_PROPERTY_CONFLICTS_WITH_PROPERTY")
@@ -35,7 +35,7 @@ def reserved_differences(schema: ParsedSchema, metadata: Metadata | None, before
 
 
 def check_field_names(schema: ParsedSchema) -> None:
-    """Raises Refusal if a property has a name that is kept for serializers."""
+    """Raises Refusal if a property name is reserved for serializers."""
     if schema.schema_type is SchemaType.JSON:
         for name in schema.field_names:
             if name.startswith(_OF_SERIALIZERS):

@@ -1,4 +1,4 @@
-"""Rules of data contracts that no client could carry out are refused when they come; those that are there already stay."""
+"""Rejects new data contract rules that no client could execute. Rules that are already stored are kept."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ _NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_-]*", re.ASCII)
 KINDS: Final = ("TRANSFORM", "CONDITION")
 MIGRATION_MODES: Final = ("UPGRADE", "DOWNGRADE", "UPDOWN")
 MESSAGE_MODES: Final = ("WRITE", "READ", "WRITEREAD")
-# Only these happen on two occasions, which may end in different ways: "NONE,ERROR".
+# Only these modes run in two phases, which can have different actions, as in "NONE,ERROR".
 _TWOFOLD: Final = ("WRITEREAD", "UPDOWN")
 
 
 def check_rules(rule_set: RuleSet | None) -> None:
-    """Raises Refusal if a rule has no valid name or type, or a mode that its list does not have."""
+    """Raises Refusal if a rule has an invalid name or type, or a mode that its rule list does not allow."""
     if rule_set is None:
         return
     _check(rule_set.migration, MIGRATION_MODES, MIGRATION_MODES[-1])

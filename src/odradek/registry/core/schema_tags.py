@@ -1,7 +1,7 @@
-"""Tags in the text of a schema: `confluent:tags` of a record or a field, which other programs find by a path.
+"""Inline schema tags: the `confluent:tags` of a record or a field, addressed by a path.
 
-For Avro a path ends with the name of a record, or with that and a field: `com.example.Order.total`. For JSON Schema it names each step from
-the root: `object.lines.array.object.price`. In Protobuf tags are options of a type of Confluent's, and are not changed here.
+An Avro path ends with a record name, optionally followed by a field: `com.example.Order.total`. A JSON Schema path names each step from the
+root: `object.lines.array.object.price`. Protobuf tags are options of a Confluent type, and cannot be changed here.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _COMBINED: Final = ("allOf", "anyOf", "oneOf")
 @final
 @dataclass(frozen=True, slots=True)
 class TagChange:
-    """Tags of a record or a field, as they are or as they shall be."""
+    """The existing or requested tags of a record or a field."""
 
     path: str
     is_record: bool
@@ -33,7 +33,7 @@ class TagChange:
 
     @classmethod
     def read_all(cls, data: JsonObject, name: str) -> list[TagChange]:
-        """Raises Refusal if one has no path."""
+        """Raises Refusal if an entry has no path."""
         found = []
         for one in objects(data, name):
             entity = inner(one, "schemaEntity") or {}
@@ -51,7 +51,7 @@ class TagChange:
 @final
 @dataclass(frozen=True, slots=True)
 class TagChanges:
-    """What a request for a new version wants beside its text. With `is_inherited` fields have the tags of the latest version too."""
+    """The tag changes in a registration request. With `is_inherited`, fields also inherit the tags of the latest version."""
 
     added: Sequence[TagChange]
     removed: Sequence[TagChange]
@@ -64,7 +64,7 @@ class TagChanges:
         return cls(added, removed, is_inherited) if added or removed or is_inherited else None
 
     def applied_to(self, schema: str, schema_type: str, latest: Content | None) -> str:
-        """The text with its tags. Raises Refusal as `with_tags` does."""
+        """Return the schema text with the changes applied. Raises Refusal as `with_tags` does."""
         inherited: list[TagChange] = []
         if self.is_inherited and latest is not None and latest.schema_type == schema_type:
             there = {(path, is_record) for path, is_record, _ in _parts(schema_type, schema)}
@@ -73,10 +73,10 @@ class TagChanges:
 
 
 def tagged_content(before: Content, body: JsonObject) -> Content:
-    """The content of a version like `before`, with what `body` changes in it.
+    """Return the content `before` with the tag, metadata and rule changes in `body` applied.
 
     Raises:
-        Refusal: the body contradicts itself, or a tag has no place.
+        Refusal: the body contradicts itself, or a tag's path matches nothing.
     """
     metadata, rules = Metadata.read(inner(body, "metadata")), RuleSet.read(inner(body, "ruleSet"))
     merged, removed = RuleSet.read(inner(body, "rulesToMerge")), set(texts(body, "rulesToRemove"))
@@ -102,15 +102,15 @@ def tags_in(schema_type: str, schema: str) -> list[TagChange]:
 
 
 def schema_tags_json(schema_type: str, schema: str, wanted: Collection[str]) -> list[JsonValue]:
-    """`schemaTags` of responses: what has one of the tags, or any of them for `*`."""
+    """Build a response's `schemaTags`: the entities that have one of the wanted tags, or any tag for `*`."""
     return [one.json() for one in tags_in(schema_type, schema) if "*" in wanted or not set(wanted).isdisjoint(one.tags)]
 
 
 def with_tags(schema_type: str, schema: str, added: Sequence[TagChange], removed: Sequence[TagChange]) -> str:
-    """The text with changed tags.
+    """Return the schema text with tags added and removed.
 
     Raises:
-        Refusal: a path leads nowhere, or the format has no tags that are changed here.
+        Refusal: a path matches nothing, or the schema is Protobuf.
     """
     if not added and not removed:
         return schema
@@ -134,7 +134,7 @@ def _parts(schema_type: str, schema: str) -> Iterator[tuple[str, bool, dict[str,
 
 
 def _parts_of(schema_type: str, content: Any) -> Iterator[tuple[str, bool, dict[str, Any]]]:
-    """Path, whether it is a record, and the object that has the tags."""
+    """Yield each entity's path, whether it is a record, and the object that holds its tags."""
     return _avro_parts(content) if schema_type == SchemaType.AVRO else _json_parts(content, is_field=False)
 
 
@@ -147,7 +147,7 @@ def _change(part: dict[str, Any], tags: Sequence[str], *, is_added: bool) -> Non
 
 
 def _is_meant(wanted: str, path: str, schema_type: str) -> bool:
-    # A record of Avro has one name, wherever it is.
+    # An Avro record has the same name wherever it is nested, so a suffix match is enough.
     return wanted == path or (schema_type == SchemaType.AVRO and (wanted.endswith(f".{path}") or path.endswith(f".{wanted}")))
 
 

@@ -1,4 +1,4 @@
-"""One version of a subject as it is kept, and its GUID: the same content has the same one in every registry."""
+"""A stored version of a subject, and its GUID, which is the same for the same content in every registry."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _GIVEN: Final = b"\x01"
 @final
 @dataclass(frozen=True, slots=True)
 class Reference:
-    """`name` is how the text of a schema refers to a version of a subject."""
+    """A reference to a version of a subject. `name` is how the schema text refers to it."""
 
     name: str
     subject: str
@@ -40,7 +40,7 @@ class Reference:
 @final
 @dataclass(frozen=True, slots=True)
 class Content:
-    """What makes a schema the same as another one."""
+    """Everything that determines a schema's identity."""
 
     schema: str
     schema_type: str = AVRO
@@ -66,7 +66,7 @@ class Content:
         return digest.digest()
 
     def json(self) -> JsonObject:
-        """The fields of responses and records, but not `schema`, which comes last in some."""
+        """The fields for responses and records, except `schema`, which some of them put last."""
         return without_empty(
             [
                 ("references", [reference.json() for reference in self.references]),
@@ -77,36 +77,36 @@ class Content:
 
 
 def digest_of_text(text: bytes) -> bytes:
-    """That of a content which is only a text."""
+    """The digest of a content without references, metadata or rules."""
     return md5(text, usedforsecurity=False).digest()
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class SchemaVersion:
-    """`subject` has its context. A version that is deleted softly still answers for its id."""
+    """`subject` is qualified with its context. The ID of a soft-deleted version still resolves."""
 
     subject: str
     version: int
     id: int
     content: Content
-    # Of the content.
+    # The digest of the content.
     digest: bytes
     is_deleted: bool = False
     timestamp_ms: int = 0
 
     @property
     def guid(self) -> str:
-        """The digest as a UUID is written."""
+        """The digest in UUID notation."""
         digits = self.digest.hex()
         return f"{digits[:8]}-{digits[8:12]}-{digits[12:16]}-{digits[16:20]}-{digits[20:]}"
 
     def deleted(self) -> SchemaVersion:
-        """This version, deleted softly."""
+        """Return a soft-deleted copy."""
         return replace(self, is_deleted=True)
 
     def json(self) -> JsonObject:
-        """The shape `Schema` of responses."""
+        """The REST API's `Schema` entity."""
         found: JsonObject = {"subject": self.subject, "version": self.version, "id": self.id, "guid": self.guid}
         found |= {"schemaType": self.content.schema_type, **self.content.json(), "schema": self.content.schema}
         if self.timestamp_ms:

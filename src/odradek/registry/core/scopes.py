@@ -1,4 +1,4 @@
-"""What holds for a subject: its own settings and mode, or those of its context, of everything, or of the server."""
+"""Resolves a subject's effective configuration and mode: its own, its context's, the global one, or the server default."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ from odradek.schema.compatibility import CompatibilityLevel
 
 
 def scope_named(subject: str | None) -> str | None:
-    """The key of settings: None is the global one, which is that of the default context."""
+    """The key of a configuration or mode. None is the global key, which also represents the default context."""
     return None if subject is None or subject == f":{DEFAULT_CONTEXT}:" else subject
 
 
 def config_in_force(state: State, subject: str | None, level: CompatibilityLevel) -> SubjectConfig:
-    """The settings that hold; `level` is the server's."""
+    """The effective configuration. `level` is the server's default compatibility level."""
     above = SubjectConfig(compatibility_level=level)
     for scope in reversed(list(scopes_above(subject))):
         if (found := state.configs.get(scope)) is not None:
@@ -39,7 +39,7 @@ def config_in_force(state: State, subject: str | None, level: CompatibilityLevel
 
 
 def mode_in_force(state: State, subject: str | None) -> Mode:
-    """The mode that holds. READONLY_OVERRIDE above wins over a subject's own."""
+    """The effective mode. READONLY_OVERRIDE in an enclosing scope overrides a subject's own mode."""
     above = [state.modes.get(scope) for scope in scopes_above(subject)]
     if Mode.READONLY_OVERRIDE in above:
         return Mode.READONLY_OVERRIDE
@@ -47,13 +47,13 @@ def mode_in_force(state: State, subject: str | None) -> Mode:
 
 
 def refuse_read_only(state: State, subject: str | None) -> None:
-    """Raises Refusal if nothing may change there."""
+    """Raises Refusal if the effective mode is read-only."""
     if mode_in_force(state, subject).is_read_only:
         raise Refusal(Code.NOT_PERMITTED, f"Subject {subject} is in read-only mode" if subject else "The registry is in read-only mode")
 
 
 def found_anywhere(state: State, subject: str) -> str:
-    """For those who read: a name without a context that the default one does not have is looked for in all others."""
+    """For reads: if an unqualified subject is not in the default context, search the other contexts."""
     if subject.startswith(":.") or state.versions(subject, deleted=True):
         return subject
     others = (qualified(context, subject) for context in state.all_contexts())
@@ -61,13 +61,13 @@ def found_anywhere(state: State, subject: str) -> str:
 
 
 def behind_alias(state: State, subject: str) -> str:
-    """The subject that requests for this one mean."""
+    """Resolve an alias to its target subject. Other subjects are returned unchanged."""
     config = state.configs.get(subject)
     return subject if config is None or not config.alias else in_context(context_of(subject), config.alias)
 
 
 def aliases_with_prefix(state: State, prefix: str) -> dict[str, list[str]]:
-    """The aliases that are listed under a prefix, by the subjects behind them."""
+    """The aliases that match a prefix, grouped by their target subjects."""
     found: dict[str, list[str]] = {}
     for alias, config in state.configs.items():
         if alias is not None and config.alias and has_prefix(alias, prefix):
@@ -76,15 +76,15 @@ def aliases_with_prefix(state: State, prefix: str) -> dict[str, list[str]]:
 
 
 def carriers_of(state: State, schema_id: int, subject: str) -> list[SchemaVersion]:
-    """The versions that carry an id in the context of a subject, live ones first; "" is the default context."""
+    """The versions that use an ID in a subject's context, live ones first. An empty subject means the default context."""
     context, name = split(subject)
     found = state.with_id(schema_id, context)
     if found or not name or context != DEFAULT_CONTEXT:
         return found
-    # A name without a context may mean the same name in any of them.
+    # An unqualified subject may refer to the same name in any context.
     return [one for other in state.all_contexts() for one in state.with_id(schema_id, other) if split(one.subject)[1] == name]
 
 
 def of_subject(versions: Sequence[SchemaVersion], subject: str) -> SchemaVersion | None:
-    """The one of versions with one id that a request means: that of its subject, if it has one."""
+    """Among versions with the same ID, pick the one of the given subject, or else the first."""
     return next((one for one in versions if one.subject == subject), versions[0] if versions else None)

@@ -1,4 +1,4 @@
-"""Changes of settings and modes, as records."""
+"""Builds the records for configuration and mode changes."""
 
 from __future__ import annotations
 
@@ -18,15 +18,15 @@ from odradek.schema.compatibility import CompatibilityLevel
 
 
 def decide_change_config(state: State, scope: str | None, body: JsonObject, level: CompatibilityLevel) -> list[TopicRecord]:
-    """Change what a request names; `level` is the server's, for settings that have none.
+    """Update the settings in a request. `level` is the server's default, for configurations without a level.
 
     Raises:
-        Refusal: a value is not allowed, or nothing may change now.
+        Refusal: a value is invalid, or the scope is read-only.
     """
     _check_scope(scope)
     refuse_read_only(state, scope)
     given = dict(body)
-    # The field has two names: this one in requests, the other one in responses.
+    # Requests call this field `compatibility`, and responses call it `compatibilityLevel`.
     if "compatibility" in given:
         given["compatibilityLevel"] = given.pop("compatibility")
     if (name := text(given, "compatibilityLevel")) is not None:
@@ -34,12 +34,12 @@ def decide_change_config(state: State, scope: str | None, body: JsonObject, leve
     config = state.configs.get(scope, SubjectConfig()).updated(given)
     check_rules(config.default_rule_set)
     check_rules(config.override_rule_set)
-    # Karapace cannot read settings without a level. One that is missing means the server's.
+    # Karapace cannot read a configuration without a level, so store the server's default explicitly.
     return [config_record(scope, replace(config, compatibility_level=config.compatibility_level or level.value))]
 
 
 def decide_delete_config(state: State, scope: str | None) -> tuple[SubjectConfig, list[TopicRecord]]:
-    """The settings that go, and the records. Raises Refusal where a subject has none."""
+    """Return the deleted configuration and the records to write. Raises Refusal if a subject has none."""
     refuse_read_only(state, scope)
     config = state.configs.get(scope)
     if config is None:
@@ -50,10 +50,10 @@ def decide_delete_config(state: State, scope: str | None) -> tuple[SubjectConfig
 
 
 def decide_change_mode(state: State, scope: str | None, name: str | None, *, is_forced: bool, is_mutable: bool) -> list[TopicRecord]:
-    """Set a mode; None takes it away.
+    """Set a mode. None removes it.
 
     Raises:
-        Refusal: there is no such mode, modes are fixed, or IMPORT would mix its ids with those of live schemas.
+        Refusal: the mode is unknown, modes are immutable, or IMPORT would mix imported IDs with those of live schemas.
     """
     _check_mutable(is_mutable)
     if name is None:
@@ -75,7 +75,7 @@ def decide_change_mode(state: State, scope: str | None, name: str | None, *, is_
 
 
 def decide_delete_mode(state: State, scope: str | None, *, is_recursive: bool, is_mutable: bool) -> tuple[Mode, list[TopicRecord]]:
-    """The mode that goes, and the records; with `is_recursive` those of all subjects below too. Raises Refusal where there is none."""
+    """Return the deleted mode and the records to write. `is_recursive` includes the scope's subjects. Raises Refusal if unset."""
     _check_mutable(is_mutable)
     mode = state.modes.get(scope)
     if mode is None and scope is not None:
@@ -91,7 +91,7 @@ def _covered(state: State, scope: str | None) -> Iterator[str]:
 
 
 def _is_below(subject: str, scope: str | None) -> bool:
-    """Whether a subject is in the context that a scope is."""
+    """Whether the scope is a context that contains the subject."""
     if scope == ABOVE_ALL:
         return True
     if scope is None:

@@ -1,9 +1,9 @@
-"""Everything the registry knows: the records of its topic, applied one after the other. `replay` is the only thing that changes it.
+"""The registry's state, built by applying the records of its topic in order. Only `replay` modifies it.
 
-What the topic says holds, whatever today's rules are: a schema that would be refused now was taken in once. Not applied is what cannot
-be read, and what a registry wrote before it knew that another one had been elected: an id that means another schema already, or a version
-that is another one already. The first record counts, for every registry alike. The later one is `overruled` until something is written
-over it: compaction could remove the first one before it.
+The topic is authoritative: a stored schema stays valid even if today's rules would reject it. Unreadable records are skipped. So are
+conflicting records from a deposed leader, which reuse an ID or a version number for a different schema. The first record wins, on every
+registry alike. The later record's key stays in `overruled` until it is overwritten, because compaction could otherwise remove the first
+record and keep the later one.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ from odradek.registry.core.topic_records import (
 
 @final
 class State:
-    """Subjects are names with their context. None stands for everything, where settings and modes are concerned."""
+    """Subjects are qualified with their context. In `configs` and `modes`, the key None is the global scope."""
 
     def __init__(self) -> None:
         self.configs: dict[str | None, SubjectConfig] = {}
@@ -51,19 +51,19 @@ class State:
         self._referrers: dict[SchemaKey, set[SchemaKey]] = {}
         self._spellings: dict[Key, list[bytes]] = {}
 
-    # What there is
+    # Queries
 
     def subjects(self) -> Iterable[str]:
-        """Every subject with a version, be it deleted softly."""
+        """All subjects that have a version, including soft-deleted ones."""
         return self._subjects
 
     def versions(self, subject: str, *, deleted: bool = False) -> list[SchemaVersion]:
-        """The versions of a subject in their order; `deleted` has those that are deleted softly too."""
+        """A subject's versions in order. `deleted` includes soft-deleted versions."""
         found = self._subjects.get(subject, {})
         return [found[number] for number in sorted(found) if deleted or not found[number].is_deleted]
 
     def version(self, subject: str, number: int) -> SchemaVersion | None:
-        """One version, be it deleted softly."""
+        """One version, even if it is soft-deleted."""
         return self._subjects.get(subject, {}).get(number)
 
     def latest(self, subject: str) -> SchemaVersion | None:
@@ -71,38 +71,38 @@ class State:
         return next(reversed(self.versions(subject)), None)
 
     def highest_version(self, subject: str) -> int:
-        """The number of the newest version, be it deleted softly; 0 where there is none."""
+        """The highest version number, including soft-deleted versions; 0 if there are none."""
         return max(self._subjects.get(subject, {}), default=0)
 
     def ids(self, context: str) -> ContextIds:
-        """The ids of a context, which need not have any."""
+        """The IDs of a context, which may be empty."""
         return self._ids.get(context) or ContextIds()
 
     def with_id(self, schema_id: int, context: str) -> list[SchemaVersion]:
-        """The versions that carry an id, live ones first."""
+        """The versions that use an ID, live ones first."""
         keys = self.ids(context).versions_of(schema_id)
         return sorted((self._subjects[key.subject][key.version] for key in keys), key=lambda one: one.is_deleted)
 
     def all_contexts(self) -> list[str]:
-        """Those that have a record of their own or schemas. Ids of others are remembered, so that none is given out again."""
+        """The contexts that have a record or schemas. Emptied contexts still remember their IDs, so that none is reused."""
         return sorted({DEFAULT_CONTEXT} | self.contexts | {context for context, ids in self._ids.items() if not ids.is_empty})
 
     def referrers(self, subject: str, number: int, *, deleted: bool) -> list[SchemaVersion]:
-        """The versions that refer to one."""
+        """The versions that reference the given version."""
         found = (self._subjects[key.subject][key.version] for key in self._referrers.get(SchemaKey(subject, number), ()))
         return [one for one in found if deleted or not one.is_deleted]
 
     def keys_to_write(self, key: Key) -> list[bytes]:
-        """Every spelling of a key that the topic may have: one that was forgotten would bring its record back at the next start."""
+        """All serializations of a key that the topic may contain. Missing one would resurrect its record at the next startup."""
         return self._spellings.get(key) or [key.encode()]
 
-    # What changes it
+    # Replay
 
     def replay(self, key_data: bytes | None, value_data: bytes | None, timestamp_ms: int = 0) -> Key:
-        """Apply one record; what it was about.
+        """Apply one record and return its key.
 
         Raises:
-            UnreadableRecord: it is not applied.
+            UnreadableRecord: the record was not applied.
         """
         plain = plain_key(key_data or b"")
         if plain is not None:
@@ -135,7 +135,7 @@ class State:
         return key
 
     def _replay_plain(self, key: SchemaKey, key_data: bytes, value_data: bytes | None, timestamp_ms: int) -> Key:
-        """A record with the key that this registry would write."""
+        """Apply a schema record whose key is serialized as this registry writes it."""
         version = plain_version(key.subject, key.version, value_data, timestamp_ms) if value_data else None
         if version is None:
             value = decode_value(value_data)
@@ -173,7 +173,7 @@ class State:
                 self._referrers.setdefault(referred, set()).add(key)
 
     def _may_replace(self, before: SchemaVersion, version: SchemaVersion) -> bool:
-        """Whether a version may become another one: when versions are imported, or when only what is said beside its text is new."""
+        """A version may be replaced during an import, or if its ID and schema text are unchanged."""
         if before.id == version.id and before.content.schema == version.content.schema:
             return True
         return any(self.modes.get(scope) in (Mode.IMPORT, Mode.FORWARD) for scope in (before.subject, *scopes_above(before.subject)))
@@ -229,7 +229,7 @@ class State:
             raise UnreadableRecord(error.message) from error
 
     def _note_spelling(self, key: Key, data: bytes) -> None:
-        """Remember the bytes of keys that others have written; ours are not worth the memory."""
+        """Remember keys that other registries serialized differently. Keys in this registry's format are not stored, to save memory."""
         known = self._spellings.get(key)
         if known is None:
             if data == key.encode():

@@ -1,7 +1,7 @@
-"""The settings of a subject, a context or everything, and what holds where several of them speak.
+"""The configuration of a subject, a context or the whole registry, and how these are combined.
 
-A subject without settings of its own has those of its context, then those above all contexts, then the server's. One that has some, but no
-level, has the server's level, not that of its context: so it is with Confluent's registry.
+A subject without a configuration inherits from its context, then from the global context, then from the server. As in Confluent's registry,
+a subject that has a configuration without a level gets the server's level, not its context's.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from odradek.schema.compatibility import CompatibilityLevel
 
 
 class Mode(StrEnum):
-    """What is allowed with a subject."""
+    """The operations that a subject allows."""
 
     READWRITE = "READWRITE"
     READONLY = "READONLY"
@@ -35,7 +35,7 @@ class Mode(StrEnum):
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SubjectConfig:
-    """None is what was not said."""
+    """None means that a setting is unset."""
 
     alias: str | None = None
     alias_for_deks: str | None = None
@@ -53,16 +53,16 @@ class SubjectConfig:
 
     @classmethod
     def read(cls, data: JsonObject) -> SubjectConfig:
-        """The settings in a record, as they are."""
+        """Parse a stored configuration, without applying defaults."""
         return cls().updated(data)
 
     def updated(self, data: JsonObject) -> SubjectConfig:
-        """With the settings of a request: null takes one away, and what is not there stays."""
+        """Apply a request's settings. Null removes a setting, and absent settings are unchanged."""
         changes = {attribute: read(data, name) for name, (attribute, read) in _FIELDS.items() if name in data}
         return replace(self, **changes)  # type: ignore[arg-type]
 
     def over(self, below: SubjectConfig) -> SubjectConfig:
-        """These settings, with those of `below` where this one says nothing."""
+        """Return this configuration, with unset settings taken from `below`."""
         missing = {attribute: getattr(below, attribute) for attribute, _ in _FIELDS.values() if getattr(self, attribute) is None}
         return replace(self, **missing)
 
@@ -72,7 +72,7 @@ class SubjectConfig:
 
     @property
     def fills_in(self) -> bool:
-        """Whether registering changes metadata or rules."""
+        """Whether registration adds default or override metadata or rules."""
         return any((self.default_metadata, self.override_metadata, self.default_rule_set, self.override_rule_set))
 
 
@@ -94,7 +94,7 @@ _FIELDS: Final[Mapping[str, tuple[str, Callable[[JsonObject, str], object]]]] = 
 
 
 def level_named(name: str) -> CompatibilityLevel:
-    """Raises Refusal if there is no such level."""
+    """Raises Refusal if the level is unknown."""
     try:
         return CompatibilityLevel(name.upper())
     except ValueError:
@@ -104,7 +104,7 @@ def level_named(name: str) -> CompatibilityLevel:
 
 
 def mode_named(name: str) -> Mode:
-    """Raises Refusal if there is no such mode."""
+    """Raises Refusal if the mode is unknown."""
     try:
         return Mode(name.upper())
     except ValueError:

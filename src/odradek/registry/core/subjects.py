@@ -1,4 +1,4 @@
-"""Names of subjects and their contexts: `:.context:name`, or only `name` in the default context, which is called `.`."""
+"""Subject names and contexts: `:.context:name`, or just `name` in the default context, which is called `.`."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from typing import Final
 
 DEFAULT_CONTEXT: Final = "."
-# Above all contexts, for settings and modes only.
+# The parent of all contexts, used only for configurations and modes.
 GLOBAL_CONTEXT: Final = ".__GLOBAL"
 ALL_CONTEXTS_PREFIX: Final = ":*:"
 _RESERVED: Final = frozenset({"__GLOBAL", "__EMPTY"})
@@ -15,7 +15,7 @@ _CONTROL: Final = re.compile("[\x00-\x1f\x7f-\x9f]")
 
 
 def split(subject: str) -> tuple[str, str]:
-    """Context and name."""
+    """Split a subject into its context and name."""
     if subject.startswith(":."):
         context, colon, name = subject[1:].partition(":")
         return (context, name) if colon else (context, "")
@@ -23,12 +23,12 @@ def split(subject: str) -> tuple[str, str]:
 
 
 def qualified(context: str, name: str) -> str:
-    """The subject of that name; the default context is never written."""
+    """Qualify a name with a context. The default context is omitted."""
     return name if context == DEFAULT_CONTEXT else f":{context}:{name}"
 
 
 def canonical(subject: str) -> str:
-    """The one spelling of a subject."""
+    """The canonical spelling of a subject."""
     return qualified(*split(subject)) if subject.startswith(":.") else subject
 
 
@@ -40,7 +40,7 @@ def context_of(subject: str) -> str:
 
 
 def in_context(context: str, subject: str) -> str:
-    """A subject as somebody in that context names it: without a context of its own it is there."""
+    """Qualify a subject with `context`, unless it is already qualified."""
     return canonical(subject) if subject.startswith(":.") else qualified(context, subject)
 
 
@@ -50,7 +50,7 @@ def is_context_only(subject: str) -> bool:
 
 
 def scopes_above(subject: str | None) -> Iterator[str | None]:
-    """Where to look for settings and modes when a subject has none, nearest first. None is what holds for the default context."""
+    """The scopes from which a subject inherits its configuration and mode, nearest first. None is the default context."""
     if subject is not None and not is_context_only(subject):
         context = context_of(subject)
         yield None if context == DEFAULT_CONTEXT else qualified(context, "")
@@ -65,7 +65,7 @@ def is_valid(subject: str) -> bool:
 
 
 def has_prefix(subject: str, prefix: str) -> bool:
-    """Whether a subject is listed under a prefix, which names a context, the default one or with `:*:` all of them."""
+    """Whether a subject matches a prefix. The prefix selects a named context, the default context, or all contexts with `:*:`."""
     if prefix.startswith(ALL_CONTEXTS_PREFIX):
         return split(subject)[1].startswith(prefix.removeprefix(ALL_CONTEXTS_PREFIX))
     context, name = split(subject)

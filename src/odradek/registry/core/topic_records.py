@@ -1,7 +1,7 @@
-"""Records of the topic `_schemas`, byte for byte as Confluent's registry writes them.
+"""The records of the `_schemas` topic, byte for byte as Confluent's registry writes them.
 
-Compaction compares the bytes of keys, so the order of their fields belongs to the format. Others write other orders: `Key` is what a key
-means, and the bytes that were found are kept by the state.
+Compaction compares key bytes, so the field order is part of the format. Other registries use other orders: `Key` is the parsed meaning, and
+the state remembers the original bytes.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ class SchemaKey:
 @final
 @dataclass(frozen=True, slots=True)
 class ConfigKey:
-    """Settings; without a subject, those of everything."""
+    """The configuration of a subject, or the global configuration if `subject` is None."""
 
     subject: str | None
 
@@ -48,7 +48,7 @@ class ConfigKey:
 @final
 @dataclass(frozen=True, slots=True)
 class ModeKey:
-    """A mode; without a subject, that of everything."""
+    """The mode of a subject, or the global mode if `subject` is None."""
 
     subject: str | None
 
@@ -59,7 +59,7 @@ class ModeKey:
 @final
 @dataclass(frozen=True, slots=True)
 class DeleteSubjectKey:
-    """All versions of a subject up to one are deleted softly."""
+    """Soft-deletes all versions of a subject up to a given one."""
 
     subject: str
 
@@ -70,7 +70,7 @@ class DeleteSubjectKey:
 @final
 @dataclass(frozen=True, slots=True)
 class ClearSubjectKey:
-    """The softly deleted versions of a subject are dropped."""
+    """Removes the soft-deleted versions of a subject."""
 
     subject: str
 
@@ -92,7 +92,7 @@ class ContextKey:
 @final
 @dataclass(frozen=True, slots=True)
 class NoopKey:
-    """Written only to learn where the topic ends."""
+    """Written only to find the end of the topic."""
 
     def encode(self) -> bytes:
         return compact_json({"keytype": "NOOP", "magic": 0})
@@ -104,7 +104,7 @@ Key: TypeAlias = SchemaKey | ConfigKey | ModeKey | DeleteSubjectKey | ClearSubje
 @final
 @dataclass(frozen=True, slots=True)
 class TopicRecord:
-    """A key and the fields of its value; None deletes the key."""
+    """A key and the fields of its value. A value of None is a tombstone."""
 
     key: Key
     value: JsonObject | None
@@ -114,14 +114,14 @@ class TopicRecord:
 
 
 class UnreadableRecord(Exception):
-    """A record that is none of a registry, or of a later one."""
+    """A record that is invalid, or was written by a newer registry."""
 
 
 def decode_key(data: bytes | None) -> Key:
-    """What a key means, in whatever order its fields are.
+    """Parse a key, regardless of its field order.
 
     Raises:
-        UnreadableRecord: nothing that is known here.
+        UnreadableRecord: the key is invalid or has an unknown type.
     """
     fields = _object(data)
     try:
@@ -150,10 +150,10 @@ def decode_key(data: bytes | None) -> Key:
 
 
 def decode_value(data: bytes | None) -> JsonObject | None:
-    """None where the key is deleted: Karapace writes an empty value for it.
+    """Parse a value. Returns None for a tombstone, which Karapace writes as an empty value.
 
     Raises:
-        UnreadableRecord: it is no JSON object.
+        UnreadableRecord: the value is not a JSON object.
     """
     return None if data in (None, b"", b"null") else _object(data)
 
@@ -168,10 +168,10 @@ def schema_record(version: SchemaVersion) -> TopicRecord:
 
 
 def version_in(key: SchemaKey, value: JsonObject, timestamp_ms: int) -> SchemaVersion:
-    """The version in a record.
+    """Parse the version in a record.
 
     Raises:
-        UnreadableRecord: it lacks its id or its text.
+        UnreadableRecord: the ID or the schema text is missing.
     """
     try:
         schema, schema_id = text(value, "schema"), whole(value, "id")
@@ -191,7 +191,7 @@ def version_in(key: SchemaKey, value: JsonObject, timestamp_ms: int) -> SchemaVe
 
 
 def config_record(subject: str | None, config: SubjectConfig | None) -> TopicRecord:
-    """Karapace needs `compatibilityLevel` in every one, and takes none as no record of a registry."""
+    """Karapace treats a configuration record without `compatibilityLevel` as invalid."""
     return TopicRecord(ConfigKey(subject), None if config is None else {**_subject(subject), **config.json()})
 
 

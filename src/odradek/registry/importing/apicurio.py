@@ -1,7 +1,7 @@
-"""The ZIP file that Apicurio Registry exports, in its versions 2 and 3.
+"""Reads and writes the export ZIP files of Apicurio Registry versions 2 and 3.
 
-An artifact is a subject, and the id of its content the one that Confluent's clients read in records. Groups are no contexts: two artifacts
-of one name in different groups cannot both be imported.
+An artifact maps to a subject, and its content ID to the schema ID that Confluent's clients read from records. Groups do not map to
+contexts, so two artifacts with the same name in different groups cannot both be imported.
 """
 
 from __future__ import annotations
@@ -21,12 +21,12 @@ ENTRY_BYTES_MAX: Final = 64 << 20
 TYPES: Final = ("AVRO", "JSON", "PROTOBUF")
 _ENABLED, _DISABLED = "ENABLED", "DISABLED"
 _COMPATIBILITY: Final = "COMPATIBILITY"
-# The same schemas give the same file; the oldest time that a ZIP file can have says nothing.
+# The earliest ZIP timestamp, fixed so that the same schemas always produce the same file.
 _NO_TIME: Final = (1980, 1, 1, 0, 0, 0)
 
 
 def schemas_in_zip(path: Path) -> SavedSchemas:
-    """Raises ValueError if it is no export, or has two artifacts of one name."""
+    """Raises ValueError if the file is not an Apicurio export, or has two artifacts with the same name."""
     try:
         with zipfile.ZipFile(path) as archive:
             names = archive.namelist()
@@ -66,7 +66,7 @@ def schemas_in_zip(path: Path) -> SavedSchemas:
 
 
 def zip_of_schemas(schemas: SavedSchemas) -> bytes:
-    """An export of version 2, which later releases take too. It has no metadata and rules of schemas."""
+    """Write a version 2 export, which later releases also accept. Schema metadata and rules are omitted."""
     files: dict[str, JsonObject | str] = {"manifest.Manifest.json": {"exportVersion": "1.0", "systemName": "Odradek", "exportedOn": 0}}
     content_by_id: dict[int, str] = {}
     newest = {one.subject: one.version for one in sorted(schemas.versions, key=lambda one: one.version) if not one.is_deleted}
@@ -76,7 +76,7 @@ def zip_of_schemas(schemas: SavedSchemas) -> bytes:
         if one.id not in content_by_id:
             references = _serialized_references(one)
             digest = sha256((text + (references or "")).encode()).hexdigest()
-            # Two schemas that differ in their metadata only would be one content.
+            # Two schemas that differ only in their metadata would otherwise have the same content hash.
             digest = digest if digest not in content_by_id.values() else sha256(f"{text}{one.id}".encode()).hexdigest()
             content_by_id[one.id] = digest
             file = f"content/{digest}.Content"
@@ -132,12 +132,12 @@ def _references(content: JsonObject) -> list[JsonValue]:
 
 
 def _key(row: JsonObject) -> tuple[str, str]:
-    """Group and name of an artifact."""
+    """An artifact's group and name."""
     return str(row.get("groupId") or "default"), str(row["artifactId"])
 
 
 def _place(version: JsonObject) -> int:
-    """The number of a version. Its name is one too, unless somebody has chosen another."""
+    """A version's number: its name if that is numeric, and otherwise its position."""
     name = str(version.get("version"))
     return (
         int(name) if name.isascii() and name.isdigit() else _number(version, "versionOrder" if "versionOrder" in version else "versionId")

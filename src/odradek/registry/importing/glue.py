@@ -1,7 +1,7 @@
-"""What AWS Glue's GetSchemaVersion answers, one version after the other.
+"""Reads and writes a sequence of AWS Glue GetSchemaVersion responses.
 
-Glue names versions by UUIDs of its own. An export has the id of each schema as the last digits of a UUID that is zero before them, which
-Glue never gives, so that an import finds it again.
+Glue identifies versions by UUID. An export encodes each schema ID as a zero-padded UUID, which Glue never generates, so that an import can
+recover the ID.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ _ARN: Final = "arn:aws:glue:us-east-1:000000000000:schema/odradek/"
 
 
 def version_in_answer(row: JsonObject) -> SavedVersion:
-    """The name is the end of `arn:aws:glue:REGION:ACCOUNT:schema/REGISTRY/NAME`."""
+    """The subject is the last part of `arn:aws:glue:REGION:ACCOUNT:schema/REGISTRY/NAME`."""
     body: JsonObject = {"schemaType": str(row.get("DataFormat") or "AVRO"), "schema": row["SchemaDefinition"]}
     return SavedVersion(
         subject=unquote(str(row["SchemaArn"]).rpartition("/")[2]),
@@ -33,7 +33,7 @@ def version_in_answer(row: JsonObject) -> SavedVersion:
 
 
 def answers_of(versions: Iterable[SavedVersion]) -> tuple[str, list[str]]:
-    """The text, and what could not be said in it."""
+    """Return the export text, and the reasons for the versions that were skipped."""
     lines, skipped = [], []
     for one in versions:
         if one.references:

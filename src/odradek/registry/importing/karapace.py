@@ -1,4 +1,4 @@
-"""Karapace's backups of version 3: each record is Avro behind its size, as the data file has them one after the other."""
+"""Reads the data files of Karapace's version 3 backups, which are sequences of size-prefixed Avro records."""
 
 from __future__ import annotations
 
@@ -7,10 +7,10 @@ from collections.abc import Iterator
 
 
 def records_of_version_3(data: bytes) -> Iterator[tuple[bytes, bytes | None]]:
-    """Keys and values.
+    """Yield the keys and values.
 
     Raises:
-        ValueError: the file ends within a record.
+        ValueError: the file is truncated.
     """
     position = 0
     while position < len(data):

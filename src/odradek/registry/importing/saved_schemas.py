@@ -1,6 +1,6 @@
-"""Schemas out of a registry in one form, whichever file they come from.
+"""A common representation of exported schemas, independent of the file format.
 
-A version has the id under which records name it; None where the form has none that another registry could keep.
+A version's ID is the one that records refer to. It is None if the format has no ID that another registry could keep.
 """
 
 from __future__ import annotations
@@ -14,13 +14,13 @@ from odradek.registry.core.schema_version import SchemaVersion
 from odradek.registry.core.state import State
 from odradek.registry.core.topic_records import UnreadableRecord
 
-# So many versions are no mistake any more.
+# No real registry has more versions than this.
 VERSIONS_MAX: Final = 1_000_000
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SavedVersion:
-    """`body` is what registers it: `schema`, and what else its registry has said of it."""
+    """`body` is the registration request: `schema` and any other exported fields."""
 
     subject: str
     version: int
@@ -30,7 +30,7 @@ class SavedVersion:
 
     @property
     def references(self) -> list[tuple[str, int]]:
-        """Subject and version of what it refers to."""
+        """The subject and version of each reference."""
         found = self.body.get("references")
         rows = found if isinstance(found, list) else []
         return [(str(one.get("subject")), int(str(one.get("version")))) for one in rows if isinstance(one, dict)]
@@ -38,7 +38,7 @@ class SavedVersion:
 
 @dataclass(frozen=True, slots=True)
 class SavedSchemas:
-    """`configs` are the settings of subjects; None is what holds for those without any. `skipped` says what was left out."""
+    """`configs` holds the configuration of each subject, and the global one under None. `skipped` explains what was omitted."""
 
     versions: list[SavedVersion]
     configs: Mapping[str | None, JsonObject] = field(default_factory=dict)
@@ -46,7 +46,7 @@ class SavedSchemas:
 
 
 def schemas_in_records(records: Iterable[tuple[bytes, bytes | None]]) -> SavedSchemas:
-    """What the records of a topic of schemas come to, as a registry reads them."""
+    """Replay the records of a schemas topic, as a registry does, and return the resulting schemas."""
     state, skipped = State(), []
     for key, value in records:
         try:

@@ -1,1 +1,1 @@
-"""The routes of the REST interface, one module for each group."""
+"""The REST API, with one module per group of routes."""

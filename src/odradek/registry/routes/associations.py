@@ -1,6 +1,6 @@
-"""`/associations`: the subjects of topics. Newer serializers ask for them, and name subjects after topics where there are none.
+"""The `/associations` routes. Newer serializers look up a topic's subjects here, and fall back to the topic name strategy.
 
-A request may bring the schema of a subject along; it is registered first.
+A request may include a subject's schema, which is registered first.
 """
 
 from __future__ import annotations
@@ -35,14 +35,14 @@ from odradek.web.application import Reply
 from odradek.web.query import flag
 
 REQUESTS_MAX: Final = 1_000
-# Each has a result of its own.
+# Each item of a batch has a separate result.
 MULTI_STATUS: Final = 207
 ANY: Final = "-"
 
 
 @final
 class AssociationRoutes:
-    """`new_guid` is an argument for tests."""
+    """Tests replace `new_guid`."""
 
     def __init__(self, registry: Registry, new_guid: Callable[[], str] = lambda: str(uuid4())) -> None:
         self._registry = registry
@@ -140,7 +140,7 @@ class AssociationRoutes:
             records = [association_record(one) for one in made if self._state.associations.get(one.key) != one]
             return made, [] if is_tried else [*gone, *records]
 
-        # What would be refused anyway registers no schema.
+        # Validate first, so that a rejected request registers no schema.
         await self._registry.change(lambda: (decide()[0], ()))
         for one, association in zip(given, wanted, strict=True):
             if (schema := inner(one, "schema")) is not None and not is_tried:
@@ -196,7 +196,7 @@ class AssociationRoutes:
 
 
 async def _each(request: Request, work: Callable[[JsonObject], Awaitable[object]]) -> Reply:
-    """What became of each request of a body."""
+    """Process each request in a batch, and collect its result or error."""
     requests = objects(body_of(request), "requests")
     if not requests:
         raise invalid("requests", "cannot be null or empty")

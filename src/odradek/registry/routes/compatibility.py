@@ -1,4 +1,4 @@
-"""`/compatibility`: whether a schema could be registered, without doing it."""
+"""The `/compatibility` routes, which test a schema without registering it."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from odradek.web.query import flag
 
 @final
 class CompatibilityRoutes:
-    """With `verbose` a schema that cannot be understood is an answer too, and no error."""
+    """With `verbose`, an invalid schema is reported as incompatible instead of causing an error."""
 
     def __init__(self, registry: Registry) -> None:
         self._registry = registry

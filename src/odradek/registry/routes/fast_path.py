@@ -1,8 +1,7 @@
-"""The two questions that readers and writers of records ask all the time, answered from the state without looking for their routes:
-`GET /schemas/ids/ID` and `GET /subjects/SUBJECT/versions/VERSION`.
+"""Serves the two most frequent requests without routing: `GET /schemas/ids/ID` and `GET /subjects/SUBJECT/versions/VERSION`.
 
-Only in the forms that clients send, and only where there is an answer: for all else there are the routes, which say the same. It is for
-registries whose users may all read the same.
+It handles only the forms that clients send, and only successful lookups. Everything else falls back to the routes, which return the same
+responses. It applies only if all users have the same read permissions.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ _OF_SUBJECT: Final = re.compile(r"/subjects/([^/?]+)/versions/(latest|[1-9][0-9]
 
 @final
 class AnswersAtOnce:
-    """`answers(target)` is the body of the response with status 200, or None."""
+    """Calling it with a request target returns the body of a 200 response, or None to fall back to the routes."""
 
     def __init__(self, state: State) -> None:
         self._state = state

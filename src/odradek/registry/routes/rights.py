@@ -1,6 +1,6 @@
-"""What users may do with single subjects. Names are those of Karapace: `Subject:orders-value`, and `Config:` for what holds for everything.
+"""Per-subject authorization, with Karapace's resource names: `Subject:orders-value`, and `Config:` for the global configuration.
 
-Lists and ids say nothing of subjects that a user may not read.
+Listings and ID lookups do not reveal subjects that the user may not read.
 """
 
 from __future__ import annotations
@@ -18,10 +18,10 @@ def may_read(request: Request, subject: str) -> bool:
 
 
 def permitted(request: Request, subject: str | None) -> str | None:
-    """The subject, if the request may do what it is about to do with it. None stands for everything.
+    """Return the subject if the request is authorized for it. None means the global configuration.
 
     Raises:
-        HttpRefusal: it may not, whether there is such a subject or not.
+        HttpRefusal: the request is not authorized, whether or not the subject exists.
     """
     is_reading = getattr(request.state, "is_reading", True)
     if not _allows(request, subject, is_reading=is_reading):
@@ -31,7 +31,7 @@ def permitted(request: Request, subject: str | None) -> str | None:
 
 
 def with_permitted_references(request: Request, subject: str, wanted: SchemaRequest) -> SchemaRequest:
-    """A schema that refers to others shows them to whoever can read it.
+    """Require read access to all referenced subjects, because a schema exposes its references to its readers.
 
     Raises:
         HttpRefusal: the user may not read one of them.
@@ -44,6 +44,6 @@ def with_permitted_references(request: Request, subject: str, wanted: SchemaRequ
 
 
 def _allows(request: Request, subject: str | None, *, is_reading: bool) -> bool:
-    # Without a file of users everybody may do everything.
+    # Without a users file, all requests are authorized.
     rights: Rights | None = getattr(request.state, "rights", None)
     return rights is None or rights.allows("Config:" if subject is None else f"Subject:{subject}", is_reading=is_reading)

@@ -1,4 +1,4 @@
-"""What the routes share: refusals of the registry as responses, and the parameters that many of them have."""
+"""Helpers shared by the routes: mapping registry errors to responses, and parsing common parameters."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def route(method: str, path: str, handler: Handler) -> Route:
 
 
 def is_reading(method: str, path: str) -> bool:
-    """Whether a request changes nothing: a lookup and a comparison are posted, but only read."""
+    """Whether a request is read-only. Lookups and compatibility checks use POST, but change nothing."""
     segments = path.split("/")[1:]
     return method in ("GET", "HEAD") or (
         method == "POST" and (segments[0] in ("compatibility", "associations:batchGet") or len(segments) == 2)
@@ -52,7 +52,7 @@ async def _led_elsewhere(request: Request, elsewhere: LedElsewhere) -> Reply:
     try:
         await elsewhere.check(request.headers.get("authorization"))
         reply = await forwarded(request, elsewhere.url, elsewhere.topic, elsewhere.tls)
-        # Who asks here again wants to see what was changed there.
+        # Catch up, so that the client's next request to this registry sees the change.
         await elsewhere.catch_up()
     except Refusal as refusal:
         raise _as_http(refusal) from refusal
@@ -64,10 +64,10 @@ def _as_http(refusal: Refusal) -> HttpRefusal:
 
 
 def subject_in(request: Request, state: State) -> str:
-    """The subject in the path, or the one that stands behind it as its alias.
+    """Return the subject in the path, with aliases resolved.
 
     Raises:
-        HttpRefusal: the user may not do this with it.
+        HttpRefusal: the request is not authorized for the subject.
     """
     subject = behind_alias(state, canonical(request.path_params["subject"]))
     permitted(request, subject)
@@ -75,10 +75,10 @@ def subject_in(request: Request, state: State) -> str:
 
 
 def read_subject_in(request: Request, state: State) -> str:
-    """The same for those who read: the subject may be in any context.
+    """Like `subject_in`, for reads, which may find the subject in any context.
 
     Raises:
-        HttpRefusal: the user may not read it.
+        HttpRefusal: the user may not read the subject.
     """
     subject = found_anywhere(state, subject_in(request, state))
     permitted(request, subject)
@@ -86,10 +86,10 @@ def read_subject_in(request: Request, state: State) -> str:
 
 
 def version_number(request: Request) -> int:
-    """The version in the path; LATEST for `latest` and -1.
+    """Return the version in the path, or LATEST for `latest` and -1.
 
     Raises:
-        Refusal: it is neither a version nor `latest`.
+        Refusal: the value is neither a version number nor `latest`.
     """
     text = request.path_params["version"]
     if text.lower() in ("latest", "-1"):
@@ -103,7 +103,7 @@ def version_number(request: Request) -> int:
 
 
 def existing_version(state: State, subject: str, wanted: int, *, deleted: bool) -> SchemaVersion:
-    """Raises Refusal if there is no such subject or version."""
+    """Raises Refusal if the subject or the version does not exist."""
     versions = state.versions(subject, deleted=deleted)
     if not versions:
         raise subject_not_found(subject)
@@ -116,7 +116,7 @@ def existing_version(state: State, subject: str, wanted: int, *, deleted: bool) 
 
 
 def part(request: Request, items: Sequence[Item], *, most: int | None = None) -> list[Item]:
-    """The part of a list that `offset` and `limit` ask for; a limit of 0 or less, or above `most`, means the default."""
+    """Paginate a list by `offset` and `limit`. A limit of 0 or less, or above `most`, selects the default."""
     offset, limit = max(number(request, "offset", 0), 0), number(request, "limit", -1)
     if limit <= 0 or (most is not None and limit > most):
         limit = len(items) if most is None else most
@@ -128,5 +128,5 @@ def body_of(request: Request) -> JsonObject:
 
 
 def plain(text: str) -> Reply:
-    """A schema alone: its text, and no JSON string of it."""
+    """Respond with the raw schema text instead of a JSON string."""
     return Reply(text.encode())

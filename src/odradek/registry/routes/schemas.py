@@ -1,4 +1,4 @@
-"""`/schemas`: by id, by GUID, and all of them."""
+"""The `/schemas` routes: look up schemas by ID or GUID, and list them."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ SCHEMAS_MAX: Final = 1_000
 
 
 def json_of_id(version: SchemaVersion) -> JsonObject:
-    """What is said of the id that a version carries."""
+    """The response body for a lookup by ID."""
     data = version.json()
     del data["id"]
     return data
@@ -35,7 +35,7 @@ def json_of_id(version: SchemaVersion) -> JsonObject:
 
 @final
 class SchemaRoutes:
-    """Schemas without regard to their subjects."""
+    """The routes that address schemas independently of their subjects."""
 
     def __init__(self, registry: Registry) -> None:
         self._registry = registry
@@ -60,7 +60,7 @@ class SchemaRoutes:
         if flag(request, "fetchMaxId"):
             data["maxId"] = self._state.ids(context_of(found.subject)).highest
         if flag(request, "includeSubjects"):
-            # Karapace's REST proxy takes no record with an id otherwise.
+            # Without this field, Karapace's REST proxy rejects records that specify a schema ID.
             data["subjects"] = self._subjects(request)
         return data
 
@@ -106,7 +106,7 @@ class SchemaRoutes:
         return [one.json() | self._aliases_json(request, aliases.get(one.subject, ())) for one in part(request, found, most=SCHEMAS_MAX)]
 
     def _associated(self, query: QueryParams) -> Iterator[str]:
-        """The subjects that belong to a topic in the way that a query asks for."""
+        """The subjects whose topic associations match the query."""
         types, lifecycles = query.getlist("associationType"), query.getlist("lifecycle")
         if query.get("resourceType", TOPIC) == TOPIC:
             for one in self._state.associations.values():
@@ -119,7 +119,7 @@ class SchemaRoutes:
         return {"aliases": list(permitted)} if permitted else {}
 
     def _with_id(self, request: Request) -> SchemaVersion:
-        """One version that carries the id: of the subject that is asked for, if it does, else of its context."""
+        """Return a version that uses the ID, preferably in the requested subject, and otherwise in its context."""
         schema_id = whole_number(request.path_params["id"])
         wanted = canonical(request.query_params.get("subject", ""))
         subject = behind_alias(self._state, wanted)

@@ -1,4 +1,4 @@
-"""What there is beside schemas: contexts, who this server is, and the questions that clients ask to learn what it can do."""
+"""The routes for contexts, server metadata, and client capability checks."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class ServerRoutes:
         return {}
 
     async def leader(self, _: Request) -> object:
-        """Karapace's question, which those of them that do not lead hand on to whoever does."""
+        """Karapace's leader check, which its followers forward to the leader."""
         return {"master_available": self._registry.is_writable}
 
     async def contexts(self, request: Request) -> object:

@@ -1,4 +1,4 @@
-"""`/config` and `/mode`: what holds for a subject, a context, or everything."""
+"""The `/config` and `/mode` routes for a subject, a context, or the whole registry."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from odradek.web.query import flag
 
 @final
 class SettingsRoutes:
-    """Aliases do not count here: a subject's own settings are meant."""
+    """These routes do not resolve aliases. They address the named subject's own settings."""
 
     def __init__(self, registry: Registry) -> None:
         self._registry = registry
@@ -61,7 +61,7 @@ class SettingsRoutes:
         scope = _scope(request)
         config = await self._registry.change(lambda: decide_delete_config(self._state, scope))
         found = config.json() or self._registry.config_of(scope).json()
-        # One that hands its client's request on here reads this response under the name that the other methods have for it.
+        # A Karapace follower that forwards this request expects the level under the name `compatibility`.
         is_from_karapace = request.headers.get("user-agent", "").startswith("Karapace/")
         return found | {"compatibility": found.get("compatibilityLevel")} if is_from_karapace else found
 
@@ -95,7 +95,7 @@ def _scope(request: Request) -> str | None:
 
 
 def _mode_name(body: JsonObject) -> str | None:
-    """Raises Refusal if the request says nothing of a mode."""
+    """Raises Refusal if the request has no `mode` field."""
     if "mode" not in body:
         raise Refusal(Code.INVALID_MODE, "Invalid mode. The request has none")
     return text(body, "mode")

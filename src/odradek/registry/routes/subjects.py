@@ -22,7 +22,7 @@ from odradek.registry.routes.version_json import version_json
 from odradek.schema.parsed_schema import SchemaType
 from odradek.web.query import flag
 
-# No text of a .proto file is without a semicolon or a brace.
+# The text of a .proto file always has a semicolon or a brace, so it never matches.
 _BASE64: Final = re.compile(r"[A-Za-z0-9+/=\s]+", re.ASCII)
 
 
@@ -56,7 +56,7 @@ class SubjectRoutes:
         return await self._registered(request, wanted, version)
 
     async def change_tags(self, request: Request) -> object:
-        """Register a version that has other tags, metadata or rules than an existing one."""
+        """Register a copy of an existing version with different tags, metadata or rules."""
         subject = subject_in(request, self._state)
         found = existing_version(self._state, subject, version_number(request), deleted=False)
         body = body_of(request)
@@ -64,7 +64,7 @@ class SubjectRoutes:
         return await self._registered(request, wanted, await self._registry.register(subject, wanted, normalize=False))
 
     async def _registered(self, request: Request, wanted: SchemaRequest, version: SchemaVersion) -> object:
-        # Python's and .NET's clients send Protobuf as a serialized descriptor, and remember what comes back as what they have sent.
+        # The Python and .NET clients send Protobuf as a serialized descriptor, and cache the response as the schema that they sent.
         form = request.query_params.get("format") or ("serialized" if _is_serialized(wanted.content) else "")
         data = version.json() | {"schema": await self._registry.formatted(version, form)}
         data.pop("subject")
@@ -120,7 +120,7 @@ class SubjectRoutes:
         return await self._registry.change(lambda: decide_delete_version(self._state, subject, version, is_permanent=is_permanent))
 
     async def with_metadata(self, request: Request) -> object:
-        """The newest version that has all pairs of `key` and `value` among its properties."""
+        """Return the newest version whose metadata properties contain all `key` and `value` pairs."""
         subject = subject_in(request, self._state)
         wanted = dict(zip(request.query_params.getlist("key"), request.query_params.getlist("value"), strict=False))
         versions = self._state.versions(subject, deleted=flag(request, "deleted"))

@@ -1,4 +1,4 @@
-"""A version in a response, with what a query asks for beside it: `format`, `referenceFormat` and `findTags`."""
+"""Formats a version for a response, honoring the query parameters `format`, `referenceFormat` and `findTags`."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ QUALIFIED: Final = "qualified"
 
 
 async def version_json(request: Request, registry: Registry, version: SchemaVersion) -> JsonObject:
-    """The shape `Schema`. With `referenceFormat=qualified` subjects in references say their context."""
+    """Build the `Schema` entity. With `referenceFormat=qualified`, referenced subjects include their context."""
     query, content = request.query_params, version.content
     data = version.json()
     data["schema"] = await registry.formatted(version, query.get("format", ""))
