@@ -1,1 +1,1 @@
-"""Copies topics and the places of groups from one Kafka cluster to another, as MirrorMaker 2 does."""
+"""Replicates topics and consumer group offsets from one Kafka cluster to another, as MirrorMaker 2 does."""

@@ -1,5 +1,4 @@
-"""Keeps the access control lists of copies like those of the source. Nothing is deleted: whoever may no longer read there has to be
-taken out here too."""
+"""Syncs topic ACLs from the source to the target cluster. ACLs are never deleted, so revoke access in both clusters."""
 
 from __future__ import annotations
 
@@ -17,7 +16,7 @@ log = logging.getLogger("odradek.mirror")
 
 @final
 class AccessKeeping:
-    """`step` is called from time to time."""
+    """Call `step` periodically."""
 
     def __init__(self, flow: Flow, source: AdminClient, target: AdminClient) -> None:
         self._flow = flow
@@ -26,17 +25,17 @@ class AccessKeeping:
         self._told = ""
 
     async def step(self) -> None:
-        """Write what is missing in the target.
+        """Create the ACLs that are missing in the target.
 
         Raises:
-            ClientError: one of the clusters cannot be asked.
+            ClientError: a request to one of the clusters failed.
         """
         try:
             wanted = entries_for_copies(self._flow, await self._source.acls.list(OF_TOPICS))
             if missing := wanted - set(await self._target.acls.list(OF_TOPICS)) if wanted else ():
                 await self._target.acls.create(sorted(missing, key=str))
         except Refused as error:
-            # A cluster without access control has nothing to copy, or nowhere to.
+            # A cluster without an authorizer has no ACLs to copy, and cannot store any.
             if error.code != ErrorCode.SECURITY_DISABLED and self._told != str(error):
                 self._told = str(error)
                 log.warning("access control lists are not copied", extra={"flow": str(self._flow), "reason": str(error)})

@@ -1,6 +1,7 @@
-"""Writes what others want to know of a mirror: offset syncs, checkpoints and heartbeats, in the topics of MirrorMaker 2.
+"""Writes offset syncs, checkpoints and heartbeats to MirrorMaker 2's topics.
 
-None of it is needed for copying, and later records replace earlier ones. So what cannot be written is logged once and given up.
+Replication does not depend on them, and later records supersede earlier ones. Records that cannot be written are therefore dropped, with
+one warning.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ _SETTINGS: Final = {"client.id": "odradek-mirror", "linger.ms": "20", "delivery.
 
 @final
 class _Topics:
-    """Some topics of one cluster."""
+    """A producer for the internal topics of one cluster."""
 
     def __init__(self, cluster: MirroredCluster, flow: Flow) -> None:
         self._flow = flow
@@ -51,7 +52,7 @@ class _Topics:
         await self._producer.__aexit__(kind, error, trace)
 
     def send(self, topic: str, records: Iterable[Record]) -> bool:
-        """Whether they are on their way."""
+        """Returns whether the producer accepted the records."""
         waiting = []
         for delivery in self._deliveries:
             if not delivery.is_done:
@@ -76,7 +77,7 @@ class _Topics:
 
 @final
 class Announcing:
-    """`async with` it."""
+    """Use it as an async context manager."""
 
     def __init__(self, flow: Flow, source: AdminClient, target: AdminClient) -> None:
         self._flow = flow
@@ -102,15 +103,15 @@ class Announcing:
             await self._target.end(kind, error, trace)
 
     def to_target(self, topic: str, records: Iterable[Record]) -> bool:
-        """Whether they are on their way."""
+        """Returns whether the producer accepted the records."""
         return self._target.send(topic, records)
 
     def offset_syncs(self, pairs: Iterable[tuple[TopicPartition, int, int]]) -> None:
-        """Offsets in source and copy that belong together."""
+        """Send pairs of corresponding source and target offsets."""
         self._syncs.send(self._flow.offset_syncs_topic, [offset_sync(*pair) for pair in pairs])
 
     def heartbeat(self, now_ms: int) -> None:
-        """Both clusters can be written to, and this mirror is between them."""
+        """Send a heartbeat to both clusters, which shows that they are writable and that this mirror connects them."""
         source, target = self._flow.source.alias, self._flow.target.alias
         self._target.send(HEARTBEATS, [heartbeat(source, target, now_ms)])
         self._source.send(HEARTBEATS, [heartbeat(target, source, now_ms)])

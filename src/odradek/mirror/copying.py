@@ -70,10 +70,10 @@ class Copying:
         return self._target.offsets
 
     async def __aenter__(self) -> Self:
-        """Take over the flow, and find out how far it has come.
+        """Take over the flow and load its progress.
 
         Raises:
-            ClientError: one of the clusters cannot be reached, or refuses.
+            ClientError: a cluster is unreachable or rejects a request.
         """
         flow = self._flow
         writing = {

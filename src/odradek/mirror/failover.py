@@ -1,6 +1,6 @@
-"""Moves groups to the copies, and back to what they are copies of, from what the clusters know: the mirror need not run.
+"""Fails consumer groups over to the target cluster and back. It uses only data in the clusters, so the mirror need not be running.
 
-Where the source cannot be asked any more, the last checkpoints in the target say where the groups stood.
+If the source is unreachable, the last checkpoints in the target supply the group offsets.
 """
 
 from __future__ import annotations
@@ -22,16 +22,16 @@ from odradek.mirror.core.group_places import GroupPlace, places_in_copy, places_
 from odradek.mirror.core.internal_records import read_checkpoint
 from odradek.mirror.reading import copied_offsets_of, has_run, whole_topic
 
-# A source that is lost shall not delay those who leave it.
+# An unreachable source must not delay the failover for long.
 SOURCE_TIMEOUT_MS: Final = "10000"
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class GroupMove:
-    """Where a group goes on in the target, what it has committed there, and in which of the clusters it has members.
+    """A group's translated offsets, its committed offsets in the target, and the clusters in which it has members.
 
-    `missing` are topics of which the target has less than the group has read, because they were emptied or made anew there.
+    `missing` lists the topics whose copies end before the translated offsets, because they were truncated or recreated in the target.
     """
 
     group: str
@@ -48,17 +48,17 @@ class GroupMove:
 @final
 @dataclass(frozen=True, slots=True)
 class MovePlan:
-    """`lost` says why the source could not be asked, if so."""
+    """`lost` is the reason why the source was unreachable, or None."""
 
     moves: Sequence[GroupMove]
     lost: str | None
 
 
 async def plan_moves(flow: Flow, groups: Collection[str]) -> MovePlan:
-    """Changes nothing.
+    """Plan the failover of the groups, without changing anything.
 
     Raises:
-        ClientError: the target cannot be asked.
+        ClientError: a request to the target failed.
     """
     lost = None
     try:
@@ -119,10 +119,10 @@ async def _used(admin: AdminClient) -> set[str]:
 
 
 async def move(flow: Flow, planned: GroupMove) -> list[Refused]:
-    """Commit the places in the target; what was refused.
+    """Commit the translated offsets in the target, and return the errors of the rejected partitions.
 
     Raises:
-        ClientError: the target cannot be reached.
+        ClientError: the target is unreachable.
     """
     async with Admin(settings=flow.target.admin()) as target:
         errors = await target.commit_offsets(planned.group, {place.copy: place.copy_offset for place in planned.places})

@@ -1,4 +1,4 @@
-"""Tells the target where the groups of the source go on: as checkpoints, and if that is on as committed offsets."""
+"""Writes translated consumer group offsets to the target: as checkpoints, and optionally as committed offsets."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _WITH_COMMITTED_OFFSETS: Final = ("", "classic", "consumer")
 
 @final
 class Groups:
-    """`step` is called from time to time."""
+    """Call `step` periodically."""
 
     def __init__(self, flow: Flow, source: AdminClient, target: AdminClient, announcing: Announcing) -> None:
         self._flow = flow
@@ -33,10 +33,10 @@ class Groups:
         self._written: dict[tuple[str, TopicPartition], GroupPlace] = {}
 
     async def step(self, offsets: Mapping[TopicPartition, CopiedOffsets]) -> None:
-        """Write what has changed since the last time.
+        """Write the offsets that have changed since the previous call.
 
         Raises:
-            ClientError: one of the clusters cannot be asked.
+            ClientError: a request to one of the clusters failed.
         """
         listed = [group.group_id for group in await self._source.list_groups() if _commits(group)]
         names = [name for name in listed if self._flow.groups.takes(name)]
@@ -55,7 +55,7 @@ class Groups:
                     self._written[group, place.copy] = place
 
     async def _commit(self, places: Mapping[str, Sequence[GroupPlace]]) -> None:
-        """For groups that nobody uses in the target."""
+        """Commit offsets for the groups that have no members in the target."""
         used = {group.group_id for group in await self._target.list_groups() if group.state not in (EMPTY, DEAD)}
         idle = [name for name in places if name not in used]
         there = (await self._target.committed_offsets(idle)).done if idle else {}

@@ -1,4 +1,4 @@
-"""How far a flow is behind, found out from the clusters alone: the mirror need not run."""
+"""Computes a flow's replication lag from data in the clusters, so the mirror need not be running."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _FETCH_BYTES: Final = 1 << 14
 @final
 @dataclass(frozen=True, slots=True)
 class TopicLag:
-    """What of a topic is not copied yet; `lag_ms` is the age of the first such record, None where there is none."""
+    """A topic's replication lag. `lag_ms` is the age of the oldest record that is not copied yet, or None if there is none."""
 
     topic: str
     copy: str
@@ -32,10 +32,10 @@ class TopicLag:
 
 
 async def topic_lags(flow: Flow, now_ms: int) -> list[TopicLag]:
-    """Every topic that the flow copies.
+    """Return the lag of every topic that the flow copies.
 
     Raises:
-        ClientError: one of the clusters cannot be asked.
+        ClientError: a request to one of the clusters failed.
     """
     progress = await progress_of(flow) if await has_run(flow) else {}
     async with Admin(settings=flow.source.admin()) as admin:
@@ -62,7 +62,7 @@ async def topic_lags(flow: Flow, now_ms: int) -> list[TopicLag]:
 
 
 async def _first_time_ms(admin: AdminClient, partition: TopicPartition, wanted: OffsetRange) -> int | None:
-    """The time of the first record to copy; None where there are only markers, and records that were taken back."""
+    """The timestamp of the first record to copy, or None if the range has only transaction markers and aborted records."""
     reader = PartitionReader(admin.requester, TIMEOUT_S, fetch_bytes_max=_FETCH_BYTES)
     async with aclosing(reader.read(ReadingPlan({partition: wanted}))) as parts:
         async for read in parts:

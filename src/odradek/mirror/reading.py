@@ -1,4 +1,4 @@
-"""Reads what a mirror has left in the target: how far each partition is copied, and which offsets belong together."""
+"""Reads the mirror's state from the target: each partition's progress and the offset mapping."""
 
 from __future__ import annotations
 
@@ -20,15 +20,15 @@ from odradek.mirror.core.internal_records import read_place, read_run, read_run_
 from odradek.mirror.core.progress import Progress
 
 RECORDS_AT_ONCE: Final = 5_000
-# How long the end may be looked for behind the last record: markers, and what compaction has left.
+# The poll timeout. It is short because the log may end with transaction markers or compaction gaps, which yield no records.
 _PAUSE_S: Final = 0.02
 
 
 async def has_run(flow: Flow) -> bool:
-    """Whether a mirror has ever copied this flow.
+    """Whether a mirror has ever run this flow.
 
     Raises:
-        ClientError: the target cannot be asked.
+        ClientError: a request to the target failed.
     """
     topics = (flow.places_topic, flow.runs_topic)
     async with Admin(settings=flow.target.admin()) as admin:
@@ -60,7 +60,7 @@ async def progress_of(flow: Flow) -> dict[TopicPartition, Progress]:
 
 
 async def copied_offsets_of(flow: Flow) -> dict[TopicPartition, CopiedOffsets]:
-    """The offsets of each partition that belong together.
+    """The offset mapping of each partition.
 
     Raises:
         ClientError: the topic cannot be read.
@@ -78,7 +78,7 @@ async def copied_offsets_of(flow: Flow) -> dict[TopicPartition, CopiedOffsets]:
 
 
 async def whole_topic(cluster: MirroredCluster, topic: str) -> AsyncGenerator[Sequence[ConsumerRecord]]:
-    """All records of a topic that count, up to its end of now.
+    """Yield all committed records of a topic, up to its current end.
 
     Raises:
         ClientError: the topic cannot be read.

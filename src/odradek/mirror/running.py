@@ -1,4 +1,4 @@
-"""Runs a flow until it is cancelled: what fails begins anew, from what the clusters know."""
+"""Runs flows until they are cancelled. A failed flow restarts from the state stored in the clusters."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ async def run_plan(plan: MirrorPlan, metrics: dict[str, FlowMetrics] | None = No
     """Run all flows until cancelled. Their measurements are added to `metrics` by flow name.
 
     Raises:
-        Fenced: another mirror has taken a flow over; then this one ends as a whole.
+        Fenced: another mirror has taken over one of the flows, which stops all flows of this mirror.
     """
     if plan.ignored:
         log.warning("settings have no effect on this mirror", extra={"settings": ", ".join(plan.ignored)})
@@ -50,7 +50,7 @@ async def run_plan(plan: MirrorPlan, metrics: dict[str, FlowMetrics] | None = No
 
 @final
 class FlowRun:
-    """One flow. `run` is its task."""
+    """Runs one flow and restarts it after errors."""
 
     def __init__(self, flow: Flow, rng: random.Random | None = None) -> None:
         self.flow = flow
@@ -63,10 +63,10 @@ class FlowRun:
         return self.metrics.records.total()
 
     async def run(self) -> None:
-        """Copy, for ever.
+        """Copy until cancelled.
 
         Raises:
-            Fenced: another mirror has taken the flow over.
+            Fenced: another mirror has taken over the flow.
         """
         attempt = 0
         while True:
@@ -113,19 +113,19 @@ class FlowRun:
 
 @final
 class Interval:
-    """Something that is due again and again; never with an interval of 0."""
+    """A periodic timer. An interval of 0 disables it."""
 
     def __init__(self, interval_ms: int, now_ms: int) -> None:
         self._interval_ms = interval_ms
         self._due_ms = now_ms
 
     def is_due(self, now_ms: int) -> bool:
-        """Whether it is time; if so, the next time is an interval later."""
+        """Whether the timer has expired. If so, it restarts."""
         if not self._interval_ms or now_ms < self._due_ms:
             return False
         self._due_ms = now_ms + self._interval_ms
         return True
 
     def left_ms(self, now_ms: int) -> int:
-        """Until the next time, but at most a second."""
+        """The time until the timer expires, capped at one second."""
         return min(max(self._due_ms - now_ms, 0), STEP_MS_MAX) if self._interval_ms else STEP_MS_MAX

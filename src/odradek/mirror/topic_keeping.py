@@ -1,4 +1,4 @@
-"""Keeps the topics of the target like those of the source: made where they are missing, with as many partitions, with the same settings."""
+"""Syncs the target's topics with the source's: creates missing topics, adds partitions, and copies settings."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ log = logging.getLogger("odradek.mirror")
 
 @final
 class TopicKeeping:
-    """What goes wrong with one topic is logged once, and concerns no other."""
+    """An error with one topic is logged once and does not affect other topics."""
 
     def __init__(self, flow: Flow, source: AdminClient, target: AdminClient) -> None:
         self._flow = flow
@@ -28,10 +28,10 @@ class TopicKeeping:
         self._told: dict[str, str] = {}
 
     async def refresh(self) -> list[TopicPartition]:
-        """Make the target like the source; the partitions of the source whose copies are there.
+        """Sync the topics, and return the source partitions whose copies exist.
 
         Raises:
-            ClientError: one of the clusters cannot be asked.
+            ClientError: a request to one of the clusters failed.
         """
         cluster = await self._source.describe_topics(None)
         chosen = {name: len(topic.partitions) for name, topic in cluster.topics.items() if topic.partitions and self._flow.copies(name)}
@@ -73,7 +73,7 @@ class TopicKeeping:
     def _tell(self, what: str, refused: Mapping[str, ClientError]) -> None:
         for name, error in refused.items():
             if isinstance(error, Refused) and error.code == ErrorCode.TOPIC_ALREADY_EXISTS:
-                # Another mirror was faster; the next round knows it.
+                # Another mirror created the topic first. The next refresh finds it.
                 continue
             self._tell_once(name, f"it {what}: {error}")
 
@@ -84,10 +84,10 @@ class TopicKeeping:
 
 
 async def ready_internal(admin: AdminClient, names: Collection[str], *, partitions: int = 1) -> None:
-    """Make topics of the mirror itself where they are missing.
+    """Create the mirror's internal topics if they do not exist.
 
     Raises:
-        ClientError: one cannot be made.
+        ClientError: a topic cannot be created.
     """
     replicas = min(len((await admin.describe_cluster()).brokers), 3)
     new = NewTopic(partitions, replicas, {"cleanup.policy": "compact"})

@@ -1,1 +1,1 @@
-"""What a mirror decides: which topics, their names and settings, where a group goes on. Nothing here acts."""
+"""The mirror's pure logic: topic selection, names and settings, and offset translation. It does no I/O."""

@@ -1,7 +1,7 @@
-"""Who may do what with a copy, as `MirrorSourceConnector` has it: what the entries for the topic itself say, but for writing.
+"""Derives the ACLs of remote topics from those of their source topics, as `MirrorSourceConnector` does.
 
-Only the mirror writes copies, so what allows writing is left out, and what allows everything allows reading. Entries for prefixes or for
-all topics (`*`) are those of a cluster, not of a topic.
+Only the mirror writes to remote topics, so ALLOW WRITE is omitted and ALLOW ALL becomes ALLOW READ. Prefixed and wildcard (`*`) ACLs belong
+to the cluster rather than to a topic, and are not copied.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ OF_TOPICS: Final = AclFilter(resource=ResourceKind.TOPIC, pattern=PatternType.LI
 
 
 def entries_for_copies(flow: Flow, entries: Iterable[Acl]) -> set[Acl]:
-    """What the entries of the source for topics become in the target."""
+    """Translate the source's topic ACLs to ACLs for the target."""
     found = set()
     for entry in entries:
         is_allowed = entry.permission is Permission.ALLOW

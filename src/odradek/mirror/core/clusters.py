@@ -1,4 +1,4 @@
-"""A cluster of a mirror: its alias, and what clients of each kind are told about it."""
+"""A mirrored cluster: its alias and its client settings."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ KINDS: Final[Mapping[str, Collection[str]]] = {"producer": PRODUCER_SETTINGS, "c
 @final
 @dataclass(frozen=True, slots=True)
 class MirroredCluster:
-    """`settings` are those of its clients; with `producer.`, `consumer.` or `admin.` before the name they are for one kind."""
+    """`settings` apply to all clients, unless they have the prefix `producer.`, `consumer.` or `admin.`."""
 
     alias: str
     settings: Mapping[str, str]
 
     def producer(self, needed: Mapping[str, str]) -> dict[str, str]:
-        """`needed` are defaults: whoever names a setting means it."""
+        """`needed` holds defaults, which configured settings override."""
         return self._of("producer", needed)
 
     def consumer(self, needed: Mapping[str, str]) -> dict[str, str]:

@@ -1,11 +1,11 @@
-"""Where the records of one partition lie in its copy, exactly.
+"""The exact offset mapping between a source partition and its copy.
 
-Offsets of source and copy drift apart: transaction markers, compaction and retention leave gaps on either side. Between two gaps both count
-alike. Such a stretch is a `Run`, and the list of runs says for every offset of the source where a group goes on in the copy: at the copy of
-the first record that it has not read.
+Source and target offsets drift apart, because transaction markers, compaction and retention leave gaps on either side. Between two gaps
+they advance together, and such a range is a `Run`. The list of runs translates any committed source offset to the copy of the first unread
+record.
 
-Runs are limited. When there are too many, every other one of the older half goes. What lay in one that went counts as the end of the run
-before it: a translation may then be too early, and never too late. A group reads some records again, and misses none.
+The number of runs is bounded. Beyond the limit, every second run of the older half is dropped, and its offsets translate to the end of the
+preceding run. A translation can then be too early but never too late, so a group may reread records but never skips any.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ RUNS_MAX: Final = 20_000
 
 
 class Run(NamedTuple):
-    """`length` records from `source` on, which lie in the copy from `copy` on without a gap."""
+    """`length` consecutive records, starting at offset `source` in the source and at offset `copy` in the target."""
 
     source: int
     copy: int
@@ -26,7 +26,7 @@ class Run(NamedTuple):
 
 
 def runs_of(offsets: Iterable[tuple[int, int]]) -> list[Run]:
-    """The runs of copied records, from the offsets of each in source and copy."""
+    """Build runs from the source and target offsets of the copied records."""
     runs: list[Run] = []
     for source, copy in offsets:
         if runs and (source, copy) == (runs[-1].source + runs[-1].length, runs[-1].copy + runs[-1].length):
@@ -38,7 +38,7 @@ def runs_of(offsets: Iterable[tuple[int, int]]) -> list[Run]:
 
 @final
 class CopiedOffsets:
-    """The runs of one partition, in the order of their offsets."""
+    """The runs of one partition, in offset order."""
 
     def __init__(self, runs: Iterable[Run] = (), *, runs_max: int = RUNS_MAX) -> None:
         self._runs = sorted(runs)
@@ -49,9 +49,9 @@ class CopiedOffsets:
         return self._runs
 
     def add(self, runs: Sequence[Run]) -> list[Run]:
-        """Take in what was copied; returns the runs that are given up for it.
+        """Append runs, and return those that were dropped as a result.
 
-        Offsets that begin anew on one side belong to a topic that was deleted and created again: of the old one nothing is kept.
+        If the offsets go back on either side, the topic was recreated, and all earlier runs are dropped.
         """
         dropped: list[Run] = []
         for run in runs:
@@ -68,7 +68,7 @@ class CopiedOffsets:
         return [run for run in dropped if run.source not in kept]
 
     def translated(self, source: int) -> int | None:
-        """Where a group goes on in the copy that goes on at `source`; None where that lies before everything that is known."""
+        """Translate a source offset to a target offset. Returns None if it precedes all known runs."""
         index = bisect_right(self._runs, source, key=lambda run: run.source) - 1
         if index < 0:
             return None
@@ -76,7 +76,7 @@ class CopiedOffsets:
         return run.copy + min(source - run.source, run.length)
 
     def translated_back(self, copy: int) -> int | None:
-        """Where a group goes on in the source that goes on at `copy` in the copy; None as in `translated`."""
+        """Translate a target offset to a source offset. Returns None if it precedes all known runs."""
         index = bisect_right(self._runs, copy, key=lambda run: run.copy) - 1
         if index < 0:
             return None

@@ -1,4 +1,4 @@
-"""A flow: everything that is copied from one cluster to another, and how."""
+"""A replication flow: what is copied from one cluster to another, and how."""
 
 from __future__ import annotations
 
@@ -13,16 +13,16 @@ EVERYTHING: Final = Choice((re.compile(".*", re.DOTALL),))
 
 
 def expressions(text: str) -> tuple[re.Pattern[str], ...]:
-    """The regular expressions of a list with commas, as MirrorMaker's settings have it.
+    """Compile a comma-separated list of regular expressions, as in MirrorMaker's settings.
 
     Raises:
-        re.error: one is none.
+        re.error: an expression is invalid.
     """
     return tuple(re.compile(one.strip()) for one in text.split(",") if one.strip())
 
 
 TOPICS_EXCLUDED: Final = r"mm2.*\.internal,.*\.replica,__.*"
-# What suits the one cluster may not suit the other.
+# These topic settings are specific to a cluster.
 SETTINGS_EXCLUDED: Final = (
     r"follower\.replication\.throttled\.replicas,leader\.replication\.throttled\.replicas,message\.timestamp\.difference\.max\.ms,"
     r"log\.message\.timestamp\.before\.max\.ms,log\.message\.timestamp\.after\.max\.ms,message\.timestamp\.type,"
@@ -37,14 +37,14 @@ SETTINGS_EXCLUDED_DEFAULT: Final = Choice(expressions(SETTINGS_EXCLUDED))
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Flow:
-    """Intervals of 0 are off."""
+    """An interval of 0 disables its activity."""
 
     source: MirroredCluster
     target: MirroredCluster
     naming: Naming
     topics: Choice = TOPICS_DEFAULT
     settings_excluded: Choice = SETTINGS_EXCLUDED_DEFAULT
-    # What is copied back under the same names.
+    # The topics that the reverse flow copies under the same names.
     back: Choice | None = None
     copies_settings: bool = True
     access_interval_ms: int = 30_000
@@ -52,7 +52,7 @@ class Flow:
     replication_factor: int = 2
     refresh_interval_ms: int = 30_000
     groups: Choice = GROUPS_DEFAULT
-    # Whether groups get their places in the target as committed offsets, not only as checkpoints.
+    # Whether translated group offsets are committed in the target, in addition to being written as checkpoints.
     commits_groups: bool = False
     checkpoint_interval_ms: int = 10_000
     heartbeat_interval_ms: int = 1_000
@@ -63,39 +63,39 @@ class Flow:
         return f"{self.source.alias}->{self.target.alias}"
 
     def turned_round(self) -> Flow:
-        """What copies in the other direction, with the same names."""
+        """The reverse flow, with the same replication policy."""
         naming = replace(self.naming, source=self.target.alias, target=self.source.alias)
         return replace(self, source=self.target, target=self.source, naming=naming, back=None)
 
     def copies(self, topic: str) -> bool:
-        """Whether a topic of the source is copied."""
+        """Whether the flow copies a source topic."""
         return is_copied(topic, self.topics, self.naming, with_heartbeats=self.with_heartbeats) and not self.would_loop(topic)
 
     def would_loop(self, topic: str) -> bool:
-        """Whether each copy of a record would be copied again, for ever: names are kept, and the topic is chosen in both directions."""
+        """Whether records would be copied in an endless cycle, because names are kept and both directions select the topic."""
         is_same_name = self.naming.keeps_names and not self.naming.is_heartbeats(topic)
         return is_same_name and self.back is not None and self.back.takes(topic) and self.topics.takes(topic)
 
-    # The topics of the mirror itself
+    # Internal topics
 
     @property
     def places_topic(self) -> str:
-        """In the target: how far each partition is copied."""
+        """The topic in the target that stores each partition's progress."""
         return f"mm2-offsets.{self.source.alias}.internal"
 
     @property
     def runs_topic(self) -> str:
-        """In the target: which offsets belong together."""
+        """The topic in the target that stores the offset mapping."""
         return f"mm2-copied-offsets.{self.source.alias}.internal"
 
     @property
     def checkpoints_topic(self) -> str:
-        """In the target: where groups go on."""
+        """The topic in the target that stores translated group offsets."""
         separator = self.naming.separator
         return f"{self.source.alias}{separator}checkpoints{separator}internal"
 
     @property
     def offset_syncs_topic(self) -> str:
-        """In the source, or in the target: the last offsets that belong together, for MirrorMaker 2."""
+        """The topic in the source or target that stores the latest offset pairs for MirrorMaker 2."""
         separator, other = self.naming.separator, self.target if self.syncs_in_source else self.source
         return f"mm2-offset-syncs{separator}{other.alias}{separator}internal"

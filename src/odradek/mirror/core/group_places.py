@@ -1,7 +1,7 @@
-"""Where the groups of the source go on in the copies.
+"""Translates the committed offsets of consumer groups from the source to the target.
 
-A place is known for every offset that a group has committed (`copied_offsets`). A group gets it in the target only while nobody uses the
-group there, and only forwards: whoever has gone on in the target is not taken back.
+Committed offsets are translated with `copied_offsets`. They are synced to the target only while the group has no members there, and only
+forward, so a group that has advanced in the target is never rewound.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from odradek.mirror.core.flow import Flow
 @final
 @dataclass(frozen=True, slots=True)
 class GroupPlace:
-    """Offsets that mean the same record: the next one of a group."""
+    """The source and target offsets of the next record that a group reads from one partition."""
 
     copy: TopicPartition
     source_offset: int
@@ -30,7 +30,7 @@ class GroupPlace:
 def places_in_copy(
     flow: Flow, committed: Mapping[TopicPartition, Committed], offsets: Mapping[TopicPartition, CopiedOffsets]
 ) -> list[GroupPlace]:
-    """The places of a group that has committed these offsets in the source; none for partitions that are not copied."""
+    """Translate a group's committed source offsets. Partitions that are not copied are omitted."""
     places = []
     for partition, one in sorted(committed.items()):
         known = offsets.get(partition)
@@ -44,7 +44,7 @@ def places_in_copy(
 def places_in_original(
     back: Flow, committed: Mapping[TopicPartition, Committed], offsets: Mapping[TopicPartition, CopiedOffsets]
 ) -> list[GroupPlace]:
-    """The places of a group that has read copies of the flow `back`, and returns to what they are copies of."""
+    """Translate the offsets of a group that has consumed the copies made by the flow `back`, for failback to the original topics."""
     places = []
     for partition, one in sorted(committed.items()):
         topic = back.naming.in_source(partition.topic)
@@ -57,5 +57,5 @@ def places_in_original(
 
 
 def ahead_of(places: Iterable[GroupPlace], there: Mapping[TopicPartition, Committed]) -> dict[TopicPartition, int]:
-    """What there is to commit in the target, where the group has committed `there`."""
+    """Return the offsets that are ahead of `there`, the group's committed offsets in the target."""
     return {one.copy: one.copy_offset for one in places if one.copy not in there or there[one.copy].offset < one.copy_offset}

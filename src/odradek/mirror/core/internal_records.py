@@ -1,8 +1,8 @@
-"""Records of a mirror's own topics.
+"""The record formats of the mirror's internal topics.
 
-Those of MirrorMaker 2 are in its formats (`OffsetSync`, `Checkpoint`, `Heartbeat`, and the source offsets of Connect), so that one can go
-on where the other has stopped. The runs of copied offsets (`copied_offsets`) are ours: key topic, partition, first offset; value version,
-offset in the copy, length.
+`OffsetSync`, `Checkpoint`, `Heartbeat` and Connect's source offsets use MirrorMaker 2's formats, so either mirror can resume from the
+other. Offset runs (`copied_offsets`) are specific to Odradek. Their key is the topic, partition and first source offset, and their value is
+the version, target offset and length.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from odradek.base.errors import CorruptRecords
 from odradek.base.identifiers import TopicPartition
 from odradek.mirror.core.copied_offsets import Run
 
-# The name of the connector in a dedicated MirrorMaker 2, which its offsets are kept under.
+# The connector name under which a dedicated MirrorMaker 2 cluster stores its offsets.
 SOURCE_CONNECTOR: Final = "MirrorSourceConnector"
 _VERSION: Final = 0
 _LENGTH: Final = Struct(">h")
@@ -28,14 +28,14 @@ _RUN: Final = Struct(">hqi")
 
 
 def text(value: str) -> bytes:
-    """As Kafka's `Type.STRING`: the length, then UTF-8."""
+    """Encode as Kafka's `Type.STRING`: the length, then UTF-8."""
     encoded = value.encode()
     return _LENGTH.pack(len(encoded)) + encoded
 
 
 @final
 class _Reading:
-    """Takes one value after the other."""
+    """Reads consecutive values from a buffer."""
 
     def __init__(self, data: bytes) -> None:
         self._data = data
@@ -58,11 +58,11 @@ class _Reading:
         return values
 
 
-# How far a partition is copied: a source offset of Connect
+# A partition's progress, stored as a Connect source offset
 
 
 def place_key(source: str, partition: TopicPartition) -> bytes:
-    """Byte for byte that of a MirrorMaker 2, or compaction would keep both."""
+    """The key must match MirrorMaker 2's byte for byte, or compaction would keep both records."""
     where = {"cluster": source, "partition": partition.partition, "topic": partition.topic}
     return json.dumps([SOURCE_CONNECTOR, where], separators=(",", ":"), ensure_ascii=False).encode()
 
@@ -80,7 +80,7 @@ def read_topic_id(value: bytes) -> str | None:
 
 
 def read_place(key: bytes, value: bytes | None, source: str) -> tuple[TopicPartition, int | None] | None:
-    """A partition and its last copied offset, which is None where it begins anew; None for records of others."""
+    """Return a partition and its last copied offset, which is None if it was reset. Returns None for unrelated records."""
     try:
         match json.loads(key):
             case [_, {"cluster": cluster, "partition": int(partition), "topic": str(topic)}] if cluster == source:
@@ -104,35 +104,35 @@ def run_value(run: Run) -> bytes:
 
 
 def read_run(source: int, value: bytes) -> Run:
-    """The run that begins at `source`; raises CorruptRecords."""
+    """Decode the run that starts at offset `source`. Raises CorruptRecords."""
     _, copy, length = _Reading(value).numbers(_RUN)
     return Run(source, copy, length)
 
 
 def read_run_key(key: bytes) -> tuple[TopicPartition, int]:
-    """Whose run it is, and where it begins; raises CorruptRecords."""
+    """Decode a run's partition and first source offset. Raises CorruptRecords."""
     reading = _Reading(key)
     topic = reading.text()
     partition, source = reading.numbers(_RUN_KEY)
     return TopicPartition(topic, partition), source
 
 
-# What MirrorMaker 2 and `RemoteClusterUtils` read
+# Records for MirrorMaker 2 and `RemoteClusterUtils`
 
 
 def offset_sync(partition: TopicPartition, source: int, copy: int) -> tuple[bytes, bytes]:
-    """One pair of offsets that belong together."""
+    """Encode a pair of corresponding source and target offsets."""
     return text(partition.topic) + _PARTITION.pack(partition.partition), _PAIR.pack(source, copy)
 
 
 def checkpoint(group: str, copy: TopicPartition, source_offset: int, copy_offset: int, metadata: str) -> tuple[bytes, bytes]:
-    """Where a group goes on, in the source and in the copy."""
+    """Encode a group's source offset and its translation."""
     key = text(group) + text(copy.topic) + _PARTITION.pack(copy.partition)
     return key, _LENGTH.pack(_VERSION) + _PAIR.pack(source_offset, copy_offset) + text(metadata)
 
 
 def read_checkpoint(key: bytes, value: bytes) -> tuple[str, TopicPartition, int, int, str]:
-    """Group, partition of the copy, offsets in source and copy, metadata; raises CorruptRecords."""
+    """Decode the group, target partition, source offset, target offset and metadata. Raises CorruptRecords."""
     reading = _Reading(key)
     group, topic = reading.text(), reading.text()
     (partition,) = reading.numbers(_PARTITION)
@@ -143,5 +143,5 @@ def read_checkpoint(key: bytes, value: bytes) -> tuple[str, TopicPartition, int,
 
 
 def heartbeat(source: str, target: str, timestamp_ms: int) -> tuple[bytes, bytes]:
-    """The source is alive, and the mirror between the two as well."""
+    """Encode a heartbeat, which shows that the source cluster and the mirror are alive."""
     return text(source) + text(target), _TIME.pack(_VERSION, timestamp_ms)

@@ -1,7 +1,7 @@
-"""The flows of a properties file for `connect-mirror-maker`.
+"""Parses a `connect-mirror-maker` properties file into flows.
 
-A setting of a flow stands behind `east->west.`, behind the alias of its target or of its source, or alone; the first of these counts. What
-begins with an alias and is a setting of clients is for the clients of that cluster, as are such settings alone for all.
+A flow setting is looked up with the prefix `east->west.`, then with the target's alias, then with the source's alias, and then without a
+prefix. A client setting applies to one cluster if it is prefixed with that cluster's alias, and to all clusters otherwise.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from odradek.mirror.core.topic_names import Choice, Naming
 CLUSTERS: Final = "clusters"
 BOOTSTRAP: Final = "bootstrap.servers"
 ARROW: Final = "->"
-# By setting; all that act.
+# All implemented flow settings, with their defaults.
 DEFAULTS: Final[Mapping[str, str]] = {
     "enabled": "false",
     "topics": ".*",
@@ -49,17 +49,17 @@ _POLICIES: Final = {"DefaultReplicationPolicy": False, "IdentityReplicationPolic
 @final
 @dataclass(frozen=True, slots=True)
 class MirrorPlan:
-    """The flows that are on, and the settings of the file that nobody here knows."""
+    """The enabled flows, and the names of the settings that are not recognized."""
 
     flows: tuple[Flow, ...]
     ignored: tuple[str, ...]
 
 
 def read_plan(properties: Mapping[str, str], targets: Collection[str] = ()) -> MirrorPlan:
-    """The plan of a file; with `targets`, only flows into these clusters.
+    """Build the plan from the properties. With `targets`, include only flows into those clusters.
 
     Raises:
-        SettingError: a value is not allowed, a cluster has no address, or no flow is on.
+        SettingError: a value is invalid, a cluster has no bootstrap servers, or no flow is enabled.
     """
     aliases = [alias for alias in re.split(r"[,\s]+", properties.get(CLUSTERS, "")) if alias]
     if len(aliases) < 2:
@@ -112,14 +112,14 @@ def _is_known(name: str, aliases: Collection[str]) -> bool:
 
 @final
 class _Settings:
-    """Those of one flow."""
+    """The settings of one flow."""
 
     def __init__(self, properties: Mapping[str, str], source: str, target: str) -> None:
         self._properties = properties
         self._prefixes = (f"{source}{ARROW}{target}.", f"{target}.", f"{source}.", "")
 
     def _named(self, name: str) -> tuple[str, str]:
-        """The setting that counts, as it stands in the file, and its value."""
+        """Return the effective setting's name as written in the file, and its value."""
         written = next((prefix + name for prefix in self._prefixes if prefix + name in self._properties), name)
         return written, self._properties.get(written, DEFAULTS[name]).strip()
 
@@ -139,7 +139,7 @@ class _Settings:
         return int(value)
 
     def interval_ms(self, subject: str) -> int:
-        """0 where it is off."""
+        """Returns 0 if the activity is disabled."""
         return self.number(f"{subject}.interval.seconds") * 1_000 if self.flag(f"{subject}.enabled") else 0
 
     def one_of(self, name: str, allowed: Collection[str]) -> str:

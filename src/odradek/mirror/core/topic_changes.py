@@ -1,7 +1,7 @@
-"""What has to be done in the target so that its topics are like those of the source: new ones, more partitions, settings.
+"""Computes the changes that make the target's topics match the source's: new topics, more partitions, and settings.
 
-Only settings of the topic itself are copied. What is set for the copy alone is taken back, so that a default holds there as in the source;
-settings that are excluded are never touched. Partitions and topics that the source loses stay in the target.
+Only topic-level overrides are copied. An override that exists only in the target is removed, so that the default applies as in the source.
+Excluded settings are never changed. Partitions and topics that disappear from the source stay in the target.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from odradek.client.admin.core.topic_calls import NewTopic
 @final
 @dataclass(frozen=True, slots=True)
 class TopicState:
-    """A topic as it is: the number of its partitions, and the settings that it has itself."""
+    """A topic's partition count and its topic-level overrides."""
 
     partition_count: int
     settings: Mapping[str, str]
@@ -25,7 +25,7 @@ class TopicState:
 @final
 @dataclass(slots=True)
 class TopicChanges:
-    """By names in the target. A setting of None is taken back."""
+    """The changes, by topic name in the target. A setting whose value is None is removed."""
 
     new: dict[str, NewTopic] = field(default_factory=dict)
     partition_counts: dict[str, int] = field(default_factory=dict)
@@ -35,7 +35,7 @@ class TopicChanges:
 def topic_changes(
     wanted: Mapping[str, TopicState], existing: Mapping[str, TopicState], *, is_excluded: Callable[[str], bool], replication_factor: int
 ) -> TopicChanges:
-    """`wanted` are the topics of the source, under their names in the target."""
+    """`wanted` holds the source topics, under their names in the target."""
     changes = TopicChanges()
     for name, source in wanted.items():
         settings = {setting: value for setting, value in source.settings.items() if not is_excluded(setting)}

@@ -1,8 +1,8 @@
-"""Which topics a flow copies, and what they are called in the target (`DefaultReplicationPolicy`, `IdentityReplicationPolicy`).
+"""Selects the topics of a flow and names their remote topics (`DefaultReplicationPolicy`, `IdentityReplicationPolicy`).
 
-By default `orders` of the cluster `east` becomes `east.orders`. So the name of a copy says through which clusters it came, and a topic that
-came through the target is not copied back: two clusters can mirror each other. With names kept there is nothing to tell a copy by;
-whoever keeps them in both directions has to choose different topics for each (`Flow.would_loop`).
+By default, `orders` in the cluster `east` becomes `east.orders`. The name records the clusters that a topic has passed through, and a topic
+that came through the target is not copied back, so two clusters can mirror each other. With the identity policy, copies cannot be
+recognized, so the two directions must select different topics (`Flow.would_loop`).
 """
 
 from __future__ import annotations
@@ -12,14 +12,14 @@ from dataclasses import dataclass
 from typing import Final, final
 
 HEARTBEATS: Final = "heartbeats"
-# Whatever the settings say: the clusters' own topics, and those of mirrors.
+# Internal topics are never copied, regardless of the settings.
 _INTERNAL_PREFIXES: Final = ("__", ".")
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class Naming:
-    """Names in the target, for topics of `source`."""
+    """The replication policy: maps topic names in `source` to names in `target`."""
 
     source: str
     target: str
@@ -27,26 +27,26 @@ class Naming:
     keeps_names: bool = False
 
     def in_target(self, topic: str) -> str:
-        """The name of the copy."""
+        """The name of the remote topic."""
         if self.keeps_names and not self.is_heartbeats(topic):
             return topic
         return f"{self.source}{self.separator}{topic}"
 
     def in_source(self, copy: str) -> str | None:
-        """The name of what a topic of the target is a copy of; None where it is none."""
+        """The source topic of a remote topic, or None if the topic is not a copy."""
         if self.keeps_names and not self.is_heartbeats(copy):
             return copy
         prefix = f"{self.source}{self.separator}"
         return copy.removeprefix(prefix) if copy.startswith(prefix) else None
 
     def came_through_target(self, topic: str) -> bool:
-        """Whether the topic is a copy of one that the target has, or had on its way."""
+        """Whether the topic originates from the target or has passed through it."""
         if self.keeps_names and not self.is_heartbeats(topic):
             return False
         return self.target in topic.split(self.separator)[:-1]
 
     def is_internal(self, topic: str) -> bool:
-        """Whether it belongs to a cluster or to a mirror alone."""
+        """Whether the topic is internal to a cluster or to a mirror."""
         is_of_mirror = any(
             (topic.startswith("mm2") and topic.endswith(f"{one}internal")) or topic.endswith(f"{one}checkpoints{one}internal")
             for one in (".", self.separator)
@@ -54,14 +54,14 @@ class Naming:
         return is_of_mirror or topic.startswith(_INTERNAL_PREFIXES)
 
     def is_heartbeats(self, topic: str) -> bool:
-        """Whether it is the topic by which each cluster shows that it is alive, or a copy of one."""
+        """Whether the topic is the heartbeats topic or a copy of one."""
         return topic == HEARTBEATS or topic.endswith(f"{self.separator}{HEARTBEATS}")
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class Choice:
-    """Names that match one expression of `included` as a whole, and none of `excluded`."""
+    """Selects the names that fully match an `included` pattern and no `excluded` pattern."""
 
     included: tuple[re.Pattern[str], ...]
     excluded: tuple[re.Pattern[str], ...] = ()
