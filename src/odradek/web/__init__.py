@@ -1,1 +1,1 @@
-"""What all HTTP products share: JSON in and out, errors in one shape, limits, login, TLS, and a server that stops in good order."""
+"""The HTTP layer shared by all servers: JSON bodies, uniform errors, limits, authentication, TLS and graceful shutdown."""

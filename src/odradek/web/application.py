@@ -1,10 +1,11 @@
-"""An ASGI application whose every response is JSON, errors too.
+"""An ASGI application whose responses, including errors, are JSON.
 
     routes = [json_route("GET", "/things/{name:segment}", thing)]
     application = JsonApplication(routes, limits=Limits(requests_per_second=100))
 
-A handler takes the request and returns what JSON can say, a `Reply`, or raises `HttpRefusal`. All else happens here, in this order: request
-id, requests a second, media types, login, route. What a handler did not expect becomes a 500 with the id under which it is logged.
+A handler takes the request and returns JSON data or a `Reply`, or raises `HttpRefusal`. The application handles the rest, in this order:
+request ID, rate limit, content negotiation, authentication, routing. An unexpected exception becomes a 500 response with the request ID
+under which it is logged.
 """
 
 from __future__ import annotations
@@ -39,19 +40,19 @@ log = logging.getLogger("odradek.web")
 REQUEST_ID: Final = "X-Request-ID"
 REQUEST_ID_LENGTH_MAX: Final = 128
 _REQUEST_ID: Final = REQUEST_ID.lower().encode()
-# Clients of one kind accept the same; whoever sends more spellings than these waits a little longer.
+# The number of distinct Accept headers that are cached. Further ones are negotiated on every request.
 ACCEPTS_MAX: Final = 100
 HEADERS: Final[Mapping[str, str]] = {"Cache-Control": "no-cache, no-store, must-revalidate"}
 
 Handler = Callable[[Request], Awaitable[object]]
-# From the path and query as they were sent to those that routes are found by.
+# Maps the request's raw path and query to those used for routing.
 Rewrite = Callable[[str, str], tuple[str, str]]
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class Reply:
-    """A response that is more than a JSON value with status 200. `body` goes out as it is; its type is the one that was negotiated."""
+    """A response other than plain JSON data with status 200. `body` is sent unchanged, by default with the negotiated media type."""
 
     body: bytes = b""
     status: int = 200
@@ -60,10 +61,10 @@ class Reply:
 
 
 class Login(Protocol):
-    """Says who sends a request."""
+    """Authenticates and authorizes requests."""
 
     async def check(self, authorization: str | None, *, is_reading: bool) -> Rights:
-        """What the user may do. Raises HttpRefusal: 401 for somebody unknown, 403 for somebody who may only read."""
+        """Return the user's permissions. Raises HttpRefusal: 401 for an unknown user, and 403 for missing permissions."""
         ...
 
 
@@ -109,7 +110,7 @@ class JsonApplication:
         self._metrics = metrics
         self._guard = guard
         self._rewrite = rewrite
-        # Whoever has to be counted or to log in goes the whole way.
+        # The fast path is disabled if requests must be rate limited or authenticated.
         self._known = known if login is None and rate is None else None
         self._fixed_heads: dict[bytes | None, bytes] = {}
         self._is_reading = is_reading
@@ -147,14 +148,14 @@ class JsonApplication:
             await response(scope, receive, send_marked)
 
     def at_once(self, target: str, headers: Sequence[tuple[bytes, bytes]]) -> bytes | None:
-        """The response to a GET request whose body `known` has, without status line and date. None where it has to be called."""
+        """The fast path: the response to a GET that `known` can answer, without status line and date. None selects normal routing."""
         body = None if self._known is None else self._known(target)
         if body is None:
             return None
         accept = request_id = None
         for name, text in headers:
             if name == b"accept":
-                # One that comes twice is left to the whole way.
+                # Leave a repeated Accept header to the normal path.
                 if accept is not None:
                     return None
                 accept = text
@@ -168,7 +169,7 @@ class JsonApplication:
         return b"%s%s: %s\r\ncontent-length: %d\r\n\r\n%s" % (fixed, _REQUEST_ID, request_id or self._new_id().encode(), len(body), body)
 
     def _fixed_head(self, accept: bytes | None) -> bytes:
-        """The headers that depend only on what a client accepts; empty where nothing fits."""
+        """The response headers that depend only on the Accept header; empty if no media type is acceptable."""
         media_type = self._media_types.for_response(None if accept is None else accept.decode("latin-1"))
         if media_type is None:
             return b""
@@ -201,7 +202,7 @@ class JsonApplication:
             self._guard(request)
         if request.method in ("POST", "PUT", "PATCH"):
             request.state.body = await self._body(request)
-        # `app` has the router raise what it would say in plain text.
+        # With `app` in the scope, the router raises exceptions instead of sending plain text errors.
         routed = {**scope, "app": self, "path": path, "root_path": "", "query_string": query.encode("latin-1")}
         await self._router(routed, receive, send)
 

@@ -1,4 +1,4 @@
-"""One request from one server to another, as when it hands on what another one has to decide."""
+"""Sends one HTTP request to another server, for example to forward a write to the leader."""
 
 from __future__ import annotations
 
@@ -28,12 +28,12 @@ async def exchanged(
     handed_on: tuple[str, ...] = (),
     tls: ssl.SSLContext | None = None,
 ) -> Reply:
-    """The response of the server at `url` to a request for `target`, with those of its headers that are `handed_on`.
+    """Request `target` from the server at `url`. The reply keeps the response headers listed in `handed_on`.
 
-    `tls` verifies an HTTPS server; by default the system's certificate authorities do.
+    `tls` verifies an HTTPS server. The default uses the system's certificate authorities.
 
     Raises:
-        OSError, HTTPException: it cannot be reached, or is no HTTP server.
+        OSError, HTTPException: the server is unreachable or does not speak HTTP.
     """
     loop = asyncio.get_running_loop()
     result: asyncio.Future[Reply] = loop.create_future()
@@ -51,13 +51,13 @@ async def exchanged(
         reply, error = None, None
         try:
             reply = _exchange(url, method, target, body, headers, timeout_s, handed_on, tls)
-        except Exception as raised:  # told to whoever waits
+        except Exception as raised:  # re-raised in the waiting caller
             error = raised
-        # The loop may end at any moment, and then nobody wants to know.
+        # The loop may have closed, in which case no caller is waiting.
         with suppress(RuntimeError):
             loop.call_soon_threadsafe(settle, reply, error)
 
-    # Not one of the loop's own threads: these are waited for at the end, and a server must be able to stop while the other one is silent.
+    # Not the loop's executor, which is joined at shutdown: a server must be able to stop while its peer is unresponsive.
     threading.Thread(target=run, name="exchange", daemon=True).start()
     return await result
 

@@ -1,6 +1,6 @@
-"""Responses that are written in the turn in which their request comes, without a task and a walk through the application.
+"""Answers some requests in the event loop iteration in which they arrive, without a task or the ASGI application.
 
-uvicorn's protocol has parsed the request; where the application knows the answer at once, nothing else is done for it.
+uvicorn's protocol parses the request. If the application can answer it immediately, nothing else runs.
 """
 
 from __future__ import annotations
@@ -9,19 +9,19 @@ import asyncio
 from collections.abc import Callable, Sequence
 from typing import Final
 
-# The head and body of a response but for the status line and the date; None where the request has to go the usual way.
+# Returns a response without its status line and date, or None if the request needs the normal path.
 AtOnce = Callable[[str, Sequence[tuple[bytes, bytes]]], bytes | None]
 
 _STATUS_LINE: Final = b"HTTP/1.1 200 OK\r\n"
 
 
 def with_answers_at_once(protocol: type[asyncio.Protocol], at_once: AtOnce) -> type[asyncio.Protocol]:
-    """A protocol of uvicorn's, with joined writes, that asks `at_once` first. Without httptools it stays as it is."""
+    """Extend a uvicorn protocol that has joined writes, so that it tries `at_once` first. Without httptools it is unchanged."""
     if not hasattr(protocol, "on_headers_complete"):
         return protocol
 
     class Answering(protocol):  # type: ignore[misc, valid-type]
-        # Whether the request that is being read has its response already.
+        # Whether the request being parsed has already been answered.
         is_answered = False
 
         def on_headers_complete(self) -> None:
@@ -45,7 +45,7 @@ def with_answers_at_once(protocol: type[asyncio.Protocol], at_once: AtOnce) -> t
                 super().on_message_complete()
                 return
             self.is_answered = False
-            # As after every response: a connection that stays silent is closed, and others may be read again.
+            # As after any response, start the keep-alive timeout and resume reading.
             self.on_response_complete()
 
     return Answering

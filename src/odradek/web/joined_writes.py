@@ -1,7 +1,6 @@
-"""Responses that leave in one piece.
+"""Sends each response with a single write.
 
-uvicorn writes the head of a response and its body one after the other, and each write is a call of the system, which costs more than most
-routes do.
+uvicorn writes a response's head and body separately, and each write is a system call, which costs more than most routes do.
 """
 
 from __future__ import annotations
@@ -12,7 +11,7 @@ from typing import Any, final
 
 @final
 class JoinedWrites:
-    """A transport that writes once for all that was written in one turn of the loop. For the rest it is the one that it was given."""
+    """Wraps a transport and coalesces all writes of one event loop iteration. Other calls are delegated."""
 
     def __init__(self, transport: asyncio.Transport, loop: asyncio.AbstractEventLoop) -> None:
         self._transport = transport
@@ -25,7 +24,7 @@ class JoinedWrites:
         self._pieces.append(data)
 
     def write_whole(self, data: bytes) -> None:
-        """Write what is a whole response already, behind what was written before."""
+        """Write a complete response immediately, after any pending data."""
         self._flush()
         self._transport.write(data)
 
@@ -35,7 +34,7 @@ class JoinedWrites:
             self._transport.write(data)
 
     def close(self) -> None:
-        """Close once everything has left."""
+        """Flush the pending data and close."""
         self._flush()
         self._transport.close()
 
@@ -44,7 +43,7 @@ class JoinedWrites:
 
 
 def with_joined_writes(protocol: type[asyncio.Protocol]) -> type[asyncio.Protocol]:
-    """A protocol of uvicorn's that gets such a transport."""
+    """Extend a uvicorn protocol to use a `JoinedWrites` transport."""
 
     class Joined(protocol):  # type: ignore[misc, valid-type]
         def connection_made(self, transport: asyncio.Transport) -> None:

@@ -1,4 +1,4 @@
-"""JSON as requests bring it and responses carry it."""
+"""Reads request bodies and parses them as JSON."""
 
 from __future__ import annotations
 
@@ -14,15 +14,15 @@ MISSING_BODY: Final = "the request has no body, and this route needs a JSON obje
 
 
 def parsed(data: bytes) -> JsonValue:
-    """The value in a body, in whatever Unicode encoding.
+    """Parse a body in any Unicode encoding.
 
     Raises:
-        HttpRefusal: it is no JSON.
+        HttpRefusal: the body is not valid JSON.
     """
     try:
         value: JsonValue = json.loads(data, parse_constant=_refuse_constant)
         if b"\\u" in data:
-            # Half of a surrogate pair can be escaped, but never written again.
+            # An escaped unpaired surrogate parses but cannot be serialized again, so check for that now.
             compact_json(value)
     except RecursionError:
         raise HttpRefusal(400, "the JSON of the body is nested too deeply") from None
@@ -34,10 +34,10 @@ def parsed(data: bytes) -> JsonValue:
 
 
 async def read_body(request: Request, bytes_max: int) -> bytes:
-    """The whole body.
+    """Read the whole body.
 
     Raises:
-        HttpRefusal: it is larger than `bytes_max`.
+        HttpRefusal: the body is larger than `bytes_max`.
     """
     announced = request.headers.get("content-length", "")
     if announced.isascii() and announced.isdigit() and int(announced) > bytes_max:
@@ -51,10 +51,10 @@ async def read_body(request: Request, bytes_max: int) -> bytes:
 
 
 def object_in(data: bytes) -> JsonObject:
-    """The JSON object in a body.
+    """Parse a body that must be a JSON object.
 
     Raises:
-        HttpRefusal: there is none.
+        HttpRefusal: the body is missing or is not a JSON object.
     """
     if not data.strip():
         raise HttpRefusal(422, MISSING_BODY)
@@ -67,7 +67,7 @@ def object_in(data: bytes) -> JsonObject:
 
 
 def _too_large(bytes_max: int) -> HttpRefusal:
-    # What is still on its way of the body is not read; the connection cannot go on behind it.
+    # The rest of the body is not read, so the connection cannot be reused.
     return HttpRefusal(413, f"the body is larger than {bytes_max} bytes", headers={"Connection": "close"})
 
 

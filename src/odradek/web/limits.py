@@ -1,4 +1,4 @@
-"""How much a server takes: the size of a body, and requests a second from one address."""
+"""Request limits: the body size, and the request rate per client address."""
 
 from __future__ import annotations
 
@@ -7,14 +7,14 @@ from dataclasses import dataclass
 from typing import Final, final
 
 BODY_BYTES_MAX: Final = 10 * 1024 * 1024
-# Who was seen last is remembered; an address that comes back later begins with a full allowance.
+# Only the most recently seen addresses are tracked. An evicted address starts again with a full bucket.
 ADDRESSES_MAX: Final = 10_000
 
 
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Limits:
-    """`requests_per_second` is for each address; None does not count them."""
+    """`requests_per_second` applies to each client address. None disables rate limiting."""
 
     body_bytes_max: int = BODY_BYTES_MAX
     requests_per_second: float | None = None
@@ -22,7 +22,7 @@ class Limits:
 
 @final
 class RequestRate:
-    """An allowance for each address that fills up again with time, and holds what is due in `burst_s` seconds."""
+    """A token bucket for each address, which holds the requests of `burst_s` seconds."""
 
     def __init__(self, requests_per_second: float, *, burst_s: float = 1.0) -> None:
         self._per_second = requests_per_second
@@ -30,7 +30,7 @@ class RequestRate:
         self._left: OrderedDict[str, tuple[float, float]] = OrderedDict()
 
     def wait_s(self, address: str, now_s: float) -> float:
-        """Take one request out of the allowance; if there is none left, after how many seconds there will be."""
+        """Take a token for one request and return 0. If none is left, return the seconds until one is available."""
         left, seen_s = self._left.pop(address, (self._burst, now_s))
         left = min(self._burst, left + (now_s - seen_s) * self._per_second)
         is_allowed = left >= 1

@@ -1,12 +1,12 @@
-"""Basic and Bearer login against a file of users, in the form that Karapace has for them.
+"""Basic and Bearer authentication against a users file in Karapace's format.
 
     {"users": [{"username": "ada", "algorithm": "scrypt", "salt": "...", "password_hash": "..."}],
      "tokens": [{"username": "ci", "sha256": "..."}],
      "permissions": [{"username": "ada", "operation": "Write", "resource": ".*"}]}
 
-Write includes Read, and who has no permission gets nothing. A password costs much to check, so who was let in once is remembered, by the
-hash of what the client sent. A product whose things have names, such as the subjects of a registry, asks the `Rights` of a user about each.
-For the others permissions for a part are refused at the start: a half-kept promise is worse than none.
+Write implies Read, and a user without permissions is denied everything. Password checks are expensive, so successful authentications are
+cached by a hash of the Authorization header. A server with named resources, such as the registry's subjects, checks each against the user's
+`Rights`. Other servers reject per-resource permissions at startup, because they could not enforce them.
 """
 
 from __future__ import annotations
@@ -30,13 +30,13 @@ from odradek.web.refusal import HttpRefusal
 REMEMBERED_MAX: Final = 1_000
 PBKDF2_ROUNDS: Final = 5_000
 ALGORITHMS: Final = ("scrypt", "sha1", "sha256", "sha512")
-# What Karapace's users write for everything.
+# The patterns that Karapace users write to match all resources.
 EVERYTHING: Final = frozenset({".*", "^.*$", "^.*", "Subject:.*", "^Subject:.*$", "^Subject:.*"})
 OPERATIONS: Final = ("Read", "Write")
 
 
 def password_hash(password: str, salt: str, algorithm: str) -> str:
-    """The hash that the file has of a password."""
+    """Hash a password as the users file stores it."""
     if algorithm == "scrypt":
         digest = hashlib.scrypt(password.encode(), salt=salt.encode(), n=16_384, r=8, p=1)
     else:
@@ -55,14 +55,14 @@ class _Password:
         return hmac.compare_digest(password_hash(password, self.salt, self.algorithm).encode(), self.hash.encode())
 
 
-# Checked for names that do not exist, which must not be told from wrong passwords by the time that they take.
+# Checked for unknown users, so that timing does not distinguish them from wrong passwords.
 _NOBODY: Final = _Password("scrypt", "nobody", "")
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class Rights:
-    """What a user may read and write: expressions that fit to the beginning of a thing's name."""
+    """A user's read and write permissions, as regular expressions that match the start of a resource name."""
 
     readable: tuple[re.Pattern[str], ...] = ()
     writable: tuple[re.Pattern[str], ...] = ()
@@ -73,10 +73,10 @@ class Rights:
 
 @final
 class UserFile:
-    """Who may read, and who may write. With `has_resources` the product asks about single things."""
+    """The users and their permissions. `has_resources` means that the server authorizes individual resources."""
 
     def __init__(self, data: JsonObject, *, realm: str = "Odradek", has_resources: bool = False) -> None:
-        """Raises StartRefused if something in the file is not as it has to be."""
+        """Raises StartRefused if the file's content is invalid."""
         self._realm = realm
         self._passwords: dict[str, _Password] = {}
         self._user_by_token: dict[str, str] = {}
@@ -106,7 +106,7 @@ class UserFile:
 
     @classmethod
     def read(cls, path: Path, *, has_resources: bool = False) -> UserFile:
-        """Raises StartRefused if there is no such file, or something else in it."""
+        """Raises StartRefused if the file is missing or invalid."""
         try:
             data = json.loads(path.read_bytes())
         except (OSError, ValueError) as error:
@@ -116,10 +116,10 @@ class UserFile:
         return cls(data, has_resources=has_resources)
 
     async def check(self, authorization: str | None, *, is_reading: bool) -> Rights:
-        """Let a request in, and say what its user may do.
+        """Authenticate a request and return its user's permissions.
 
         Raises:
-            HttpRefusal: 401 for somebody unknown, 403 for somebody who may do nothing of the kind.
+            HttpRefusal: 401 for an unknown user, and 403 for a user with no permission for this kind of operation.
         """
         rights = self._rights.get(await self._user(authorization or ""), Rights())
         if not (rights.readable if is_reading else rights.writable):
@@ -149,7 +149,7 @@ class UserFile:
         except (binascii.Error, ValueError):
             return None
         known = self._passwords.get(name, _NOBODY)
-        # It takes a twentieth of a second, and others shall not wait for it.
+        # Hashing takes about 50 ms and must not block other requests.
         return name if await asyncio.to_thread(known.is_right, password) and colon and name in self._passwords else None
 
 

@@ -1,7 +1,7 @@
-"""Paths that are taken apart before they are decoded, so that a segment can hold `/` and `%`.
+"""Splits paths before decoding them, so that a segment can contain `/` and `%`.
 
-Servers hand applications a decoded path, in which `a%2Fb` and `a/b` are one. Here routes are found by the path as it was sent, and each
-segment is decoded once, by the convertor: `/subjects/{subject:segment}`.
+ASGI servers pass a decoded path, in which `a%2Fb` and `a/b` are the same. Here routes match the raw path, and the convertor decodes each
+segment once: `/subjects/{subject:segment}`.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from urllib.parse import quote, unquote
 from starlette.convertors import Convertor, register_url_convertor
 from starlette.types import Scope
 
-# Those that `quote` leaves as they are beside letters, digits and `_.-~`; a colon begins the name of a context.
+# Characters that stay unescaped, in addition to letters, digits and `_.-~`. A colon starts a context name.
 _SAFE: Final = ":*@!$&'()+,;="
 
 
@@ -30,12 +30,12 @@ class SegmentConvertor(Convertor[str]):
 
 
 def quoted_segment(text: str) -> str:
-    """`text` as one segment of a path."""
+    """Percent-encode `text` as one path segment."""
     return quote(text, safe=_SAFE)
 
 
 def path_as_sent(scope: Scope) -> str:
-    """The path with its percent signs, without a slash at its end."""
+    """The raw, percent-encoded path, without a trailing slash."""
     raw: bytes | None = scope.get("raw_path")
     path = quote(scope["path"]) if raw is None else raw.partition(b"?")[0].decode("latin-1")
     return path.rstrip("/") or "/"

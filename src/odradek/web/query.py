@@ -1,4 +1,4 @@
-"""Parameters of a query, as types."""
+"""Typed accessors for query parameters."""
 
 from __future__ import annotations
 
@@ -14,25 +14,25 @@ NUMBER_MAX: Final = 2**31 - 1
 
 
 def flag(request: Request, name: str) -> bool:
-    """`true` in any case is true, everything else is not."""
+    """Whether the parameter is `true`, ignoring case."""
     return request.query_params.get(name, "").strip().lower() == "true"
 
 
 def number(request: Request, name: str, default: int) -> int:
-    """A whole number of 32 bits.
+    """Read a 32-bit integer parameter.
 
     Raises:
-        HttpRefusal: it is none.
+        HttpRefusal: the value is not a 32-bit integer.
     """
     text = request.query_params.get(name)
     return default if not text else whole_number(text)
 
 
 def whole_number(text: str) -> int:
-    """The 32-bit number in a path or query.
+    """Parse a 32-bit integer from a path or query.
 
     Raises:
-        HttpRefusal: there is none; 404, since then no such thing can exist.
+        HttpRefusal: the text is not such an integer. The status is 404, because no such resource can exist.
     """
     if _NUMBER.fullmatch(text) is None or not -NUMBER_MAX - 1 <= int(text) <= NUMBER_MAX:
         raise HttpRefusal(404, f"HTTP 404 Not Found: {text!r} is no number")

@@ -1,4 +1,4 @@
-"""A request that is refused, with its HTTP status and the number that programs look at."""
+"""The error for a rejected request, with its HTTP status and its machine-readable error code."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ STATUS_NAMES: Final[Mapping[int, str]] = {404: "HTTP 404 Not Found", 405: "HTTP 
 
 @final
 class HttpRefusal(Exception):
-    """Becomes `{"error_code": ..., "message": ...}`. The code is the status, unless a product has finer ones."""
+    """Becomes `{"error_code": ..., "message": ...}`. The code is the HTTP status, unless the server has more specific codes."""
 
     def __init__(self, status: int, message: str, *, error_code: int | None = None, headers: Mapping[str, str] | None = None) -> None:
         super().__init__(message)

@@ -1,9 +1,9 @@
-"""Serves an application over HTTP until it is stopped: binds first, tells its address, and lets requests in progress end.
+"""Serves an application over HTTP: binds the sockets, reports the address, and drains requests in progress at shutdown.
 
     async with serving(application, ServerAddress("127.0.0.1", 0)) as server:
         print(server.url)
 
-The server is uvicorn. Signals are the affair of whoever runs the loop: `stopped_by_signal` waits for SIGINT or SIGTERM.
+The server is uvicorn. The caller handles signals: `stopped_by_signal` waits for SIGINT or SIGTERM.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from odradek.base.errors import StartRefused
 from odradek.web.fast_path import AtOnce, with_answers_at_once
 from odradek.web.joined_writes import with_joined_writes
 
-# What a stop waits for responses; more than any route takes.
+# How long shutdown waits for requests in progress, which is longer than any route takes.
 GRACE_S: Final = 10
 IDLE_S_MAX: Final = 75
 CONNECTIONS_WAITING_MAX: Final = 1_024
@@ -33,7 +33,7 @@ CONNECTIONS_WAITING_MAX: Final = 1_024
 @final
 @dataclass(frozen=True, slots=True)
 class ServerAddress:
-    """Where to listen. Port 0 takes any free one; "localhost" is both loopback addresses, as clients use either."""
+    """The listen address. Port 0 selects a free port. "localhost" binds both loopback addresses, because clients use either."""
 
     host: str
     port: int
@@ -42,7 +42,7 @@ class ServerAddress:
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TlsFiles:
-    """A certificate with its chain, and its key, as PEM."""
+    """A certificate with its chain, and its key, as PEM files."""
 
     certificate: str
     key: str | None = None
@@ -52,7 +52,7 @@ class TlsFiles:
 @final
 @dataclass(frozen=True, slots=True)
 class Served:
-    """A server that takes requests."""
+    """The address of a running server."""
 
     host: str
     port: int
@@ -60,7 +60,7 @@ class Served:
 
     @property
     def url(self) -> str:
-        """Where clients find it."""
+        """The server's base URL."""
         host = f"[{self.host}]" if ":" in self.host else self.host
         return f"{self.scheme}://{host}:{self.port}"
 
@@ -68,7 +68,7 @@ class Served:
 class _Server(uvicorn.Server):
     @contextmanager
     def capture_signals(self) -> Iterator[None]:
-        """Leaves signals alone: uvicorn would raise them again after a clean stop."""
+        """Do not capture signals, because uvicorn would raise them again after a clean stop."""
         yield
 
 
@@ -76,10 +76,10 @@ class _Server(uvicorn.Server):
 async def serving(
     application: ASGIApp, address: ServerAddress, *, tls: TlsFiles | None = None, at_once: AtOnce | None = None
 ) -> AsyncIterator[Served]:
-    """A server that takes requests as long as the block runs. `at_once` is asked before the application.
+    """Serve requests for the duration of the `async with` block. `at_once` is tried before the application.
 
     Raises:
-        StartRefused: the address cannot be had, or the certificate not be read.
+        StartRefused: the address cannot be bound, or the certificate cannot be loaded.
     """
     if tls is not None:
         _check_certificate(tls)
@@ -118,7 +118,7 @@ async def serving(
 
 
 def _check_certificate(tls: TlsFiles) -> None:
-    """Before uvicorn does, whose errors name no file."""
+    """Check the files before uvicorn does, because its errors do not name them."""
     try:
         ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(tls.certificate, tls.key, tls.password or "")
     except (OSError, ssl.SSLError) as error:
@@ -127,10 +127,10 @@ def _check_certificate(tls: TlsFiles) -> None:
 
 
 def bound_sockets(address: ServerAddress) -> list[socket.socket]:
-    """Sockets bound to every address that the host stands for, all with one port.
+    """Bind a socket on the same port for each address to which the host resolves.
 
     Raises:
-        StartRefused: one cannot be bound.
+        StartRefused: an address cannot be bound.
     """
     try:
         found = socket.getaddrinfo(address.host or None, address.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
@@ -138,9 +138,9 @@ def bound_sockets(address: ServerAddress) -> list[socket.socket]:
         raise StartRefused(f"there is no address {address.host}: {error.strerror}") from error
     bound: list[socket.socket] = []
     port = address.port
-    # IPv4 first: its address is what a server is known by.
+    # IPv4 first, because the first socket is the one that the server reports.
     for family, _, _, _, where in sorted(found, key=lambda one: one[0] != socket.AF_INET):
-        # With the protocol named, asyncio has responses leave at once; else each waits 40 ms for a delayed acknowledgement.
+        # asyncio sets TCP_NODELAY only if the protocol is explicit. Otherwise each response waits 40 ms for a delayed ACK.
         one = socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)
         try:
             one.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -151,7 +151,7 @@ def bound_sockets(address: ServerAddress) -> list[socket.socket]:
         except OSError as error:
             one.close()
             if bound and family == socket.AF_INET6:
-                # A machine without IPv6, or whose port is taken there only by somebody else's choice of a free one.
+                # The machine has no IPv6, or another process happens to use this port on IPv6 only.
                 continue
             for other in bound:
                 other.close()
@@ -162,7 +162,7 @@ def bound_sockets(address: ServerAddress) -> list[socket.socket]:
 
 
 async def stopped_by_signal() -> None:
-    """Wait for SIGINT or SIGTERM. A second one ends the process at once."""
+    """Wait for SIGINT or SIGTERM. A second signal ends the process immediately."""
     loop = asyncio.get_running_loop()
     stopped = asyncio.Event()
     signals = (signal.SIGINT, signal.SIGTERM)
