@@ -1,11 +1,11 @@
-"""A Kafka broker in your tests: in this process, on a free port, ready in a moment, and gone without a trace.
+"""An in-process Kafka broker for tests. It starts quickly on a free port and leaves nothing behind.
 
     from odradek.testing import Kafka
 
     with Kafka() as kafka:
         producer = Producer({"bootstrap.servers": kafka.bootstrap})
 
-With pytest there are the fixtures `kafka`, `kafka_cluster` and `topic`, without an import. Any client works, in any language.
+pytest provides the fixtures `kafka`, `kafka_cluster` and `topic` without an import. Any client works, in any language.
 """
 
 from odradek.testing.container import KafkaContainer

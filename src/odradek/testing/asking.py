@@ -1,4 +1,4 @@
-"""Asks a cluster one thing from a test, which may have an event loop of its own: the client runs in a thread for as long as it takes."""
+"""Runs one client operation for a test. It uses a temporary thread, because the test may already have a running event loop."""
 
 from __future__ import annotations
 
@@ -18,10 +18,10 @@ TIMEOUT_S: Final = 30.0
 
 
 def ask(addresses: Sequence[str], work: Callable[[AdminClient], Awaitable[Result]]) -> Result:
-    """The result of `work` with a client of the cluster.
+    """Run `work` with an admin client and return its result.
 
     Raises:
-        ClientError: it refuses, or cannot be reached.
+        ClientError: the cluster is unreachable or rejects a request.
     """
 
     async def run() -> Result:
@@ -32,6 +32,6 @@ def ask(addresses: Sequence[str], work: Callable[[AdminClient], Awaitable[Result
 
 
 def aside(work: Coroutine[Any, Any, Result]) -> Result:
-    """Run `work` on a loop of its own, in a thread for as long as it takes."""
+    """Run `work` in a new event loop on a temporary thread, and wait for its result."""
     with ThreadPoolExecutor(1, thread_name_prefix=CLIENT_ID) as thread:
         return thread.submit(asyncio.run, work).result()

@@ -1,4 +1,4 @@
-"""A stand-in for the `KafkaContainer` of testcontainers that needs no container. Only the import changes in a test.
+"""A drop-in replacement for testcontainers' `KafkaContainer` that needs no container. A test changes only its import.
 
 from odradek.testing import KafkaContainer
 

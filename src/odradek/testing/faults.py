@@ -1,11 +1,11 @@
-"""Trouble on request: a broker that is slow, refuses, loses a request or loses its response.
+"""Fault injection: makes a broker delay or reject requests, or lose requests or responses.
 
     with kafka.faults.fail("Produce", "NOT_LEADER_OR_FOLLOWER", times=2):
         ...
 
-A fault stands between the sockets and the node, and concerns the requests of clients of one API, by the name in Kafka's protocol; nodes
-among themselves, and what a test asks through this package, are spared. It ends after `times` requests, with its `with` block, with
-`remove()` or with `faults.clear()`; of several for one API, the oldest acts.
+A fault intercepts client requests of one API, named as in Kafka's protocol. Traffic between nodes, and this package's own requests, are not
+affected. A fault ends after `times` requests, with its `with` block, with `remove()` or with `faults.clear()`. If several faults apply to
+one API, the oldest takes effect.
 """
 
 from __future__ import annotations
@@ -30,19 +30,19 @@ from odradek.protocol.headers import decode_request_header
 
 KEY_BY_NAME: Final = {entry.name: key for key, entry in apis.API_BY_KEY.items()}
 
-# What happens to a request: its frame is a copy, so that it can wait.
+# The action applied to a request. The frame is a copy, so that the action can be deferred.
 Effect = Callable[[FrameHandler, FrameConnection, bytes], None]
 
 
 class Dispatching(Protocol):
-    """Who knows what becomes of the frames of each listener."""
+    """Supplies the frame handler of each listener."""
 
     def handler_for(self, listener_name: str) -> FrameHandler: ...
 
 
 @final
 class Fault:
-    """One kind of trouble. `hits` counts the requests that it has met."""
+    """An injected fault. `hits` counts the requests that it has affected."""
 
     def __init__(self, faults: Faults, api_key: int, times: int | None, effect: Effect) -> None:
         self.hits = 0
@@ -58,12 +58,12 @@ class Fault:
         self.remove()
 
     def remove(self) -> None:
-        """All is well again. No error if it is already."""
+        """End the fault. Does nothing if it has already ended."""
         self._faults.remove(self)
 
     @property
     def is_over(self) -> bool:
-        """Whether it has met as many requests as it should."""
+        """Whether the fault has affected its maximum number of requests."""
         return self._times is not None and self.hits >= self._times
 
     def meets(self, api_key: int) -> bool:
@@ -76,30 +76,30 @@ class Fault:
 
 @final
 class Faults:
-    """The faults of a node, or of all nodes of a cluster. Tests add them in their thread, the nodes meet them in theirs."""
+    """The faults of a node or a cluster. Tests add them from their own thread, and the node threads apply them."""
 
     def __init__(self) -> None:
-        # Replaced as a whole, so that a node sees either the old or the new one.
+        # Replaced atomically, so that a node sees either the old or the new tuple.
         self._active: tuple[Fault, ...] = ()
 
     def delay(self, api: str, seconds: float, *, times: int | None = None) -> Fault:
-        """The node does not look at these requests before `seconds` have passed; the requests behind them wait too."""
+        """Delay these requests by `seconds`. Later requests on the same connection wait too."""
         return self._add(api, times, partial(_delay, seconds))
 
     def fail(self, api: str, error: str | int, *, times: int | None = None) -> Fault:
-        """The node responds with `error` (`"REQUEST_TIMED_OUT"`, or its number) and does nothing else."""
+        """Respond with `error`, such as `"REQUEST_TIMED_OUT"` or its code, without processing the request."""
         return self._add(api, times, partial(_fail, _error_code(error)))
 
     def lose_request(self, api: str, *, times: int | None = None) -> Fault:
-        """The connection breaks before the request arrives: it has no effect."""
+        """Close the connection before the request is processed, so that it has no effect."""
         return self._add(api, times, _lose_request)
 
     def lose_response(self, api: str, *, times: int | None = None) -> Fault:
-        """The connection breaks before the response leaves: the request has had its effect, and the client cannot know."""
+        """Process the request, but close the connection before the response is sent, so that the client cannot know the outcome."""
         return self._add(api, times, _lose_response)
 
     def clear(self) -> None:
-        """Remove all of them."""
+        """Remove all faults."""
         self._active = ()
 
     def remove(self, fault: Fault) -> None:
@@ -111,11 +111,11 @@ class Faults:
         return fault
 
     def before(self, dispatcher: Dispatching, listener_name: str) -> Dispatching:
-        """A dispatcher in which the requests of one listener meet these faults first."""
+        """Wrap a dispatcher so that these faults apply to the requests of one listener."""
         return _FaultyDispatcher(self, dispatcher, listener_name)
 
     def on_frame(self, handler: FrameHandler, connection: FrameConnection, data: bytes, start: int, end: int) -> None:
-        """The requests of a client come here."""
+        """Apply the first matching fault to a client request, or pass the request on."""
         entry = apis.API_BY_KEY.get(int(read_i16_be(data, start))) if end - start >= REQUEST_HEADER_SIZE_MIN else None
         if entry is not None and entry.version_min <= int(read_i16_be(data, start + 2)) <= entry.version_max:
             for fault in self._active:
@@ -167,7 +167,7 @@ def _lose_response(handler: FrameHandler, connection: FrameConnection, frame: by
         connection.outgoing_size = 0
         connection.close("a fault of the test has lost the response")
 
-    # Responses leave in order, and this slot is never filled. What the request does is done in this turn, or goes on without a client.
+    # Responses are sent in order, and this slot is never filled. The request completes in this loop iteration or after the disconnect.
     connection.hold()
     handler(connection, frame, 0, len(frame))
     asyncio.get_running_loop().call_soon(break_off)

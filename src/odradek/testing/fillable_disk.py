@@ -1,4 +1,4 @@
-"""The disk of a node under test: in memory, and full when a test says so."""
+"""An in-memory disk for a test node, which a test can mark as full."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from odradek.storage.files.memory_filesystem import MemoryFileSystem
 
 
 class FillableDisk(MemoryFileSystem):
-    """While `is_full`, nothing can be written; what is there can be read and deleted."""
+    """While `is_full` is set, writes fail. Existing files can still be read and deleted."""
 
     __slots__ = ("is_full",)
 

@@ -1,6 +1,6 @@
-"""A broker, or a cluster of several, as a context manager: `Kafka` and `KafkaCluster`.
+"""`Kafka` and `KafkaCluster`: a single broker or a cluster, as a context manager.
 
-Data lie in memory and go with the object; `stop` and `start` between keep them, and the addresses too.
+The data is kept in memory for the lifetime of the object. Data and addresses survive `stop` and `start`.
 """
 
 from __future__ import annotations
@@ -30,15 +30,15 @@ NODES_DEFAULT: Final = 3
 WAIT_S_MAX: Final = 10.0
 _PAUSE_S: Final = 0.01
 _DATA: Final = "/data"
-# Nobody is asked there: a node that has all votes needs no other controller.
+# This address is never contacted, because a single voter needs no other controller.
 _NO_CONTROLLER: Final = f"{HOST}:1"
-# Two nodes of this process decide in moments who leads.
+# Nodes in one process can elect a leader very quickly.
 _ELECTION_TIMEOUT_MS: Final = 200
 
 
 @final
 class Node:
-    """One node: its disk, and what runs on it now."""
+    """One node: its disk, and its thread while it runs."""
 
     def __init__(self, properties: Mapping[str, str], shift: TimeShift, faults: Faults) -> None:
         self.disk = FillableDisk()
@@ -63,12 +63,12 @@ class Node:
         return None if (thread := self._thread) is None else thread.thread_id
 
     def format(self, request: FormatRequest) -> None:
-        """Make the empty disk into that of a node."""
+        """Format the empty disk for this node."""
         settings = load_broker_settings(self._properties)
         format_directories(settings, request, filesystem=self.disk, clock=MovedClock(self._shift), rng=random.Random())
 
     def start(self) -> None:
-        """Start again with the data and at the address from before; no error if it runs."""
+        """Start with the previous data and address. Does nothing if the node is running."""
         self.begin_start()
         self.finish_start()
 
@@ -88,7 +88,7 @@ class Node:
         self._properties |= _listeners(self.client_address, self.inner_address, self._controller_address())
 
     def stop(self) -> None:
-        """Stop in good order, as SIGTERM does; no error if it is stopped."""
+        """Stop gracefully, as on SIGTERM. Does nothing if the node is stopped."""
         self.begin_stop()
         self.finish_stop()
 
@@ -110,10 +110,10 @@ class Node:
 
 
 class KafkaCluster:
-    """Several nodes that keep three copies of every record; `cluster.nodes[1].stop()` takes one away."""
+    """A cluster of several nodes with a replication factor of up to three. `cluster.nodes[1].stop()` stops one node."""
 
     def __init__(self, nodes: int = NODES_DEFAULT, settings: Mapping[str, object] | None = None) -> None:
-        """`settings` are those of a `server.properties`, for all nodes."""
+        """`settings` are broker settings as in `server.properties`, and apply to all nodes."""
         self.faults = Faults()
         self._shifts: dict[int, TimeShift] = {}
         self.nodes: dict[int, Node] = {}
@@ -138,10 +138,10 @@ class KafkaCluster:
 
     _quorum = InitialQuorum.STATIC
 
-    # Its life
+    # Lifecycle
 
     def start(self) -> Self:
-        """Start every node that does not run, and wait until clients can work."""
+        """Start all stopped nodes, and wait until they accept clients."""
         if not self._is_formatted:
             request = FormatRequest(cluster_id=uuid_to_text(random_uuid(random.Random())), quorum=self._quorum)
             for node in self.nodes.values():
@@ -154,7 +154,7 @@ class KafkaCluster:
         return self
 
     def stop(self) -> None:
-        """Stop every node; `start` goes on with the same data, at the same address."""
+        """Stop all nodes. A later `start` resumes with the same data and addresses."""
         for node in self.nodes.values():
             node.begin_stop()
         for node in self.nodes.values():
@@ -166,7 +166,7 @@ class KafkaCluster:
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
         self.stop()
 
-    # What clients and tests ask for
+    # Test API
 
     @property
     def bootstrap(self) -> str:
@@ -174,23 +174,23 @@ class KafkaCluster:
         return ",".join(node.client_address for node in self.nodes.values())
 
     def create_topic(self, name: str | None = None, *, partitions: int = 1, settings: Mapping[str, object] | None = None) -> Topic:
-        """A new topic; without a name it gets one that no other has."""
+        """Create a topic. Without a name, a unique one is generated."""
         name = name or f"topic-{next(self._topic_numbers)}"
         create_topic(self._inner_addresses(), name, partitions, settings or {})
         return self.topic(name)
 
     def topic(self, name: str) -> Topic:
-        """A topic that exists, or will when it is asked about."""
+        """Return a handle for a topic, which must exist by the time it is used."""
         return Topic(name, self._inner_addresses)
 
     def group(self, group_id: str) -> Group:
-        """A consumer group."""
+        """Return a handle for a consumer group."""
         return Group(group_id, self._inner_addresses)
 
     def advance(self, **duration: float) -> None:
-        """Move the clock of the nodes forward: `advance(days=7, hours=1)`, as `datetime.timedelta` takes it.
+        """Advance the nodes' clocks. The arguments are those of `datetime.timedelta`: `advance(days=7, hours=1)`.
 
-        What is due by then (retention, sessions, timeouts) is due now. The clocks of clients stay as they are.
+        Retention, session expiry and timeouts within that time become due immediately. Client clocks are not affected.
         """
         milliseconds = round(timedelta(**duration).total_seconds() * 1_000)
         if milliseconds < 0:
@@ -199,7 +199,7 @@ class KafkaCluster:
             node.move_time(milliseconds)
 
     def wait_until(self, condition: Callable[[], bool], *, timeout_s: float = WAIT_S_MAX) -> bool:
-        """Ask again and again until `condition` holds; False if it does not in time."""
+        """Poll `condition` until it is true. Returns False on timeout."""
         deadline = time.monotonic() + timeout_s
         while not condition():
             if time.monotonic() > deadline:
@@ -208,12 +208,12 @@ class KafkaCluster:
         return True
 
     def fill_disks(self) -> None:
-        """Nothing can be written any more until `free_disks`."""
+        """Make all disk writes fail until `free_disks` is called."""
         for node in self.nodes.values():
             node.disk.is_full = True
 
     def free_disks(self) -> None:
-        """There is room again."""
+        """Undo `fill_disks`."""
         for node in self.nodes.values():
             node.disk.is_full = False
 

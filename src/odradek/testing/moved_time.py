@@ -1,7 +1,7 @@
-"""Time that a test can move forward: the clocks of a node, and the event loop on which its timers run.
+"""Clocks and an event loop for a node whose time a test can advance.
 
-Retention, sessions and transaction timeouts are hours or minutes long, and a test has milliseconds. What is due after the move happens at
-once, in the order in which it was due.
+Retention, session and transaction timeouts last minutes or hours, which a test cannot wait for. Timers that expire when time is advanced
+fire immediately, in the order of their deadlines.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from typing import final
 
 @final
 class TimeShift:
-    """How far a node is ahead of this machine. The clock and the loop of the node read it; `NodeThread` moves it."""
+    """How far a node's time is ahead of the system's. The node's clock and event loop read it, and `NodeThread` advances it."""
 
     __slots__ = ("ms",)
 
@@ -24,7 +24,7 @@ class TimeShift:
 
 @final
 class MovedClock:
-    """The machine's clocks, ahead by a shift (`odradek.base.clock.Clock`)."""
+    """An `odradek.base.clock.Clock` that adds a shift to the system clocks."""
 
     __slots__ = ("_shift",)
 

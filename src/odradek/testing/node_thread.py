@@ -1,7 +1,7 @@
-"""A whole node on an event loop in a thread of this process: the same parts as `odradek up`, over a disk and a clock that a test controls.
+"""Runs a complete node in a thread of this process, with the same components as `odradek up` and a test-controlled disk and clock.
 
-It has three listeners: `CLIENT_LISTENER` for whatever is tested, which faults concern; `INNER_LISTENER` for the other nodes and for what
-the test itself wants to know; and the controller's.
+The node has three listeners: `CLIENT_LISTENER` for the code under test, to which faults apply; `INNER_LISTENER` for other nodes and the
+test's own queries; and the controller listener.
 """
 
 from __future__ import annotations
@@ -23,18 +23,18 @@ from odradek.testing.moved_time import MovedClock, TimeShift, moved_loop
 CLIENT_LISTENER: Final = "PLAINTEXT"
 INNER_LISTENER: Final = "INNER"
 CONTROLLER_LISTENER: Final = "CONTROLLER"
-# Moments on an idle machine; a busy one must not fail a test for it.
+# Generous limits, so that a busy machine does not fail a test.
 START_S_MAX: Final = 30.0
 STOP_S_MAX: Final = 30.0
 
 
 class NodeDidNotStart(Exception):
-    """The node is not there; the message says why."""
+    """The node failed to start. The message gives the reason."""
 
 
 @final
 class NodeThread:
-    """One run of a node, from its start to its stop. The directories in `filesystem` are formatted."""
+    """One run of a node, from start to stop. The directories in `filesystem` must already be formatted."""
 
     def __init__(self, properties: Mapping[str, str], filesystem: FileSystem, shift: TimeShift, faults: Faults) -> None:
         self._settings = load_broker_settings(properties)
@@ -53,14 +53,14 @@ class NodeThread:
         return self._thread.ident
 
     def begin(self) -> None:
-        """Start without waiting: nodes of a new cluster wait for one another."""
+        """Start without waiting, because the nodes of a new cluster wait for each other."""
         self._thread.start()
 
     def wait_until_ready(self) -> ReadyReport:
-        """Where clients and the test find the node.
+        """Wait until the node is ready, and return its addresses.
 
         Raises:
-            NodeDidNotStart: it failed, or needs too long.
+            NodeDidNotStart: the node failed or timed out.
         """
         if not self._is_settled.wait(START_S_MAX):
             raise NodeDidNotStart(f"the node is not ready after {START_S_MAX:.0f} s")
@@ -69,16 +69,16 @@ class NodeThread:
         return self._report
 
     def begin_stop(self) -> None:
-        """As SIGTERM; no error if it has ended."""
+        """Request a graceful stop, as on SIGTERM. Does nothing if the node has stopped."""
         if self._loop is not None and self._stop is not None and self._thread.is_alive():
             try:
                 self._loop.call_soon_threadsafe(self._stop.set)
             except RuntimeError:
-                # The loop has been closed meanwhile.
+                # The loop was closed in the meantime.
                 return
 
     def wait_until_stopped(self) -> None:
-        """Raises what the node has failed of while it served, if it did."""
+        """Wait for the node to stop, and re-raise its error if it failed while serving."""
         self._thread.join(STOP_S_MAX)
         if self._thread.is_alive():
             raise TimeoutError(f"the node has not stopped after {STOP_S_MAX:.0f} s")
@@ -86,7 +86,7 @@ class NodeThread:
             raise self._failure
 
     def move_time(self, milliseconds: int) -> None:
-        """What would happen within that time happens now."""
+        """Advance the node's time, so that the timers in that period fire now."""
         assert self._loop is not None
         is_moved = threading.Event()
 
@@ -101,7 +101,7 @@ class NodeThread:
         try:
             with asyncio.Runner(loop_factory=partial(moved_loop, self._shift)) as runner:
                 runner.run(self._serve())
-        except BaseException as failure:  # for the test's thread
+        except BaseException as failure:  # re-raised in the test's thread
             self._failure = failure
         finally:
             self._is_settled.set()

@@ -1,4 +1,4 @@
-"""The fixtures of `odradek.testing`, found by pytest without an import. Nothing of the broker is loaded before a test asks for one."""
+"""The pytest plugin with the fixtures of `odradek.testing`. The broker is imported only when a test uses a fixture."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 @pytest.fixture
 def kafka() -> Iterator[Kafka]:
-    """A broker of its own for each test: `kafka.bootstrap` is its address."""
+    """A dedicated broker for each test. `kafka.bootstrap` is its address."""
     from odradek.testing import Kafka
 
     with Kafka() as kafka:
@@ -22,7 +22,7 @@ def kafka() -> Iterator[Kafka]:
 
 @pytest.fixture
 def kafka_cluster() -> Iterator[KafkaCluster]:
-    """Three brokers that keep three copies of every record."""
+    """A cluster of three brokers with a replication factor of three."""
     from odradek.testing import KafkaCluster
 
     with KafkaCluster() as cluster:
@@ -31,5 +31,5 @@ def kafka_cluster() -> Iterator[KafkaCluster]:
 
 @pytest.fixture
 def topic(kafka: Kafka) -> Topic:
-    """A new topic of one partition in `kafka`. It is a string: its name."""
+    """A new single-partition topic in `kafka`. The object is a string that holds the topic's name."""
     return kafka.create_topic()

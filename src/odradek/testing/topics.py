@@ -1,4 +1,4 @@
-"""What a test sees of topics and groups. Both are strings, so that any client takes them where it wants a name.
+"""Test handles for topics and groups. Both are strings, so any client accepts them as names.
 
 topic.send(b'{"order": 1}')
 assert [record.json() for record in topic.records(at_least=1)] == [{"order": 1}]
@@ -35,7 +35,7 @@ Addresses = Callable[[], Sequence[str]]
 @final
 @dataclass(frozen=True, slots=True)
 class ReadRecord:
-    """A record as consumers get it."""
+    """A record as a consumer receives it."""
 
     partition: int
     offset: int
@@ -45,12 +45,12 @@ class ReadRecord:
     headers: Mapping[str, bytes | None]
 
     def json(self) -> Any:
-        """The value as JSON; None for a tombstone."""
+        """Parse the value as JSON. Returns None for a tombstone."""
         return None if self.value is None else json.loads(self.value)
 
 
 class Topic(str):
-    """The name of a topic, and what a test does with it."""
+    """A topic name with methods to produce and read records."""
 
     _addresses: Addresses
 
@@ -73,7 +73,7 @@ class Topic(str):
         partition: int = 0,
         timestamp_ms: int | None = None,
     ) -> int:
-        """Append one record, for whatever is tested to read; its offset."""
+        """Produce one record and return its offset."""
 
         async def produce() -> int:
             async with Producer(self._addresses(), {"max.block.ms": round(RECORDS_TIMEOUT_S * 1_000)}) as producer:
@@ -83,10 +83,10 @@ class Topic(str):
         return aside(produce())
 
     def records(self, *, at_least: int = 0, timeout_s: float = RECORDS_TIMEOUT_S) -> list[ReadRecord]:
-        """All records, by partition and offset, as soon as there are `at_least` so many; without those of aborted transactions.
+        """Wait for `at_least` records, then return all of them by partition and offset. Aborted records are omitted.
 
         Raises:
-            AssertionError: there are not in time.
+            AssertionError: too few records arrived before the timeout.
         """
         deadline = time.monotonic() + timeout_s
         while True:
@@ -112,7 +112,7 @@ class Topic(str):
 
 
 def _standstill(at_least: int) -> str:
-    """Who waits in a coroutine holds up all others of its event loop, often that which should write the records."""
+    """A hint for async tests: blocking in a coroutine stalls the event loop, which often runs the producer too."""
     try:
         asyncio.get_running_loop()
     except RuntimeError:
@@ -121,7 +121,7 @@ def _standstill(at_least: int) -> str:
 
 
 class Group(str):
-    """The id of a consumer group, and what a test asks about it."""
+    """A consumer group ID with a method to query its lag."""
 
     _addresses: Addresses
 
@@ -131,11 +131,11 @@ class Group(str):
         return group
 
     def lag(self) -> int | None:
-        """How many records the group has not committed yet, in all its partitions; None where it has committed nothing."""
+        """The total number of uncommitted records across the group's partitions, or None if it has committed nothing."""
 
         async def look(admin: AdminClient) -> int | None:
             described = await admin.describe_groups([str.__str__(self)])
-            # A group that nobody has joined yet is refused.
+            # Describing a group that has never had a member fails, so it is missing from `done`.
             lags = await admin.group_lags(list(described.done.values()))
             return total_lag(one.lag for partitions in lags.values() for one in partitions)
 
@@ -143,7 +143,7 @@ class Group(str):
 
 
 def create_topic(addresses: Sequence[str], name: str, partitions: int, settings: Mapping[str, object]) -> None:
-    """Create a topic, and return when its partitions can be written to."""
+    """Create a topic and wait until its partitions are writable."""
 
     async def create(admin: AdminClient) -> None:
         (await admin.create_topics({name: NewTopic(partition_count=partitions, settings=settings)})).single()
@@ -153,7 +153,7 @@ def create_topic(addresses: Sequence[str], name: str, partitions: int, settings:
                 await reader.ends([TopicPartition(name, index) for index in range(partitions)])
                 return
             except Refused as error:
-                # In a cluster some brokers hear of a topic a moment later than the one that has said it is there.
+                # In a cluster, some brokers learn of the topic slightly later than the one that confirmed its creation.
                 if error.code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION or time.monotonic() > deadline_s:
                     raise
                 await asyncio.sleep(_PAUSE_S)
