@@ -1,7 +1,7 @@
-"""Which Iceberg catalog knows a table, and where its files lie: two settings, of which the second alone is enough.
+"""Configures the Iceberg catalog and the warehouse. Only the warehouse is required.
 
-Without a catalog named, it is a file: a SQLite database in the warehouse, which needs no service and takes writers of one machine. Several
-machines share a REST catalog or a database.
+The default catalog is a SQLite database in the warehouse, which needs no service and supports writers on one machine. Several machines must
+share a REST catalog or a database.
 """
 
 from __future__ import annotations
@@ -12,24 +12,24 @@ from typing import Final
 
 from odradek.base.errors import Misuse
 
-# Databases keep the tables of several catalogs apart by this name.
+# A SQL catalog uses this name to separate the tables of several catalogs.
 CATALOG_NAME: Final = "odradek"
 CATALOG_FILE: Final = "catalog.db"
 _SQLITE: Final = "sqlite:///"
-# A writer waits so long for another one that holds the database.
+# How long a writer waits for another writer's database lock.
 _SQLITE_WAIT_S: Final = 30
 _REST_SCHEMES: Final = ("http", "https")
 LOCAL_SCHEME: Final = "file://"
 
 
 def catalog_properties(warehouse: str, catalog: str, environment: Mapping[str, str]) -> dict[str, str]:
-    """What pyiceberg needs to open the catalog.
+    """Build pyiceberg's catalog properties.
 
-    `warehouse` is a directory or a place in a store (s3://BUCKET/PATH); `catalog` is empty, the address of a REST catalog, or a database as
-    SQLAlchemy names it. Other properties, such as a token, come from pyiceberg's own configuration.
+    `warehouse` is a directory or an object store location (s3://BUCKET/PATH). `catalog` is empty, a REST catalog URL, or an SQLAlchemy
+    database URL. Other properties, such as a token, come from pyiceberg's own configuration.
 
     Raises:
-        Misuse: they do not go together.
+        Misuse: the warehouse is missing, or is remote without a catalog.
     """
     if not warehouse:
         raise Misuse("a table needs a warehouse: the directory, or s3://BUCKET/PATH, for its files")
@@ -48,7 +48,7 @@ def catalog_properties(warehouse: str, catalog: str, environment: Mapping[str, s
 
 
 def _store(environment: Mapping[str, str]) -> dict[str, str]:
-    """The store behind s3://, from the variables that every AWS tool reads."""
+    """The S3 properties, from the standard AWS environment variables."""
     variables = {
         "s3.endpoint": environment.get("AWS_ENDPOINT_URL_S3") or environment.get("AWS_ENDPOINT_URL"),
         "s3.access-key-id": environment.get("AWS_ACCESS_KEY_ID"),

@@ -1,6 +1,6 @@
-"""Where tables go: a file, a directory, or a bucket of S3 and what speaks like it, of Google or of Azure, all as file systems of Arrow.
+"""Export destinations as Arrow file systems: a file, a directory, or a bucket in S3, Google Cloud Storage or Azure.
 
-What a store needs comes from the variables that its provider's tools read. Another S3 than Amazon's is named by `AWS_ENDPOINT_URL`.
+Credentials come from each provider's standard environment variables. `AWS_ENDPOINT_URL` selects an S3-compatible store.
 """
 
 from __future__ import annotations
@@ -21,13 +21,13 @@ _LOCAL_SCHEME: Final = "file://"
 
 
 class UnknownDestination(Exception):
-    """There is no way to write there."""
+    """The destination is invalid or not supported."""
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class Destination:
-    """A path in a file system. It is one file if it is named as one, otherwise a directory."""
+    """A path in a file system. It is a single file if it ends with `.parquet`, and a directory otherwise."""
 
     filesystem: fs.FileSystem
     path: str
@@ -42,28 +42,28 @@ class Destination:
         return Destination(self.filesystem, f"{self.path.rstrip('/')}/{name}", self.is_local)
 
     def exists(self) -> bool:
-        """Whether there is a file or a directory of this name.
+        """Whether a file or a directory exists at this path.
 
         Raises:
-            OSError: the file system does not say.
+            OSError: the file system cannot be queried.
         """
         return bool(self.filesystem.get_file_info(self.path).type != fs.FileType.NotFound)
 
     def tables(self) -> list[str]:
-        """The names of the tables in this directory, sorted; none if there is no directory.
+        """The sorted names of the Parquet files in this directory; empty if the directory does not exist.
 
         Raises:
-            OSError: it cannot be listed.
+            OSError: the directory cannot be listed.
         """
         found = self.filesystem.get_file_info(fs.FileSelector(self.path, allow_not_found=True))
         return sorted(one.base_name for one in found if one.base_name.endswith(TABLE_SUFFIX))
 
 
 def destination(text: str, environment: Mapping[str, str]) -> Destination:
-    """The destination that a user has named.
+    """Parse a destination given by the user.
 
     Raises:
-        UnknownDestination: nobody can write there.
+        UnknownDestination: the destination is invalid or not supported.
     """
     if text.startswith((S3_SCHEME, *OBJECT_SCHEMES)):
         scheme, _, path = text.rstrip("/").partition("://")
@@ -80,7 +80,7 @@ def destination(text: str, environment: Mapping[str, str]) -> Destination:
 
 
 def _s3(environment: Mapping[str, str]) -> fs.FileSystem:
-    """A client of S3. Where the variables have no keys, Amazon's library looks for them in its other places (files, roles)."""
+    """Create an S3 client. If the variables have no keys, the AWS SDK uses its other credential sources (files, roles)."""
     endpoint = environment.get("AWS_ENDPOINT_URL_S3") or environment.get("AWS_ENDPOINT_URL")
     return fs.S3FileSystem(
         access_key=environment.get("AWS_ACCESS_KEY_ID"),
@@ -92,7 +92,7 @@ def _s3(environment: Mapping[str, str]) -> fs.FileSystem:
 
 
 def _objects(bucket: str, environment: Mapping[str, str]) -> fs.FileSystem:
-    # Loaded only where it is used: other exports do without the library.
+    # Imported lazily, because other exports do not need the library.
     from odradek.tables.object_filesystem import object_filesystem
 
     try:

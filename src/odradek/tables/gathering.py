@@ -1,7 +1,7 @@
-"""From batches, as a fetch or a segment has them, to columns: what readers see of them, within the offsets that are wanted.
+"""Extracts columns from fetched or stored record batches: the records that a consumer would see in an offset range.
 
-Uncompressed records are read where they lie. Those of many compressed batches are laid into one piece of memory before their parts are
-looked for, so that small batches cost little more than large ones. Such a piece has a limit, whatever the batches become.
+Uncompressed records are read in place. Compressed batches are decompressed into one shared buffer before their fields are located, so small
+batches cost little more than large ones. That buffer's size is bounded, however much the batches expand.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from odradek.records.key_values import NotPlain
 from odradek.records.record import read_records, write_record
 from odradek.records.visibility import AbortedProducer, Visibility
 
-# A piece is full from so many bytes on; one batch more, at most `DECOMPRESSED_SIZE_MAX`, still leaves positions within 32 bits.
+# A buffer is full at this size. One more batch, of at most `DECOMPRESSED_SIZE_MAX`, still keeps positions within 32 bits.
 PIECE_BYTES_MAX: Final = 64 << 20
 POSITION_MAX: Final = (1 << 31) - 1
 
@@ -27,7 +27,7 @@ POSITION_MAX: Final = (1 << 31) - 1
 @final
 @dataclass(frozen=True, slots=True)
 class GatheredRecords:
-    """Some records of one partition, in order: `columns` has positions in `data`."""
+    """Consecutive records of one partition. `columns` holds positions in `data`."""
 
     data: bytes | memoryview
     columns: RecordColumns
@@ -52,9 +52,9 @@ def gather(
     until_offset: int,
     aborted: Iterable[AbortedProducer] = (),
 ) -> Iterator[GatheredRecords]:
-    """The records of `batches` in `data`, from `first_offset` to before `until_offset`, without markers and what `aborted` names.
+    """Yield the records of `batches` from `first_offset` up to `until_offset`, without transaction markers and aborted records.
 
-    Batches in a view are copied out of it one by one: what is worked on is near the processor then.
+    Batches in a memoryview are copied out one at a time, so that the current batch stays in the CPU cache.
 
     Raises:
         CorruptRecords: a batch fails its checksum or is malformed.
@@ -107,7 +107,7 @@ def _append_time_ms(header: BatchHeader) -> int:
 def _body_of(batches: bytes, position: int, header: BatchHeader) -> _Body:
     if header.magic == CURRENT_MAGIC:
         return _Body(batch_body(batches, position, header), header, header.record_count, header.base_offset, header.base_timestamp)
-    # Messages of magic 0 and 1 are rare: they are written anew as later ones lie in a batch.
+    # Messages with magic 0 or 1 are rare, so they are re-encoded in the current record format.
     records = decode_records(batches, position)
     out = bytearray()
     for record in records:
@@ -133,7 +133,7 @@ def _gathered(bodies: list[_Body], first_offset: int, until_offset: int) -> Gath
 
 
 def _refuse(body: _Body) -> NoReturn:
-    """Say what is wrong with a batch.
+    """Report why a batch is invalid, by running the full decoder.
 
     Raises:
         CorruptRecords: always.

@@ -35,14 +35,14 @@ TOPIC_ID_PROPERTY: Final = "odradek.topic-id"
 OFFSETS_SUMMARY: Final = "odradek.offsets"
 METADATA_SUFFIX: Final = ".metadata.json"
 HINT_FILE: Final = "version-hint.text"
-# Writers of other partitions commit at the same time; each of them wins sooner or later.
+# Writers of other partitions commit concurrently, and each eventually succeeds.
 ATTEMPTS_MAX: Final = 20
 # The end of the year 9999. A producer can set any timestamp, but Iceberg libraries fail on later ones.
 TIMESTAMP_MS_MAX: Final = 253_402_300_799_999
 TABLE_PROPERTIES: Final = {
     "format-version": "2",
     "write.parquet.compression-codec": "zstd",
-    # Each commit writes the metadata anew; without these a table that is kept current would gather files for ever.
+    # Each commit writes a new metadata file. Without these settings, a continuously updated table would accumulate files forever.
     "write.metadata.delete-after-commit.enabled": "true",
     "write.metadata.previous-versions-max": "20",
     "commit.manifest-merge.enabled": "true",
@@ -50,7 +50,7 @@ TABLE_PROPERTIES: Final = {
 
 
 class OffsetsMoved(OdradekError):
-    """Another writer has added records of the same partition; go on from where the table is now."""
+    """Another writer has added records of the same partition. Resume from the table's current positions."""
 
 
 class AnotherTopic(OdradekError):
@@ -59,7 +59,7 @@ class AnotherTopic(OdradekError):
 
 @final
 class IcebergTable:
-    """The table `namespace`.`topic`. Its methods block, and raise what pyiceberg and its libraries do where catalog or store fail."""
+    """The table `namespace`.`topic`. Its methods block, and propagate pyiceberg's catalog and storage errors."""
 
     def __init__(self, properties: Mapping[str, str], namespace: str, topic: str, topic_id: str) -> None:
         self._topic_id = topic_id
@@ -68,10 +68,10 @@ class IcebergTable:
         self.table: Table | None = None
 
     def positions(self) -> dict[int, LogPosition]:
-        """Load the table and return how far it has read each partition. There are none if it does not exist, or was dropped.
+        """Load the table and return its position in each partition. There are none if the table does not exist.
 
         Raises:
-            AnotherTopic: it is not the table of this topic.
+            AnotherTopic: the table belongs to another topic.
         """
         try:
             self.table = self._catalog.load_table(self._identifier)
@@ -82,18 +82,18 @@ class IcebergTable:
 
     @property
     def layout(self) -> Layout | None:
-        """The columns that the table has; None before it exists."""
+        """The table's columns, or None if it does not exist yet."""
         if self.table is None:
             return None
         schema = schema_to_pyarrow(self.table.schema(), include_field_ids=False)
         return Layout.of_schema(pa.schema([field.with_type(_with_short_offsets(field.type)) for field in schema]))
 
     def append(self, rows: pa.Table, expected: Mapping[int, LogPosition], positions: Mapping[int, LogPosition]) -> None:
-        """Add rows that bring some partitions to `positions`, and any new columns. `expected` are the table's positions before.
+        """Add rows, and any new columns, and advance some partitions to `positions`. `expected` are the table's previous positions.
 
         Raises:
-            OffsetsMoved: one of these partitions is not at its expected position any more.
-            AnotherTopic: it is not the table of this topic.
+            OffsetsMoved: one of these partitions is no longer at its expected position.
+            AnotherTopic: the table belongs to another topic.
         """
         rows = _with_storable_timestamps(rows)
         for _ in range(ATTEMPTS_MAX):
@@ -105,7 +105,7 @@ class IcebergTable:
             try:
                 self._commit(table, rows, known | dict(positions))
             except (CommitFailedException, CommitStateUnknownException):
-                # Whether a commit without an answer has happened is seen in the offsets.
+                # The refreshed offsets show whether a commit with an unknown outcome succeeded.
                 table.refresh()
                 continue
             _write_version_hint(table)
@@ -137,7 +137,7 @@ class IcebergTable:
         next_offsets = {partition: position.next_offset for partition, position in positions.items()}
         properties = {f"{NEXT_OFFSET_PROPERTY}{partition}": str(offset) for partition, offset in next_offsets.items()}
         properties |= {f"{LEADER_EPOCHS_PROPERTY}{partition}": position.epochs_text for partition, position in positions.items()}
-        # pyiceberg would commit the same rows again behind those of a faster writer. Only its copy of the properties is changed here.
+        # pyiceberg's own retry would commit the same rows again after a faster writer. This changes only the local properties.
         table.metadata.properties["commit.retry.num-retries"] = "0"
         summary = {OFFSETS_SUMMARY: json.dumps({str(partition): offset for partition, offset in sorted(next_offsets.items())})}
         with table.transaction() as transaction:
@@ -157,11 +157,11 @@ def _with_storable_timestamps(rows: pa.Table) -> pa.Table:
 
 
 def _write_version_hint(table: Table) -> None:
-    """Name the latest metadata beside them, for engines that read a directory without a catalog (DuckDB, say)."""
+    """Write a pointer to the latest metadata file, for engines such as DuckDB that read a directory without a catalog."""
     directory, _, name = table.metadata_location.rpartition("/")
     hint = name.removesuffix(METADATA_SUFFIX).encode()
     if directory.startswith(LOCAL_SCHEME):
-        # Under another name first, so that nobody reads half of it.
+        # Write under a temporary name, so that no reader sees a partial file.
         path = Path(directory.removeprefix(LOCAL_SCHEME), HINT_FILE)
         partial = path.with_name(f"{HINT_FILE}.{name}")
         partial.write_bytes(hint)
@@ -172,7 +172,7 @@ def _write_version_hint(table: Table) -> None:
 
 
 def _with_short_offsets(column_type: pa.DataType) -> pa.DataType:
-    """The type as ours are; pyiceberg has only those with offsets of 64 bits."""
+    """Convert pyiceberg's large Arrow types, which have 64-bit offsets, to the regular types that layouts use."""
     if pa.types.is_struct(column_type):
         return pa.struct([field.with_type(_with_short_offsets(field.type)) for field in column_type])
     if pa.types.is_large_list(column_type):

@@ -86,7 +86,7 @@ def shape_of(value: object) -> Shape:
 
 
 def common_shape(shapes: Iterable[Shape]) -> Shape:
-    """The narrowest shape that takes what each of these takes."""
+    """The narrowest shape that holds the values of all these shapes."""
     found: Shape = Scalar.NOTHING
     for shape in shapes:
         found = widened(found, shape)
@@ -94,7 +94,7 @@ def common_shape(shapes: Iterable[Shape]) -> Shape:
 
 
 def widened(one: Shape, other: Shape) -> Shape:
-    """The narrowest shape that takes what either takes."""
+    """The narrowest shape that holds the values of both shapes."""
     if one == other or other is Scalar.NOTHING:
         return one
     match one, other:

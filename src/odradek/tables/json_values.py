@@ -41,7 +41,7 @@ _SCALAR_TYPES: Final = {
     Scalar.BIG: pa.decimal128(BIG_DIGITS, 0),
     Scalar.NUMBER: pa.float64(),
     Scalar.TEXT: pa.string(),
-    # Whatever comes later fits text.
+    # Text can hold any value that arrives later.
     Scalar.NOTHING: pa.string(),
 }
 _WRAPPED_FIELD: Final = "value"
@@ -54,10 +54,10 @@ class Misfit(Exception):
 
 
 def parsed_object(encoded: bytes) -> dict[str, object]:
-    """The JSON object in `encoded`.
+    """Parse a JSON object.
 
     Raises:
-        Misfit: it is something else.
+        Misfit: the data is not a JSON object.
     """
     try:
         value = json.loads(encoded.decode(), parse_constant=_refuse_constant)
@@ -74,7 +74,7 @@ def _refuse_constant(name: str) -> NoReturn:
 
 
 def struct_type(objects: Iterable[dict[str, object]]) -> pa.DataType | None:
-    """The type of a column for these objects; None where they have no fields, or more than a table should have columns."""
+    """Infer the column type for these objects. Returns None if they have no fields or too many."""
     found = without_clashes(arrow_type(shape_of_objects(objects)))
     return found if pa.types.is_struct(found) else None
 
@@ -87,7 +87,7 @@ def arrow_type(shape: Shape) -> pa.DataType:
         case ListOf(element):
             return pa.list_(arrow_type(element))
         case ObjectOf(fields):
-            # No file format has an object without fields.
+            # File formats do not support structs without fields.
             return pa.struct([pa.field(name, arrow_type(one)) for name, one in fields.items()]) if fields else pa.string()
 
 
@@ -114,7 +114,7 @@ def _with_new_fields(column_type: pa.DataType, shape: Shape) -> pa.DataType:
 
 
 def struct_column(values: pa.Array, column_type: pa.DataType) -> tuple[pa.Array, pa.Array]:
-    """The column of the binary `values`, and the values that do not fit it; each is null where the other has something."""
+    """Parse binary `values` into a struct column and a column of the values that do not fit. Each value is in only one of them."""
     present = values.drop_null()
     parsed = _parsed_together(present, column_type)
     if parsed is None:
@@ -126,11 +126,11 @@ def struct_column(values: pa.Array, column_type: pa.DataType) -> tuple[pa.Array,
 
 
 def _parsed_together(values: pa.Array, column_type: pa.DataType) -> pa.Array | None:
-    """All values as Arrow reads them; None where one is not what it expects."""
+    """Parse all values with Arrow. Returns None if any of them does not fit."""
     if not len(values):
         return pa.array([], column_type)
     try:
-        # In an object of its own each value gives one row or an error, whatever it is: none can take the row of another.
+        # Wrapping each value in an object makes it yield exactly one row or an error, so rows cannot shift.
         lines = pc.binary_join_element_wise(f'{{"{_WRAPPED_FIELD}":', values.cast(pa.string()), "}\n", "")
         joined = pc.binary_join(pa.ListArray.from_arrays(pa.array([0, len(lines)], pa.int32()), lines), "")[0].as_buffer()
         table = arrow_json.read_json(
@@ -181,7 +181,7 @@ def _parsed_one_by_one(values: pa.Array, column_type: pa.DataType) -> tuple[pa.A
 
 
 def converter_of(column_type: pa.DataType) -> Converter:
-    """What makes a value fit a column of this type, or raises Misfit."""
+    """Return a function that converts a value for a column of this type, or raises Misfit."""
     if pa.types.is_struct(column_type):
         return _object_converter({field.name: converter_of(field.type) for field in column_type})
     if pa.types.is_list(column_type):

@@ -1,7 +1,7 @@
-"""How keys and values become columns: as bytes, as text, or (values) as the fields of JSON objects.
+"""Maps keys and values to columns: as bytes, as text, or (for values) as the fields of JSON objects.
 
-One rule holds for all of them: what does not fit its column is null there, and stands as it came in `key_bytes` or `value_bytes`. So no
-record is left out and none is changed, whatever a topic holds. Columns of bytes take everything and need no such neighbour.
+A key or value that does not fit its column is null there, and is stored unchanged in `key_bytes` or `value_bytes`. No record is therefore
+dropped or altered, whatever the topic contains. Binary columns hold everything and need no such fallback.
 """
 
 from __future__ import annotations
@@ -18,9 +18,9 @@ from odradek.tables.column_names import without_clashes
 from odradek.tables.json_values import Misfit, grown_type, parsed_object, struct_column, struct_type
 from odradek.tables.record_columns import RAW_SCHEMA
 
-# A sample still counts as JSON, or as text, with so many others in it.
+# A sample still counts as JSON or text with up to this share of other values.
 MISFIT_RATIO_MAX: Final = 0.1
-# So many misfits are looked at for new fields.
+# At most this many misfits are scanned for new fields.
 GROWTH_SAMPLE_MAX: Final = 10_000
 _BYTES_SUFFIX: Final = "_bytes"
 
@@ -35,7 +35,7 @@ class Form(StrEnum):
 
 
 class NoObjects(Exception):
-    """JSON was asked for, and no value in the sample is an object with fields."""
+    """JSON was requested, but no value in the sample is an object with fields."""
 
 
 @final
@@ -48,27 +48,27 @@ class Layout:
 
     @classmethod
     def chosen(cls, *, keys: Form, values: Form, sample: Sequence[pa.Table]) -> Self:
-        """The layout for records like those in `sample`, tables of raw columns.
+        """Choose the layout for records like those in `sample`, which are tables of raw columns.
 
         Raises:
-            NoObjects: values shall be JSON, and none is.
+            NoObjects: JSON values were requested, but the sample has none.
         """
         return cls(_text_or_bytes(keys, _present(sample, "key")), _value_type(values, _present(sample, "value")))
 
     @classmethod
     def of_schema(cls, schema: pa.Schema) -> Self:
-        """The layout of a table that was made earlier."""
+        """The layout of an existing table."""
         return cls(schema.field("key").type, schema.field("value").type)
 
     @property
     def schema(self) -> pa.Schema:
-        """The columns in their order; those for what does not fit come last."""
+        """The columns in order. The fallback columns come last."""
         types = {"key": self.key, "value": self.value}
         fields = [pa.field(one.name, types.get(one.name, one.type), one.nullable) for one in RAW_SCHEMA]
         return pa.schema(fields + [pa.field(name + _BYTES_SUFFIX, pa.binary()) for name, kind in types.items() if kind != pa.binary()])
 
     def arranged(self, raw: pa.Table) -> pa.Table:
-        """A table of raw columns in this layout."""
+        """Convert a table of raw columns to this layout."""
         columns = {name: raw.column(name) for name in raw.column_names}
         for name, column_type in (("key", self.key), ("value", self.value)):
             if column_type == pa.binary():
@@ -88,7 +88,7 @@ class Layout:
         return type(self)(self.key, value if _are_nearly_all(fitting_count, len(values)) else pa.string())
 
     def grown(self, arranged: pa.Table) -> Self:
-        """This layout, with columns for the fields that objects among the misfits of `arranged` have besides."""
+        """Return this layout with added columns for the new fields of the JSON objects among the misfits of `arranged`."""
         if not pa.types.is_struct(self.value):
             return self
         misfits = arranged.column("value" + _BYTES_SUFFIX).drop_null()

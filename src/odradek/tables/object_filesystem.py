@@ -1,8 +1,7 @@
-"""Google Cloud Storage and Azure Blob as a file system of Arrow, through the library of tiered storage (obstore).
+"""An Arrow file system for Google Cloud Storage and Azure Blob Storage, based on obstore, the library that tiered storage uses.
 
-Arrow has clients of its own for both. With this one a topic is exported with the same variables and to the same stores as segments go. The
-file system is one bucket. It has no directories: one is there as soon as an object has its name in front. An object appears when its stream
-is closed.
+Arrow has its own clients for both, but with obstore, exports use the same environment variables and stores as tiered segments. The file
+system covers one bucket. A directory exists as soon as an object has its prefix, and an object appears when its stream is closed.
 """
 
 from __future__ import annotations
@@ -21,16 +20,16 @@ if TYPE_CHECKING:
     from obstore import ReadableFile, WritableFile
     from obstore.store import ObjectStore
 
-# What large objects are uploaded in.
+# The part size of multipart uploads.
 PART_BYTES: Final = 8 << 20
 
 
 def object_filesystem(url: str, environment: Mapping[str, str]) -> fs.FileSystem:
-    """The bucket at `url`, as `object_store` finds it.
+    """The file system for the bucket at `url`; see `object_store`.
 
     Raises:
         ImportError: the library is missing.
-        OSError: it cannot make anything of the variables.
+        OSError: the environment variables are invalid.
     """
     with _as_os_errors():
         store = object_store(url, environment)
@@ -39,7 +38,7 @@ def object_filesystem(url: str, environment: Mapping[str, str]) -> fs.FileSystem
 
 @final
 class _Objects(fs.FileSystemHandler):  # type: ignore[misc]  # Arrow has no types
-    """What an export asks of a file system; nothing is renamed or appended to in a store."""
+    """Implements the operations that exports need. Renaming and appending are not supported."""
 
     def __init__(self, store: ObjectStore) -> None:
         self._store = store
@@ -54,7 +53,7 @@ class _Objects(fs.FileSystemHandler):  # type: ignore[misc]  # Arrow has no type
         return [self._info(self.normalize_path(path)) for path in paths]
 
     def get_file_info_selector(self, selector: fs.FileSelector) -> list[fs.FileInfo]:
-        """Only the files, and none below them: what an export looks for."""
+        """List only the files directly in the directory, which is all that exports need."""
         import obstore
 
         with _as_os_errors():
@@ -62,7 +61,7 @@ class _Objects(fs.FileSystemHandler):  # type: ignore[misc]  # Arrow has no type
         return [fs.FileInfo(one["path"], fs.FileType.File, size=one["size"]) for one in found]
 
     def create_dir(self, path: str, recursive: bool) -> None:
-        """There is nothing to create."""
+        """Does nothing, because object stores have no directories."""
 
     def delete_file(self, path: str) -> None:
         import obstore
@@ -103,7 +102,7 @@ class _Objects(fs.FileSystemHandler):  # type: ignore[misc]  # Arrow has no type
 
 @final
 class _Reader:
-    """An object as Arrow reads a file of Python."""
+    """Adapts an object to the Python file interface that Arrow reads from."""
 
     closed = False
 
@@ -122,7 +121,7 @@ class _Reader:
 
 @final
 class _Writer:
-    """An object that is written as Arrow writes to a file of Python."""
+    """Adapts an upload to the Python file interface that Arrow writes to."""
 
     closed = False
 
@@ -140,7 +139,7 @@ class _Writer:
         return self._size
 
     def flush(self) -> None:
-        """Parts go when they are full."""
+        """Does nothing, because parts are uploaded when they are full."""
 
     def close(self) -> None:
         self.closed = True
@@ -150,7 +149,7 @@ class _Writer:
 
 @contextmanager
 def _as_os_errors() -> Iterator[None]:
-    """What the library raises, as a file system does."""
+    """Translate obstore's errors to OSError."""
     from obstore.exceptions import BaseError
 
     try:

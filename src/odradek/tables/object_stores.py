@@ -1,6 +1,6 @@
-"""Buckets of Google Cloud Storage and containers of Azure Blob, through the library of tiered storage (obstore).
+"""Opens Google Cloud Storage buckets and Azure Blob Storage containers with obstore, the library that tiered storage uses.
 
-Exports and connectors find them by the same addresses and with the same variables.
+Exports and connectors use the same URLs and environment variables.
 """
 
 from __future__ import annotations
@@ -12,19 +12,19 @@ if TYPE_CHECKING:
     from obstore.store import ObjectStore, RetryConfig
 
 OBJECT_SCHEMES: Final = ("gs://", "az://")
-# What the environment says of the stores begins with these.
+# The prefixes of the environment variables that configure the stores.
 _VARIABLES: Final = ("AZURE_", "GOOGLE_")
 
 
 def object_store(url: str, environment: Mapping[str, str], retries: RetryConfig | None = None) -> ObjectStore:
-    """The bucket at `url`. Credentials come from the variables that the library reads itself.
+    """Open the bucket at `url`. The library reads the credentials from the environment.
 
     Raises:
         ImportError: the library is missing.
-        obstore.exceptions.BaseError: it cannot make anything of the variables.
+        obstore.exceptions.BaseError: the environment variables are invalid.
     """
     from obstore.store import from_url
 
-    # An emulator on this machine has no TLS; its address may also stand in the key of a service account.
+    # A local emulator has no TLS. Its address may also be embedded in a service account key.
     has_plain_address = any("http://" in value for name, value in environment.items() if name.startswith(_VARIABLES))
     return from_url(url, client_options={"allow_http": has_plain_address}, retry_config=retries)

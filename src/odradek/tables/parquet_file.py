@@ -1,7 +1,7 @@
-"""One Parquet file, written in row groups, that exists under its name only when it is whole.
+"""Writes one Parquet file in row groups. The file appears under its final name only when it is complete.
 
-A local file is written as `NAME.partial`, then flushed and renamed. In an object store, nothing exists until the upload completes.
-Records wait in memory until a row group is full, which bounds what a table of any size needs.
+A local file is written as `NAME.partial`, then flushed and renamed. In an object store, nothing exists until the upload completes. Only one
+row group is buffered, which bounds the memory for a table of any size.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from pyarrow import parquet
 from odradek.tables.destination import Destination
 from odradek.tables.durable_files import publish
 
-# A query reads and skips row groups as a whole; engines work best with some hundred thousand rows or some dozen megabytes.
+# Queries read or skip whole row groups. Engines work best with hundreds of thousands of rows or tens of megabytes per group.
 ROW_GROUP_BYTES_MAX: Final = 64 << 20
 ROW_GROUP_ROWS_MAX: Final = 1 << 20
 COMPRESSION: Final = "zstd"
@@ -26,7 +26,7 @@ _PARTIAL_SUFFIX: Final = ".partial"
 
 @final
 class ParquetFile:
-    """`write` any number of times, then `finish` or `abandon`. Everything blocks, and raises OSError where the file system refuses."""
+    """Call `write` any number of times, then `finish` or `abandon`. All methods block, and raise OSError on file system errors."""
 
     def __init__(self, destination: Destination, schema: pa.Schema) -> None:
         self._destination = destination
@@ -39,7 +39,7 @@ class ParquetFile:
 
     @property
     def size(self) -> int:
-        """Bytes that were written so far; what waits is not counted."""
+        """The bytes written so far, excluding buffered rows."""
         return int(self._stream.tell())
 
     def write(self, table: pa.Table) -> None:
@@ -51,7 +51,7 @@ class ParquetFile:
             self._write_row_group()
 
     def finish(self, notes: Mapping[str, str]) -> int:
-        """End the file, with `notes` in its metadata, and give it its name; returns its size."""
+        """Complete the file with `notes` in its metadata, give it its final name, and return its size."""
         self._write_row_group()
         self._writer.add_key_value_metadata(dict(notes))
         self._writer.close()
@@ -62,11 +62,11 @@ class ParquetFile:
         return size
 
     def abandon(self) -> None:
-        """Leave nothing behind."""
+        """Discard the incomplete file."""
         with suppress(OSError, pa.ArrowException):
             self._writer.close()
         with suppress(OSError):
-            # An upload that is closed becomes an object, even one that is not whole.
+            # Closing an upload creates the object even if it is incomplete, so it is deleted below.
             self._stream.close()
         with suppress(OSError):
             self._destination.filesystem.delete_file(self._path)

@@ -1,7 +1,7 @@
-"""Gathered records as Arrow tables of their raw columns: partition, offset, timestamp, key, value, headers.
+"""Converts gathered records to Arrow tables of raw columns: partition, offset, timestamp, key, value and headers.
 
-Keys and values stay where they are until Arrow itself copies them: the data is cut at the begin and the end of each part, and every second
-piece is one.
+Keys and values are not copied until Arrow copies them. The buffer is split at the start and end of each key or value, and every second
+slice is selected.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ RAW_SCHEMA: Final = pa.schema(
         pa.field("headers", HEADERS),
     ]
 )
-# `pa.array` and `pa.scalar` load pandas where that is installed, for half a second, and so does a number given to a function of Arrow's.
+# Avoid `pa.array`, `pa.scalar` and Python numbers as Arrow arguments: they import pandas if installed, which takes half a second.
 _NO_HEADERS: Final = pa.nulls(0, pa.struct(HEADER_FIELDS))
 
 
@@ -40,7 +40,7 @@ def _even_numbers(count: int) -> pa.Array:
     return _numbers(pa.int32(), count, array("i", range(0, 2 * count, 2)))
 
 
-# Which pieces are parts, for as many as a fetch has.
+# The indexes of the slices to select, precomputed for a typical fetch.
 _EVEN: Final = _even_numbers(1 << 16)
 _NO_INDEX: Final = pa.nulls(1, pa.int32())[0]
 _NO_TIME: Final = pa.nulls(1, pa.int64())[0]
@@ -102,7 +102,7 @@ def repeated_text(text: str, count: int) -> pa.Array:
 
 
 def text_or_replaced(encoded: pa.Array) -> pa.Array:
-    """UTF-8 as text; what is not UTF-8 has replacement characters, as Kafka's clients show it."""
+    """Decode UTF-8, replacing invalid bytes with replacement characters as Kafka's clients do."""
     try:
         return encoded.cast(pa.string())
     except pa.ArrowInvalid:

@@ -1,7 +1,7 @@
-"""The files that a topic becomes: one for everything, or in a directory some for each partition, which can be continued later.
+"""Exports a topic to one file, or to a directory with files per partition that a later export can continue.
 
-Files in a directory bear the offset that they begin at, as the segments of a log do. Their metadata say where the next one begins, so that
-another export goes on without a gap and without a record twice. All files of a directory have the same columns.
+Like log segments, the files in a directory are named after their first offset. Their metadata holds the next offset, so that a later export
+resumes without gaps or duplicates. All files in a directory have the same columns.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from odradek.tables.durable_files import make_directories
 from odradek.tables.log_position import LogPosition
 from odradek.tables.parquet_file import ParquetFile
 
-# From this size on a partition goes on in another file.
+# A partition rolls over to a new file at this size.
 FILE_BYTES_MAX: Final = 512 << 20
 NEXT_OFFSET_NOTE: Final = "odradek.next_offset"
 LEADER_EPOCHS_NOTE: Final = "odradek.leader_epochs"
@@ -28,12 +28,12 @@ _NAME: Final = re.compile(r"(?P<topic>.+)-(?P<partition>\d+)-(?P<offset>\d{20})"
 
 
 class ForeignFiles(Exception):
-    """A directory has tables that are not of this topic."""
+    """The directory has Parquet files that do not belong to this topic."""
 
 
 @final
 class TopicFiles:
-    """Takes the tables of a topic's partitions, one partition after the other, each in the order of its offsets."""
+    """Writes a topic's partitions one after another, each in offset order."""
 
     def __init__(self, destination: Destination, topic: str, schema: pa.Schema) -> None:
         self._destination = destination
@@ -45,7 +45,7 @@ class TopicFiles:
         self.files_count = 0
         self.bytes_written = 0
         if destination.is_file:
-            # Also a topic without records becomes a table.
+            # An empty topic still produces a file.
             self._open = ParquetFile(destination, schema)
         elif destination.is_local:
             make_directories(Path(destination.path))
@@ -67,11 +67,11 @@ class TopicFiles:
         self._open.write(table)
 
     def finish(self) -> None:
-        """Everything was written."""
+        """Complete the last file."""
         self._finish_file()
 
     def abandon(self) -> None:
-        """Leave only files that are whole."""
+        """Discard the incomplete file, and keep the completed ones."""
         if self._open is not None:
             self._open.abandon()
             self._open = None
@@ -90,10 +90,10 @@ class TopicFiles:
 
 @final
 class ExistingFiles:
-    """What an earlier export has left in a directory."""
+    """The files of an earlier export in a directory."""
 
     def __init__(self, directory: Destination, topic: str) -> None:
-        """Raises ForeignFiles, or OSError where a file cannot be read."""
+        """Raises ForeignFiles, or OSError if a file cannot be read."""
         last_by_partition: dict[int, str] = {}
         for name in directory.tables():
             found = _NAME.fullmatch(name)
