@@ -1,7 +1,7 @@
-"""The process that keeps the Iceberg tables of a node's topics current (`odradek.broker.tables.keeper_process` begins it).
+"""The process that keeps the Iceberg tables of a node's topics up to date. `odradek.broker.tables.keeper_process` starts it.
 
-Its argument has the settings. Its standard input begins with how a client gets in, and then has the partitions to keep, a line of JSON for
-each change. It ends with that input.
+Its argument holds the settings. On standard input it reads one line of JSON with the client's security settings, and then one line with the
+assigned partitions for each change. It exits when the input is closed.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ TIMEOUT_S: Final = 30.0
 @final
 @dataclass(frozen=True, slots=True)
 class KeeperOptions:
-    """The settings that the node hands on."""
+    """The settings passed by the node."""
 
     bootstrap: str
     warehouse: str
@@ -55,7 +55,7 @@ class KeeperOptions:
 
 @final
 class Assignment:
-    """The partitions to keep, as last read from `stdin` by a thread of its own. `login` is there before them."""
+    """The latest partition assignment, read from `stdin` by a dedicated thread. `login` is set before the first assignment."""
 
     def __init__(self) -> None:
         self.login: Mapping[str, str] = {}
@@ -63,18 +63,18 @@ class Assignment:
         self.is_known = threading.Event()
 
     def follow(self) -> None:
-        """Read until the input ends, and the process with it."""
+        """Read assignments until the input is closed, then exit the process."""
         self.login = json.loads(sys.stdin.readline() or "{}")
         for line in sys.stdin:
             self.partitions = json.loads(line)
             self.is_known.set()
-        # A commit that is under way is lost as in a crash: its records come with the next one.
+        # A commit in progress is lost, as in a crash. The next commit includes its records.
         os._exit(0)
 
 
 @final
 class Keeper:
-    """Rounds over all topics; what blocks runs in one thread."""
+    """Updates all assigned topics in rounds. Blocking work runs in one thread."""
 
     def __init__(self, options: KeeperOptions, admin: AdminClient, pool: Executor) -> None:
         self._options = options
@@ -84,7 +84,7 @@ class Keeper:
         self._values = RegisteredValues(RegistryClient(options.registry.split(","))) if options.registry else None
 
     async def run(self, assignment: Assignment) -> None:
-        """One round after the other, for ever."""
+        """Run rounds forever."""
         while True:
             assigned = assignment.partitions
             self._opened = {key: keeping for key, keeping in self._opened.items() if key[0] in assigned}
@@ -93,14 +93,14 @@ class Keeper:
             await asyncio.sleep(self._options.interval_ms / 1_000)
 
     async def _keep(self, topic: str, partitions: Sequence[TopicPartition]) -> None:
-        """One round for one topic. What goes wrong is logged, and the next round begins where the table is."""
+        """Run one round for one topic. Errors are logged, and the next round resumes from the table's positions."""
         try:
             count = await (await self._keeping(topic)).catch_up(partitions)
         except OffsetsMoved as moved:
             log.info("another node was faster", extra={"topic": topic, "reason": str(moved)})
         except OdradekError as error:
             log.warning("table was not brought up to date", extra={"topic": topic, "reason": str(error)})
-        except Exception as error:  # catalogs and stores have errors of many libraries, and the other topics must not suffer from them
+        except Exception as error:  # catalogs and stores raise many libraries' errors, which must not affect other topics
             self._opened.clear()
             log.warning("table was not brought up to date", extra={"topic": topic, "reason": f"{type(error).__name__}: {error}"})
         else:
@@ -109,7 +109,7 @@ class Keeper:
 
     async def _keeping(self, topic: str) -> TopicKeeping:
         described = (await self._admin.describe_topics([topic])).topics[topic]
-        # A topic that was deleted and made anew is another one.
+        # A recreated topic is a different topic.
         key = (topic, described.topic_id)
         if key not in self._opened:
             options = self._options
@@ -124,7 +124,7 @@ class Keeper:
 
 
 async def keep(options: KeeperOptions, assignment: Assignment) -> None:
-    """Keep the tables of the node that the options name."""
+    """Maintain the tables of the node that the options specify."""
     identity = ClientIdentity(CLIENT_ID, VERSION)
     connector = connector_for(load_client_settings({one.name: one for one in SECURITY_SETTINGS}, assignment.login))
     with ThreadPoolExecutor(1, "tables") as pool:
@@ -133,9 +133,9 @@ async def keep(options: KeeperOptions, assignment: Assignment) -> None:
 
 
 def main() -> int:
-    """Run until the input ends."""
+    """Run until standard input is closed."""
     configure(sys.stderr, LogFormat.HUMAN, "INFO")
-    # The node decides when this ends; ^C at a terminal reaches both.
+    # Ctrl-C at a terminal reaches both processes, but the node decides when this one stops.
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     assignment = Assignment()
     threading.Thread(target=assignment.follow, name="assignment", daemon=True).start()

@@ -1,7 +1,7 @@
-"""Values that a schema registry describes (Avro, JSON Schema, Protobuf) as JSON, so that their fields become columns like those of others.
+"""Decodes Avro, JSON Schema and Protobuf values to JSON with a schema registry, so that their fields become columns.
 
-A record names its schema in its first bytes. What names none, or one that the registry does not know, stays as it is. What JSON has no word
-for is text: times as ISO 8601, decimals and UUIDs as they are written, bytes in base64.
+A value starts with its schema ID. A value without an ID, or with an unknown one, is left unchanged. Types that JSON lacks become strings:
+dates and times in ISO 8601, decimals and UUIDs in their usual notation, and bytes in base64.
 """
 
 from __future__ import annotations
@@ -28,13 +28,13 @@ from odradek.serde.registry_client import RegistryClient
 VALUE: Final = "value"
 ORIGINALS: Final = "value_bytes"
 
-# From the topic and the bytes of a value to its fields.
+# Decodes a value, given its topic and its bytes.
 Decode = Callable[[str, bytes], object]
 
 
 @final
 class RegisteredValues:
-    """Asks `registry` for each schema once."""
+    """Fetches each schema from `registry` once."""
 
     __slots__ = ("_decode_by_type", "_registry")
 
@@ -43,7 +43,7 @@ class RegisteredValues:
         self._decode_by_type: dict[str, Decode] = {}
 
     def as_json(self, topic: str, raw: pa.Table) -> pa.Table:
-        """A table of raw columns, in which values with a schema are JSON.
+        """Return the raw table with each registry-encoded value replaced by JSON.
 
         Raises:
             RegistryUnreachable: the registry does not respond.
@@ -67,7 +67,7 @@ class RegisteredValues:
 
 
 def with_originals(arranged: pa.Table, raw: pa.Table) -> pa.Table:
-    """Bytes stand there as they came, and not as JSON: those that do not fit their column, or all where that has bytes."""
+    """Restore the original bytes in place of JSON: for values that do not fit their column, or for all if the column is binary."""
     index = arranged.schema.get_field_index(ORIGINALS)
     if index < 0:
         index = arranged.schema.get_field_index(VALUE)
@@ -104,14 +104,14 @@ def _fields_of_message(decode: Decode, topic: str, value: bytes) -> object:
 
 
 def _with_numbers(fields: dict[str, Any], descriptor: Any) -> dict[str, Any]:
-    """Protobuf's JSON has whole numbers of 64 bits as text, for the sake of JavaScript."""
+    """Convert 64-bit integers back to numbers. Protobuf's JSON mapping writes them as strings, for JavaScript."""
     for name, value in fields.items():
         field = descriptor.fields_by_name[name]
         if field.cpp_type in (field.CPPTYPE_INT64, field.CPPTYPE_UINT64):
             fields[name] = [int(one) for one in value] if isinstance(value, list) else int(value)
         elif field.message_type is not None and not field.message_type.GetOptions().map_entry:
             for one in value if isinstance(value, list) else [value]:
-                # Types that have a form of their own, such as a time, are text here.
+                # Well-known types such as Timestamp have special JSON representations.
                 if isinstance(one, dict) and not field.message_type.full_name.startswith("google.protobuf."):
                     _with_numbers(one, field.message_type)
     return fields

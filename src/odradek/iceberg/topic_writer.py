@@ -50,7 +50,7 @@ class _Gathered:
     """The records of one commit, and the positions that they bring the table to."""
 
     positions: dict[TopicPartition, LogPosition] = field(default_factory=dict)
-    # The epochs that another one has followed while these records were read.
+    # The leader epochs that ended while these records were read.
     ended_epochs: list[tuple[TopicPartition, EpochEnd]] = field(default_factory=list)
     tables: list[pa.Table] = field(default_factory=list)
 

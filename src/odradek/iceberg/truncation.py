@@ -1,4 +1,4 @@
-"""Asks partition leaders whether they still have everything that a table has read (see `odradek.tables.log_position`)."""
+"""Checks with partition leaders whether they still have everything that a table has read (see `odradek.tables.log_position`)."""
 
 from __future__ import annotations
 
