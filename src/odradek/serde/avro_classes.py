@@ -1,4 +1,4 @@
-"""Dataclasses and pydantic models as Avro: the schema of a class, and values from and to instances."""
+"""Derives Avro schemas from dataclasses and pydantic models, and converts their instances to and from Avro values."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ from odradek.serde.class_types import (
     made,
 )
 
-# A class says its namespace so: `avro_namespace: ClassVar = "shop"`.
+# The class attribute that sets the namespace: `avro_namespace: ClassVar = "shop"`.
 NAMESPACE: Final = "avro_namespace"
 _SCALARS: Final[Mapping[type, Any]] = {
     bool: "boolean",
@@ -56,7 +56,7 @@ _NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 
 
 class _Form(NamedTuple):
-    """A kind in Avro. `to_plain` and `from_plain` are None where fastavro's values are the class's own."""
+    """The Avro schema and converters of a kind. A converter is None if fastavro and the class use the same values."""
 
     schema: Any
     to_plain: Callable[[Any], Any] | None = None
@@ -70,7 +70,7 @@ class AvroClass:
     def __init__(self, record: type) -> None:
         """Raises Misuse when a field has a type that Avro does not have."""
         self._forms: dict[type, _Form] = {}
-        # A type without a namespace has that of the whole; Avro gives it that of the record around it.
+        # A type without a namespace gets the root record's. In Avro it would inherit that of the enclosing record.
         self._namespace = self._around = getattr(record, NAMESPACE, "")
         self.type = record
         form = self._record(record)
@@ -79,7 +79,7 @@ class AvroClass:
         self._to_plain = form.to_plain or _same
 
     def to_plain(self, value: Any) -> Any:
-        """What is written of an instance; mappings are taken as they are."""
+        """Converts an instance to the value to write. Mappings are returned unchanged."""
         return self._to_plain(value) if isinstance(value, self.type) else value
 
     def _form(self, kind: Kind) -> _Form:
@@ -100,7 +100,7 @@ class AvroClass:
                 return self._once(type_, lambda: self._record(type_))
 
     def _once(self, type_: type, build: Callable[[], _Form]) -> _Form:
-        """Avro defines a type where it comes first, and names it after that."""
+        """Avro defines a type at its first use and refers to it by name afterwards."""
         known = self._forms.get(type_)
         return build() if known is None else known._replace(schema=self._full_name(type_))
 
@@ -122,7 +122,7 @@ class AvroClass:
         def from_plain(values: dict[str, Any]) -> Any:
             return made(record, {name: _applied(forms[name].from_plain, value) for name, value in values.items()})
 
-        # Before the fields: one of them may have this very type.
+        # Register the record before its fields, because it may be recursive.
         self._forms[record] = _Form(None, to_plain, from_plain)
         head = self._head("record", record)
         around, self._around = self._around, getattr(record, NAMESPACE, self._namespace)
@@ -185,7 +185,7 @@ def _field(field: ClassField, form: _Form) -> dict[str, Any]:
 
 
 def _default(plain: Any, schema: Any) -> Any:
-    """A default as JSON has it; that of a union belongs to its first branch."""
+    """Converts a default to its JSON form. A union's default belongs to the first branch."""
     match plain:
         case tuple():
             return _default(plain[1], schema)
@@ -229,7 +229,7 @@ def _decimal(digits: Digits) -> dict[str, Any]:
 
 
 def _members_by_symbol(type_: type[enum.Enum]) -> dict[str, enum.Enum]:
-    """Its values are the symbols where they can be, as other languages see them in JSON; else its names."""
+    """The symbols are the enum's values, which other languages see in JSON. If a value is not a valid symbol, the names are used."""
     is_by_value = all(isinstance(one.value, str) and _NAME.fullmatch(one.value) for one in type_)
     return {str(one.value) if is_by_value else one.name: one for one in type_}
 
@@ -251,7 +251,7 @@ def _map(value: _Form) -> _Form:
 
 
 def _is_plain_of(kind: Kind, plain: Any) -> bool:
-    """The same for what fastavro reads."""
+    """Like `belongs_to`, for a value that fastavro has read."""
     match kind:
         case EnumOf(type=type_):
             return isinstance(plain, str) and plain in _members_by_symbol(type_)

@@ -1,7 +1,7 @@
-"""Whether a value fits an Avro schema, and which part does not.
+"""Validates a value against an Avro schema and reports the path of the invalid part.
 
-fastavro writes what it can: 1.5 becomes 1 in an `int`, 2**40 is written into an `int` that Java cannot read, and a mistyped name of an
-optional field is lost. So each value is looked at first. A schema becomes nested functions once; for a value they only call each other.
+fastavro's writer is lenient: it writes 1.5 as 1 in an `int`, writes 2**40 into an `int` that Java cannot read, and drops an optional field
+whose name is misspelled. So every value is validated first. Each schema is compiled once into nested functions.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from odradek.serde.errors import UnfitValue
 # Raises `_Misfit`, or returns nothing.
 Check = Callable[[Any], None]
 
-# How fastavro is told which record of a union a mapping is.
+# The key that selects the record of a union in fastavro.
 TYPE_HINT: Final = "-type"
 _SHOWN_MAX: Final = 60
 # The smallest number that rounds to infinity in 32 bits.
@@ -45,7 +45,7 @@ _LOGICAL_CLASSES: Final[Mapping[str, type]] = {
 
 
 class _Misfit(Exception):
-    """What is wrong, and the way there from the inside out."""
+    """A validation error and its path, innermost part first."""
 
     def __init__(self, reason: str, *parts: str) -> None:
         self.reason = reason
@@ -53,7 +53,7 @@ class _Misfit(Exception):
 
 
 def fit_check(schema: Any, *, is_strict: bool) -> Callable[[Any], None]:
-    """A function that raises UnfitValue. `schema` was parsed by fastavro; a strict check refuses fields that it lacks."""
+    """Returns a validator that raises UnfitValue. `schema` was parsed by fastavro. A strict validator rejects unknown fields."""
     check = _Compiler(is_strict).check_of(schema)
     name = schema.get("name") if isinstance(schema, dict) else None
 
@@ -165,7 +165,7 @@ class _Compiler:
         check_by_name = dict(zip(names, checks, strict=True))
 
         def check(value: Any) -> None:
-            # Somebody says which branch it is, as fastavro lets one.
+            # The caller can select the branch with fastavro's tuple or `-type` notation.
             name, inner = None, value
             if type(value) is tuple and len(value) == 2:
                 name, inner = value
@@ -195,7 +195,7 @@ def _has_uuid_default(field: Mapping[str, Any]) -> bool:
 
 
 def _check_absent(fits: Check) -> None:
-    """A field that may be null may be left out."""
+    """A nullable field may be omitted."""
     try:
         fits(None)
     except _Misfit:
@@ -207,7 +207,7 @@ def _primitive(name: str) -> Check:
         low, high = _RANGES[name]
 
         def check_integer(value: Any) -> None:
-            # Nearly every number is an int, and asking for `Integral` is slow.
+            # Nearly every number is an int, and the `Integral` check is slow.
             if type(value) is not int and (isinstance(value, bool) or not isinstance(value, Integral)):
                 raise _Misfit(f"{_shown(value)} is no {name}")
             if not low <= int(value) <= high:
@@ -290,7 +290,7 @@ def _map(fits: Check) -> Check:
 
 
 def _logical(accepted: type, plain: Check) -> Check:
-    """The class that stands for a logical type, or what it is written as."""
+    """Accepts the Python class of a logical type, or a value of the underlying type."""
 
     def check(value: Any) -> None:
         if not isinstance(value, accepted):

@@ -1,7 +1,7 @@
-"""Values of an Avro schema out of JSON or CSV, as people write them: times in ISO 8601, decimals as numbers or text, bytes as text.
+"""Converts hand-written JSON or CSV to Avro values: times in ISO 8601, decimals as numbers or strings, and bytes as strings.
 
-A value of a union is written as it is, or under the name of its branch as Avro's own JSON has it: `"Ada"` or `{"string": "Ada"}`. What
-does not fit is left as it came, for `avro_fit` to say which part that is.
+A union value is either plain or tagged with its branch, as in Avro's JSON encoding: `"Ada"` or `{"string": "Ada"}`. Invalid parts are left
+unchanged, so that `avro_fit` can report their path.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from typing import Any, Final, final
 
 from odradek.serde.avro_fit import TYPE_HINT
 
-# What a part becomes, and whether it fits.
+# The converted value, and whether it matches the schema.
 Converted = tuple[Any, bool]
 
 _MOMENTS: Final[Mapping[str, Callable[[str], object]]] = {
@@ -29,8 +29,8 @@ _BOOLEANS: Final = {"true": True, "false": False}
 
 @final
 class AvroFromJson:
-    """`schema` was parsed by fastavro. With `is_text`, all that comes is text, as the cells of a CSV file are: "12" is a number where the
-    schema has one, and an empty cell is null where that is allowed.
+    """`schema` was parsed by fastavro. With `is_text`, all input values are strings, as in CSV: "12" becomes a number in a numeric field,
+    and an empty cell becomes null in a nullable field.
     """
 
     def __init__(self, schema: Any, *, is_text: bool = False) -> None:
@@ -40,11 +40,11 @@ class AvroFromJson:
         self._gather(schema)
 
     def value(self, data: Any) -> Any:
-        """What `AvroSerde` writes."""
+        """Returns the value to pass to `AvroSerde`."""
         return self._converted(self._schema, data)[0]
 
     def _gather(self, schema: Any) -> None:
-        """Types are defined where they stand first, and have only their name everywhere else."""
+        """Collects the named types. Each is defined at its first use and referred to by name elsewhere."""
         if isinstance(schema, list):
             for branch in schema:
                 self._gather(branch)
@@ -134,7 +134,7 @@ def _number(kind: Callable[[str], object], data: Any) -> Any:
 
 
 def _bytes(data: Any) -> Converted:
-    """As `odradek consume` prints them: text, or what is none in base64."""
+    """Accepts what `odradek consume` prints: a string, or `{"base64": ...}` for binary data."""
     if isinstance(data, dict) and list(data) == ["base64"] and isinstance(data["base64"], str):
         try:
             return base64.b64decode("".join(data["base64"].split()), validate=True), True
@@ -144,11 +144,11 @@ def _bytes(data: Any) -> Converted:
 
 
 def _logical(schema: Mapping[str, Any], data: Any) -> Converted | None:
-    """None where the type is written as what lies below it."""
+    """Returns None if the value should be converted as the underlying type."""
     kind = str(schema.get("logicalType"))
     try:
         if kind == "decimal" and isinstance(data, str | int | float) and not isinstance(data, bool):
-            # The text of a float has the digits that somebody has typed.
+            # `str` gives the digits that the user typed, not the float's binary expansion.
             return Decimal(str(data)), True
         if kind in _MOMENTS and isinstance(data, str):
             return _MOMENTS[kind](data), True

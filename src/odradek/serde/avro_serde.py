@@ -1,13 +1,12 @@
-"""Avro: values that a schema describes, without names or types in the bytes.
+"""The Avro serializer and deserializer.
 
     orders = AvroSerde(registry, '{"type": "record", "name": "Order", "fields": [{"name": "id", "type": "long"}]}')
     async with Producer("127.0.0.1:9092", value_serializer=orders) as producer:
         await producer.send("orders", {"id": 7})
 
-A class of `dataclasses` or pydantic takes the schema's place: `AvroSerde(registry, Order)` writes and reads instances of it.
-
-The schema that a record was written with comes from the registry; the serde's own is what the reader wants to see, and fields that came
-later get their defaults. Needs the `serde` extra.
+A dataclass or pydantic model can replace the schema: `AvroSerde(registry, Order)` writes and reads its instances. The writer's schema comes
+from the registry. The serde's own schema is the reader's schema, so fields that were added later get their defaults. Needs the `serde`
+extra.
 """
 
 from __future__ import annotations
@@ -48,7 +47,7 @@ _PRIMITIVES: Final = frozenset({"null", "boolean", "int", "long", "float", "doub
 
 @final
 class AvroSerde:
-    """For keys and values, to write and to read: give the object itself to `Producer` and `Consumer`. Threads may share it."""
+    """Serializes and deserializes keys and values. Pass the object itself to `Producer` and `Consumer`. It is thread-safe."""
 
     def __init__(
         self,
@@ -59,11 +58,12 @@ class AvroSerde:
         subject: SubjectNames | None = None,
         rules: Mapping[str, RuleExecutor] | None = None,
     ) -> None:
-        """A schema is text, the same in Python's objects, a `Schema` with references, or a class. Without one, records are read as written.
+        """`schema` is JSON text, parsed JSON, a `Schema` with references, or a class. Without it, records are read with the writer's
+        schema.
 
         Raises:
-            SerdeError: it is no schema.
-            SettingError, Misuse: the settings are wrong.
+            SerdeError: the schema is invalid.
+            SettingError, Misuse: the settings are invalid.
         """
         self._registry = registry if isinstance(registry, RegistryClient) else RegistryClient(registry)
         self._choice = SchemaChoice(self._registry, settings, subject=subject, rules=rules)
@@ -74,7 +74,7 @@ class AvroSerde:
         self._schemas.own = None if schema is None else self._own(self._class.schema if self._class is not None else schema)
 
     def prepare(self, topic: str, *, is_key: bool = False) -> None:
-        """Ask the registry now for all that writing to `topic` needs; `serialize` waits for nobody after that.
+        """Fetches everything needed to write to `topic`, so that `serialize` does not block on the registry.
 
         Raises:
             RegistryError: the registry does not know the schema, or cannot be reached.
@@ -82,10 +82,10 @@ class AvroSerde:
         self._schemas.for_writing(topic, is_key=is_key)
 
     def serialize(self, topic: str, data: Any, *, is_key: bool = False, headers: list[Header] | None = None) -> bytes | None:
-        """The bytes of a key or value; None stays None, a tombstone.
+        """Serializes a key or value. None (a tombstone) stays None.
 
         Raises:
-            UnfitValue: a part of it does not fit the schema.
+            UnfitValue: the value does not match the schema.
             RegistryError: the registry does not know the schema, or cannot be reached.
         """
         if data is None:
@@ -104,10 +104,10 @@ class AvroSerde:
         return self._choice.framed(registered, payload, headers, is_key=is_key)
 
     def deserialize(self, topic: str, data: bytes | None, *, is_key: bool = False, headers: Iterable[Header] = ()) -> Any:
-        """The key or value as the serde's schema has it.
+        """Deserializes a key or value and resolves it to the reader's schema.
 
         Raises:
-            SerdeError: it was not written with a schema, or with one that this one cannot read.
+            SerdeError: the data has no schema id, or its schema is incompatible with the reader's.
             RegistryError: the registry does not know the schema, or cannot be reached.
         """
         if data is None:
@@ -136,10 +136,10 @@ class AvroSerde:
         return value if self._class is None else instance_of(self._class, value, topic)
 
     def _as_wanted(self, topic: str, wanted: RegisteredSchema, value: Any) -> Any:
-        """What rules have made, as its schema describes it: with defaults, and without fields that it does not have.
+        """Fits a migrated value to the target schema: fills in defaults and drops unknown fields.
 
         Raises:
-            SerdeError: it does not fit.
+            SerdeError: the value does not match the schema.
         """
         parsed = self._schemas.parsed(wanted.schema)
         try:
@@ -173,7 +173,7 @@ class AvroSerde:
         if self._choice.settings[setting.AVRO_REMOVE_JAVA_PROPERTIES]:
             own = replace(own, text=without_java_properties(own.text))
         if not own.references:
-            self._schemas.parsed(own)  # a mistake shows at once, and not with the first record
+            self._schemas.parsed(own)  # report an invalid schema now, not at the first record
         return own
 
     def _parse(self, schema: Schema) -> ParsedAvro:

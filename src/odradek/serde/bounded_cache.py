@@ -1,4 +1,4 @@
-"""What was asked once, kept for the next time: a bounded number of things, each asked for by one thread while the others wait."""
+"""A thread-safe cache of limited size. One thread loads an entry while the others wait."""
 
 from __future__ import annotations
 
@@ -15,18 +15,18 @@ Value = TypeVar("Value")
 
 @final
 class BoundedCache(Generic[Key, Value]):
-    """Finding something takes no lock. The oldest entry goes when there are `count_max`; failures are not kept."""
+    """A cache hit takes no lock. The oldest entry is evicted at `count_max` entries. Failures are not cached."""
 
     def __init__(self, count_max: int, *, age_s_max: float | None = None, now_s: Callable[[], float] = time.monotonic) -> None:
         self._count_max = count_max
         self._age_s_max = age_s_max
         self._now_s = now_s
         self._entries: dict[Key, tuple[Value, float]] = {}
-        # Reentrant: to load a schema others may have to be loaded.
+        # Reentrant, because loading a schema may load other schemas.
         self._lock = threading.RLock()
 
     def get(self, key: Key, load: Callable[[], Value]) -> Value:
-        """What is kept under `key`, or else what `load` gives. Raises what `load` raises, and WouldWait as `check_may_wait` does."""
+        """Returns the cached value, or calls `load`. Raises what `load` raises, and WouldWait as `check_may_wait` does."""
         entry = self._entries.get(key)
         if entry is not None and self._is_fresh(entry):
             return entry[0]

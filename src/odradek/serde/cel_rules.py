@@ -1,7 +1,7 @@
-"""Rules of the type `CEL`, Google's Common Expression Language: conditions such as `message.total > 0`, and expressions for a new record.
+"""Runs `CEL` (Common Expression Language) rules: conditions such as `message.total > 0`, and transforms.
 
-A rule may begin with a guard, as with Confluent's serializers: `message.country == 'DE' ; size(message.zip) == 5` says nothing of
-other countries.
+As in Confluent's serializers, a rule may start with a guard: `message.country == 'DE' ; size(message.zip) == 5` does not apply to other
+countries.
 """
 
 from __future__ import annotations
@@ -20,10 +20,10 @@ PROGRAMS_MAX: Final = 1_000
 
 
 def carried_out(rule: Mapping[str, Any], value: Any) -> Any:
-    """What the rule makes of a value; where its guard is not true, it is met and changes nothing.
+    """Evaluates the rule. If its guard is false, a condition passes and a transform changes nothing.
 
     Raises:
-        TypeError: the value is no record with fields.
+        TypeError: the value is not a mapping.
     """
     if not isinstance(value, Mapping):
         raise TypeError(f"CEL needs fields by name, and this is a {type(value).__name__}")
@@ -35,7 +35,7 @@ def carried_out(rule: Mapping[str, Any], value: Any) -> Any:
 
 
 def _parts(text: str) -> tuple[str, bool, str]:
-    """Guard and expression. A semicolon within quotation marks belongs to a text."""
+    """Splits the guard from the expression. Semicolons in string literals are ignored."""
     quote = ""
     position = 0
     while position < len(text):

@@ -1,7 +1,7 @@
-"""What a dataclass or a pydantic model says of its fields, in the few kinds that schemas know.
+"""Describes the fields of dataclasses and pydantic models with the few kinds of types that schemas support.
 
-The formats (`avro_classes`, `json_classes`) turn these kinds into schemas and values. Classes may contain themselves, so the fields of a
-nested class are looked up by whoever needs them. pydantic is never imported here: who passes a model has it.
+`avro_classes` and `json_classes` turn these kinds into schemas and values. Classes may be recursive, so callers look up the fields of a
+nested class themselves. This module never imports pydantic.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ _MAPS: Final = (dict, abc.Mapping, abc.MutableMapping)
 
 @dataclass(frozen=True, slots=True)
 class Digits:
-    """How exact a decimal is: `price: Annotated[Decimal, Digits(9, 2)]` has nine digits, two of them behind the point."""
+    """The precision and scale of a decimal: `price: Annotated[Decimal, Digits(9, 2)]` has nine digits, two of them after the point."""
 
     precision: int = 38
     scale: int = 9
@@ -44,7 +44,7 @@ class Digits:
 
 @dataclass(frozen=True, slots=True)
 class Scalar:
-    """A value without parts: one of `SCALARS`."""
+    """One of `SCALARS`."""
 
     type: type
     digits: Digits = Digits()
@@ -57,7 +57,7 @@ class EnumOf:
 
 @dataclass(frozen=True, slots=True)
 class ListOf:
-    """`make` is the collection that the class wants."""
+    """`make` builds the collection type that the class declares."""
 
     item: Kind
     make: Callable[[Iterable[Any]], Any]
@@ -84,7 +84,7 @@ NULL: Final = Scalar(type(None))
 
 @dataclass(frozen=True, slots=True)
 class ClassField:
-    """`name` is the attribute; `default` counts where `has_default` is true."""
+    """`name` is the attribute name. `default` is valid only if `has_default` is true."""
 
     name: str
     kind: Kind
@@ -94,17 +94,17 @@ class ClassField:
 
 
 class RecordClass(Protocol):
-    """A class in one of the formats."""
+    """The mapping of a class to Avro or JSON."""
 
     type: type
     from_plain: Callable[[Any], Any]
 
 
 def instance_of(record: RecordClass, plain: Any, topic: str) -> Any:
-    """An instance made of a record that was read.
+    """Builds an instance from a deserialized record.
 
     Raises:
-        SerdeError: the class does not take these values.
+        SerdeError: the class rejects the values.
     """
     try:
         return record.from_plain(plain)
@@ -113,20 +113,20 @@ def instance_of(record: RecordClass, plain: Any, topic: str) -> Any:
 
 
 def is_model(value: object) -> bool:
-    """Whether it is a class of pydantic."""
+    """Whether the value is a pydantic model class."""
     return isinstance(value, type) and hasattr(value, "model_fields") and hasattr(value, "model_validate")
 
 
 def is_record_class(value: object) -> bool:
-    """Whether a schema can be made of it."""
+    """Whether a schema can be derived from the value."""
     return isinstance(value, type) and (dataclasses.is_dataclass(value) or is_model(value))
 
 
 def fields_of(record: type) -> Sequence[ClassField]:
-    """The fields of a class in their order.
+    """Returns the fields of a class in declaration order.
 
     Raises:
-        Misuse: one has a type that schemas do not have.
+        Misuse: a field has an unsupported type.
     """
     try:
         hints = get_type_hints(record, include_extras=True)
@@ -136,7 +136,7 @@ def fields_of(record: type) -> Sequence[ClassField]:
 
 
 def made(record: type, values: dict[str, Any]) -> Any:
-    """An instance with these attributes. Models of pydantic check them, and know their fields by their aliases too."""
+    """Builds an instance from attribute values. pydantic models validate them, and may expect aliases as keys."""
     if not is_model(record):
         return record(**values)
     fields = record.model_fields  # type: ignore[attr-defined]
@@ -171,10 +171,10 @@ def _of_model(record: Any, hints: dict[str, Any]) -> list[ClassField]:
 
 
 def kind_of(hint: Any, where: str, metadata: Sequence[Any] = ()) -> Kind:
-    """The kind of a type hint; `where` is the field that has it.
+    """Returns the kind of a type hint. `where` names the field in error messages.
 
     Raises:
-        Misuse: schemas have nothing like it.
+        Misuse: the type is not supported.
     """
     if isinstance(hint, NewType):
         return kind_of(hint.__supertype__, where, metadata)
@@ -209,7 +209,7 @@ def converted_items(convert: Callable[[Any], Any], values: Any) -> Any:
 
 
 def belongs_to(kind: Kind, value: Any) -> bool:
-    """Whether a value of Python belongs to a branch of a union."""
+    """Whether a Python value belongs to a branch of a union."""
     match kind:
         case Scalar(type=type_) | EnumOf(type=type_) | RecordOf(type=type_):
             # True is an int in Python, and a datetime is a date.
@@ -233,7 +233,7 @@ def branch_for(branches: Sequence[Kind], value: Any) -> Kind | None:
 
 
 def _digits(metadata: Sequence[Any]) -> Digits:
-    """Ours, or what pydantic's `Field(max_digits=..., decimal_places=...)` leaves."""
+    """Reads `Digits`, or the metadata of pydantic's `Field(max_digits=..., decimal_places=...)`."""
     for one in metadata:
         if isinstance(one, Digits):
             return one

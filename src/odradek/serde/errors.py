@@ -1,4 +1,4 @@
-"""What can go wrong with records that have schemas. Each message says what to do, where something can be done."""
+"""The errors of serializers and the registry client. Messages include a remedy where there is one."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ class SerdeError(OdradekError):
 
 @final
 class UnfitValue(SerdeError):
-    """A value does not fit the schema; `path` leads to the part that does not, as `lines[2].price`."""
+    """A value does not match the schema. `path` locates the invalid part, such as `lines[2].price`."""
 
     def __init__(self, path: str, reason: str, schema_name: str | None = None) -> None:
         where = f"{schema_name or 'the value'}{'' if not path or path.startswith('[') else '.'}{path}"
@@ -26,24 +26,24 @@ class UnfitValue(SerdeError):
 
 @final
 class MissingLibrary(SerdeError):
-    """What carries out rules of a type is not installed."""
+    """The library that runs a rule type is not installed."""
 
     def __init__(self, type_: str) -> None:
         super().__init__(f"rules of the type {type_} need a library: {install_command('rules')}")
 
 
 class RegistryError(SerdeError):
-    """The registry did not help."""
+    """A registry request failed."""
 
 
 @final
 class RegistryUnreachable(RegistryError):
-    """No address of the registry gave a response that counts, however often it was tried."""
+    """No registry URL returned a usable response, even after retries."""
 
 
 @final
 class RegistryRefused(RegistryError):
-    """The registry says no; `refusal` has its own words and numbers."""
+    """The registry rejected the request. `refusal` has its status, error code and message."""
 
     def __init__(self, what: str, refusal: Refusal, help_line: str = "") -> None:
         super().__init__(f"{what}: {refusal}" + (f"; {help_line}" if help_line else ""))

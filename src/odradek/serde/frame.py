@@ -1,7 +1,7 @@
-"""Which schema a key or value was written with, as the record says it.
+"""The wire format that identifies the schema of a key or value.
 
-Either the id stands before the payload (`00`, four bytes), or a header has the GUID (`01`, sixteen bytes) and the payload stands alone. In
-Protobuf the path to the message follows the id, wherever that is. Readers check the last such header first.
+Either the id precedes the payload (`00` and four bytes), or a header holds the GUID (`01` and sixteen bytes) and the payload has no prefix.
+In Protobuf, the message indexes follow the id in both cases. Readers check the last such header first.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _GUID_SIZE: Final = 17
 
 
 class Frame(NamedTuple):
-    """A payload and what it was written with. `indexes` lead to its message in Protobuf, and mean nothing elsewhere."""
+    """A payload and its schema id. `indexes` locate the Protobuf message and are unused in other formats."""
 
     schema_id: int | UUID
     payload: bytes
@@ -33,13 +33,13 @@ class Frame(NamedTuple):
 
 
 def prefix_of(schema: RegisteredSchema, indexes: tuple[int, ...] | None = None) -> bytes:
-    """What stands before each payload written with `schema`."""
+    """The prefix of each payload that is written with `schema`."""
     assert schema.id is not None, "a schema that was registered or looked up has an id"
     return b"\0" + schema.id.to_bytes(4, "big") + (b"" if indexes is None else encode_message_indexes(indexes))
 
 
 def header_of(schema: RegisteredSchema, indexes: tuple[int, ...] | None = None, *, is_key: bool) -> Header:
-    """The same as a header. It has the id where the registry is older than GUIDs; readers understand both."""
+    """The schema header. It holds the id if the registry has no GUIDs; readers accept both."""
     if schema.guid is None:
         return Header(KEY_HEADER if is_key else VALUE_HEADER, prefix_of(schema, indexes))
     data = b"\1" + schema.guid.bytes + (b"" if indexes is None else encode_message_indexes(indexes))
@@ -47,10 +47,10 @@ def header_of(schema: RegisteredSchema, indexes: tuple[int, ...] | None = None, 
 
 
 def read_frame(data: bytes, headers: Iterable[Header], *, is_key: bool, has_indexes: bool = False) -> Frame:
-    """Take id and payload apart.
+    """Splits the schema id from the payload.
 
     Raises:
-        SerdeError: there is no id: something else has written this.
+        SerdeError: the data has no schema id.
     """
     name = KEY_HEADER if is_key else VALUE_HEADER
     in_header = next((content for key, content in reversed(list(headers)) if key == name and content is not None), None)

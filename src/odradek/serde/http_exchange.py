@@ -1,8 +1,8 @@
-"""Requests to a registry that may have several addresses, sent again while it cannot serve them.
+"""Sends HTTP requests to a registry, with failover between URLs and retries.
 
-Each request of a registry may be sent twice: registering a schema that is registered gives the same id. A response with a status of
-`RETRIED`, and a connection that fails, lead to the next address, and after a round to a pause. Redirections are not followed, because
-credentials would go with them. Threads may share an exchange; connections are kept and used again.
+Every registry request is idempotent: registering a schema again returns the same id. After a connection failure or a status in `RETRIED`,
+the client tries the next URL, and it backs off after each round. Redirects are not followed, because the credentials would be sent along.
+An exchange is thread-safe and reuses its connections.
 """
 
 from __future__ import annotations
@@ -26,17 +26,17 @@ from odradek.serde.registered_schema import Refusal
 CONTENT_TYPE: Final = "application/vnd.schemaregistry.v1+json"
 RETRIED: Final = frozenset({408, 429, 500, 502, 503, 504})
 SUCCEEDED: Final = frozenset({200, 204, 207})
-# A schema of a megabyte is large; a response beyond this comes from something else than a registry.
+# Even a large schema is about a megabyte, so a response above this limit is not from a registry.
 RESPONSE_BYTES_MAX: Final = 64 << 20
-# Of each address. More threads than that make connections that are closed after one request.
+# Per URL. Additional connections are closed after one request.
 IDLE_CONNECTIONS_MAX: Final = 8
-# A page of a proxy may be long; its beginning says which one it was.
+# A proxy's error page may be long, and its start is enough to identify it.
 FOREIGN_TEXT_MAX: Final = 200
 
 
 @dataclass(frozen=True, slots=True)
 class RegistryAddress:
-    """`http://host:port/prefix`, and the credentials that stood in it."""
+    """`http://host:port/prefix`, and the credentials from the URL."""
 
     is_tls: bool
     host: str
@@ -50,10 +50,10 @@ class RegistryAddress:
 
 
 def parse_registry_address(text: str) -> RegistryAddress:
-    """Where a registry is. Without a scheme it is HTTP, without a port the scheme's own.
+    """Parses a registry URL. The scheme defaults to HTTP, and the port to the scheme's default.
 
     Raises:
-        Misuse: it is no address.
+        Misuse: the URL is invalid.
     """
     url = text.strip()
     try:
@@ -72,7 +72,7 @@ def parse_registry_address(text: str) -> RegistryAddress:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Patience:
-    """How long one request may take, and how often it is tried."""
+    """Timeouts and retry settings."""
 
     connect_s: float = 10.0
     read_s: float = 30.0
@@ -83,7 +83,7 @@ class Patience:
 
 @final
 class HttpExchange:
-    """`authorization` gives the header's value for an address, anew for each request, or None."""
+    """`authorization` is called for each request, and returns the Authorization header for a URL or None."""
 
     def __init__(
         self,
@@ -107,11 +107,11 @@ class HttpExchange:
         self._idle: dict[RegistryAddress, list[http.client.HTTPConnection]] = {address: [] for address in addresses}
 
     def ask(self, method: str, path: str, body: object = None) -> Any | Refusal:
-        """The JSON of the response, or why there is none.
+        """Returns the JSON response, or the registry's error.
 
         Raises:
-            RegistryUnreachable: no address has given a response that counts.
-            WouldWait: an event loop has asked that knows how to wait for a thread.
+            RegistryUnreachable: no URL returned a usable response.
+            WouldWait: the caller is an event loop that can repeat the call in a thread.
         """
         check_may_wait()
         data = None if body is None else json.dumps(body, ensure_ascii=False, separators=(",", ":")).encode()
@@ -135,7 +135,7 @@ class HttpExchange:
         raise RegistryUnreachable(f"no schema registry can be reached at {told}; is schema.registry.url right, and does it run?")
 
     def close(self) -> None:
-        """Close the connections that wait. The exchange can still be used."""
+        """Closes the idle connections. The exchange can still be used."""
         with self._lock:
             idle = [connection for connections in self._idle.values() for connection in connections]
             for connections in self._idle.values():
@@ -144,7 +144,7 @@ class HttpExchange:
             connection.close()
 
     def _prefer(self, address: RegistryAddress) -> None:
-        """Begin with the address that has answered, so that one that is down costs its timeout once."""
+        """Moves the URL that responded to the front, so that a URL that is down costs only one timeout."""
         if self._addresses[0] is not address:
             self._addresses = [address, *(other for other in self._addresses if other is not address)]
 
@@ -163,7 +163,7 @@ class HttpExchange:
                 content = response.read(RESPONSE_BYTES_MAX + 1)
             except BaseException as error:
                 connection.close()
-                # Servers close connections that rest. Whether this one was, shows only now.
+                # Servers close idle connections, and the client notices only when it reuses one.
                 if is_used and isinstance(error, ConnectionError | http.client.BadStatusLine):
                     continue
                 raise
@@ -197,7 +197,7 @@ class HttpExchange:
 
 
 def _read(status: int, content: bytes) -> Any | Refusal:
-    """What a response says. Whatever is not JSON comes from something before the registry, or from no registry."""
+    """Parses a response. A body that is not JSON comes from a proxy or another kind of server."""
     if 300 <= status < 400:
         return Refusal(status, status, "this address redirects elsewhere: put the other one into schema.registry.url")
     try:

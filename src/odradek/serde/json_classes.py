@@ -1,7 +1,7 @@
-"""Dataclasses and pydantic models as JSON: the schema of a class, and values from and to instances.
+"""Derives JSON Schemas from dataclasses and pydantic models, and converts their instances to and from JSON values.
 
-Objects are closed (`additionalProperties: false`): only so may an optional field be added later without a registry calling it incompatible.
-pydantic makes its models' schemas and values itself, with all that they check.
+Objects are closed (`additionalProperties: false`), because otherwise a registry treats adding an optional field as incompatible. pydantic
+generates the schemas and values of its own models, including their constraints.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ DRAFT_2020: Final = "https://json-schema.org/draft/2020-12/schema"
 
 
 class _Form(NamedTuple):
-    """A kind in JSON."""
+    """The JSON Schema and converters of a kind."""
 
     schema: dict[str, Any]
     to_plain: Callable[[Any], Any]
@@ -50,7 +50,7 @@ def _same(value: Any) -> Any:
 
 
 def _exactly(*types: type) -> Callable[[Any], Any]:
-    """In a union, what is not of the type belongs to another branch."""
+    """Rejects other types, so that a union can try its next branch."""
 
     def checked(plain: Any) -> Any:
         if type(plain) not in types:
@@ -89,7 +89,7 @@ _SCALARS: Final[Mapping[type, _Form]] = {
     datetime.datetime: _Form({"type": "string", "format": "date-time"}, datetime.datetime.isoformat, datetime.datetime.fromisoformat),
     datetime.date: _Form({"type": "string", "format": "date"}, datetime.date.isoformat, datetime.date.fromisoformat),
     datetime.time: _Form({"type": "string", "format": "time"}, datetime.time.isoformat, datetime.time.fromisoformat),
-    # As text, because most readers make a binary fraction of a number.
+    # Written as a string, because most readers parse numbers as binary floating point.
     Decimal: _Form({"type": "string", "pattern": r"^-?\d+(\.\d+)?$"}, _decimal_text, Decimal),
     UUID: _Form({"type": "string", "format": "uuid"}, _uuid_text, UUID),
 }
@@ -120,7 +120,7 @@ class JsonClass:
         self._to_plain = form.to_plain
 
     def to_plain(self, value: Any) -> Any:
-        """What is written of an instance; mappings are taken as they are."""
+        """Converts an instance to the value to write. Mappings are returned unchanged."""
         return self._to_plain(value) if isinstance(value, self.type) else value
 
     def _form(self, kind: Kind) -> _Form:
@@ -147,14 +147,14 @@ class JsonClass:
         def from_plain(values: dict[str, Any]) -> Any:
             return made(record, {name: forms[name].from_plain(value) for name, value in values.items() if name in forms})
 
-        # Before the fields: one of them may have this very type.
+        # Register the record before its fields, because it may be recursive.
         form = self._forms[record] = _Form({"$ref": f"#/definitions/{record.__name__}"}, to_plain, from_plain)
         properties, required = {}, []
         for field in fields_of(record):
             inner = forms[field.name] = self._form(field.kind)
             properties[field.name] = {**inner.schema, **({"description": field.doc} if field.doc else {})}
             if field.has_default:
-                # In draft 7, what stands beside a `$ref` does not count.
+                # Draft 7 ignores the siblings of a `$ref`.
                 if "$ref" not in inner.schema:
                     properties[field.name]["default"] = _default(inner, field.default)
             else:
@@ -203,7 +203,7 @@ def _kept(plain: Any, again: Any) -> tuple[bool, int]:
 
 
 def _closed(schema: Any) -> Any:
-    """The schema with every object closed that does not say what else it may hold."""
+    """Closes every object that does not specify `additionalProperties`."""
     if isinstance(schema, list):
         return [_closed(one) for one in schema]
     if not isinstance(schema, dict):

@@ -1,13 +1,11 @@
-"""JSON with a JSON Schema: what is written is checked, and so is what is read.
+"""The JSON Schema serializer and deserializer. It validates values in both directions.
 
     orders = JsonSchemaSerde(registry, {"title": "Order", "type": "object", "required": ["id"]})
     async with Producer("127.0.0.1:9092", value_serializer=orders) as producer:
         await producer.send("orders", {"id": 7})
 
-A class of `dataclasses` or pydantic takes the schema's place: `JsonSchemaSerde(registry, Order)` writes and reads instances of it.
-
-Schemas never make this client call other hosts: a `$ref` leads into the schema itself, or to one of its references in the registry.
-Needs the `serde` extra.
+A dataclass or pydantic model can replace the schema: `JsonSchemaSerde(registry, Order)` writes and reads its instances. A `$ref` resolves
+only to the schema itself or to its references in the registry, never to another host. Needs the `serde` extra.
 """
 
 from __future__ import annotations
@@ -44,18 +42,18 @@ except ImportError as error:
 
 class _Parsed(NamedTuple):
     validator: Any
-    # Its title.
+    # The schema's title.
     name: str | None
 
 
 def compact_json(value: Any) -> str:
-    """As Java's serializer writes it: without spaces, and with all characters as they are."""
+    """Writes JSON as Java's serializer does: without spaces and without escaping non-ASCII characters."""
     return json.dumps(value, ensure_ascii=False, allow_nan=False, separators=(",", ":"))
 
 
 @final
 class JsonSchemaSerde:
-    """For keys and values, to write and to read: give the object itself to `Producer` and `Consumer`. Threads may share it."""
+    """Serializes and deserializes keys and values. Pass the object itself to `Producer` and `Consumer`. It is thread-safe."""
 
     def __init__(
         self,
@@ -71,8 +69,8 @@ class JsonSchemaSerde:
         """`encode` and `decode` replace the JSON library. The default writes no spaces.
 
         Raises:
-            SerdeError: it is no schema.
-            SettingError, Misuse: the settings are wrong.
+            SerdeError: the schema is invalid.
+            SettingError, Misuse: the settings are invalid.
         """
         self._registry = registry if isinstance(registry, RegistryClient) else RegistryClient(registry)
         self._choice = SchemaChoice(self._registry, settings, subject=subject, rules=rules)
@@ -84,7 +82,7 @@ class JsonSchemaSerde:
         self._schemas.own = None if schema is None else self._own(self._class.schema if self._class is not None else schema)
 
     def prepare(self, topic: str, *, is_key: bool = False) -> None:
-        """Ask the registry now for all that writing to `topic` needs; `serialize` waits for nobody after that.
+        """Fetches everything needed to write to `topic`, so that `serialize` does not block on the registry.
 
         Raises:
             RegistryError: the registry does not know the schema, or cannot be reached.
@@ -92,10 +90,10 @@ class JsonSchemaSerde:
         self._schemas.for_writing(topic, is_key=is_key)
 
     def serialize(self, topic: str, data: Any, *, is_key: bool = False, headers: list[Header] | None = None) -> bytes | None:
-        """The bytes of a key or value; None stays None, a tombstone.
+        """Serializes a key or value. None (a tombstone) stays None.
 
         Raises:
-            UnfitValue: a part of it does not fit the schema.
+            UnfitValue: the value does not match the schema.
             RegistryError: the registry does not know the schema, or cannot be reached.
         """
         if data is None:
@@ -114,11 +112,11 @@ class JsonSchemaSerde:
         return self._choice.framed(registered, payload, headers, is_key=is_key)
 
     def deserialize(self, topic: str, data: bytes | None, *, is_key: bool = False, headers: Iterable[Header] = ()) -> Any:
-        """The key or value, checked by the newest schema, the serde's own or the one it was written with, whichever there is first.
+        """Deserializes and validates a key or value. It uses the latest version if configured, else the serde's schema, else the writer's.
 
         Raises:
-            UnfitValue: a part of it does not fit.
-            SerdeError: it was not written with a schema, or is no JSON.
+            UnfitValue: the value does not match the schema.
+            SerdeError: the data has no schema id, or is not valid JSON.
             RegistryError: the registry does not know the schema, or cannot be reached.
         """
         if data is None:
@@ -163,7 +161,7 @@ class JsonSchemaSerde:
             raise Misuse(f"this is a schema of {own.schema_type}, and JsonSchemaSerde writes JSON")
         check_schema(own.text)
         if not own.references:
-            self._schemas.parsed(own)  # a mistake shows at once, and not with the first record
+            self._schemas.parsed(own)  # report an invalid schema now, not at the first record
         return own
 
     def _parse(self, schema: Schema) -> _Parsed:

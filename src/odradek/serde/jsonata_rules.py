@@ -1,5 +1,5 @@
-"""Rules of the type `JSONATA`, a language for making JSON of other JSON: mostly migrations, such as
-`$merge([$sift($, function($v, $k) {$k != 'street'}), {'road': street}])`.
+"""Runs `JSONATA` rules, which transform JSON. Most are migrations, such as `$merge([$sift($, function($v, $k) {$k != 'street'}), {'road':
+street}])`.
 """
 
 from __future__ import annotations
@@ -18,8 +18,8 @@ EXPRESSIONS_MAX: Final = 1_000
 
 
 def carried_out(rule: Mapping[str, Any], value: Any) -> Any:
-    """What the expression makes of a value, which has nothing that JSON could not say: no bytes, and no dates."""
-    # With bindings of its own, even none, an expression can be used by several threads at once.
+    """Evaluates the expression. The value must contain only JSON types, so no bytes or dates."""
+    # Passing bindings, even empty ones, makes the evaluation thread-safe.
     return _expression(str(rule.get("expr") or "")).evaluate(value, {})
 
 

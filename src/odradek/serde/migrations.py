@@ -1,7 +1,7 @@
-"""The versions between that of a record and the one that its reader wants, and in which direction their migration rules lead.
+"""Finds the migration rules between the writer's version of a subject and the reader's.
 
-An UPGRADE rule of a version makes its records of those of the version before, and a DOWNGRADE rule the other way round. Whoever reads an
-old record as the newest version passes each version on the way once.
+A version's UPGRADE rules convert records of the previous version to it, and its DOWNGRADE rules convert them back. A record passes through
+each version in between once.
 """
 
 from __future__ import annotations
@@ -15,14 +15,14 @@ from odradek.serde.errors import RegistryRefused, SerdeError
 from odradek.serde.registered_schema import RegisteredSchema
 from odradek.serde.registry_client import RegistryClient
 
-# Pairs of versions whose way is remembered.
+# The number of cached migration paths.
 WAYS_MAX: Final = 1_000
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class Migration:
-    """The rules of one version that a record passes: into the version, or out of it."""
+    """One step of a migration: an upgrade to `version`, or a downgrade from it."""
 
     version: RegisteredSchema
     is_upgrade: bool
@@ -30,18 +30,18 @@ class Migration:
 
 @final
 class Migrations:
-    """The ways within the subjects of one registry."""
+    """Finds and caches the migration paths of one registry."""
 
     def __init__(self, registry: RegistryClient) -> None:
         self._registry = registry
         self._ways: BoundedCache[tuple[str, RegisteredSchema, int | None], tuple[Migration, ...]] = BoundedCache(WAYS_MAX)
 
     def between(self, subject: str, written: RegisteredSchema, wanted: RegisteredSchema) -> tuple[Migration, ...]:
-        """What a record with the schema `written` has to pass to be one of `wanted`, in this order; mostly nothing.
+        """Returns the steps from `written` to `wanted` in order. Usually there are none.
 
         Raises:
-            SerdeError: rules lead to `wanted`, and from where is not known.
-            RegistryError: the registry does not have a version between them, or cannot be reached.
+            SerdeError: there are migration rules, but the writer's version is unknown.
+            RegistryError: the registry lacks a version in between, or cannot be reached.
         """
         if written.schema == wanted.schema and not _ids_differ(written, wanted):
             return ()
@@ -51,8 +51,8 @@ class Migrations:
         try:
             source = self._registry.lookup(subject, written.schema, deleted=True)
         except RegistryRefused as error:
-            # A record that was copied from elsewhere is read as it is, unless there is something to be done.
-            # Only a 404 shows that it is such a record. After another error, the rules of any earlier version might apply.
+            # A record that was copied from another subject is read unchanged, unless there are migration rules. Only a 404 shows that it is
+            # such a record. After another error, the rules of any earlier version might apply.
             suspects = [wanted] if error.refusal.status == 404 else [wanted, *self._versions_up_to(subject, wanted.version or 0)]
             if not any(_has_rules(one, is_upgrade=is_upgrade) for one in suspects for is_upgrade in (True, False)):
                 return ()
@@ -89,7 +89,7 @@ def _ids_differ(one: RegisteredSchema, other: RegisteredSchema) -> bool:
 
 
 def mode_of(rule: Mapping[str, Any]) -> str:
-    """That of a migration rule; without one it leads in both directions."""
+    """The mode of a migration rule. The default applies in both directions."""
     return str(rule.get("mode") or "UPDOWN")
 
 

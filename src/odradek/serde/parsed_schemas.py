@@ -1,4 +1,4 @@
-"""Schemas as a serde works with them, and which of them a topic is written with: what Avro and JSON Schema have in common."""
+"""Caches parsed schemas and the schema that each topic is written with. The Avro and JSON Schema serdes share it."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from odradek.serde.registered_schema import RegisteredSchema, Schema
 from odradek.serde.schema_choice import SchemaChoice
 from odradek.serde.subject_names import TOPICS_MAX
 
-# Schemas whose parsed form is kept: with one for each kind of record in many topics, some hundred.
+# The number of cached parsed schemas. Many topics with several record types each need a few hundred.
 PARSED_MAX: Final = 1_000
 
 
 class Named(Protocol):
-    """`name` is that of the record, by which subjects can be named."""
+    """`name` is the record name that subject name strategies use."""
 
     @property
     def name(self) -> str | None: ...
@@ -29,20 +29,20 @@ class ParsedSchemas(Generic[Parsed]):
     """`own` is the serde's schema, if it has one."""
 
     def __init__(self, choice: SchemaChoice, parse: Callable[[Schema], Parsed]) -> None:
-        """`parse` raises SerdeError when it cannot understand a schema."""
+        """`parse` raises SerdeError for an invalid schema."""
         self.own: Schema | None = None
         self._choice = choice
         self._parse = parse
         self._parsed: BoundedCache[Schema, Parsed] = BoundedCache(PARSED_MAX)
-        # The serde's own schema stays the same; the newest of a subject does not.
+        # Used only for the serde's own schema, because a subject's latest version can change.
         self._by_topic: BoundedCache[tuple[str, bool], tuple[RegisteredSchema, Parsed]] = BoundedCache(TOPICS_MAX)
 
     def parsed(self, schema: Schema) -> Parsed:
-        """Raises SerdeError when it cannot be understood."""
+        """Raises SerdeError if the schema is invalid."""
         return self._parsed.get(schema, lambda: self._parse(schema))
 
     def for_writing(self, topic: str, *, is_key: bool) -> tuple[RegisteredSchema, Parsed]:
-        """What a topic is written with.
+        """Returns the schema to write to a topic with.
 
         Raises:
             RegistryError: the registry does not know the schema, or cannot be reached.

@@ -1,6 +1,6 @@
-"""Messages of Protobuf as objects of JSON and back, with the names of fields as the schema spells them.
+"""Converts Protobuf messages to and from JSON objects, with field names as the schema spells them.
 
-Numbers of 64 bits are numbers: Protobuf's own JSON has them as text, which no condition could compare.
+64-bit integers are numbers. Protobuf's JSON mapping makes them strings, which conditions could not compare.
 """
 
 from __future__ import annotations
@@ -22,21 +22,21 @@ _LONG_TYPES: Final = frozenset(
         FieldDescriptor.TYPE_SFIXED64,
     }
 )
-# Timestamp, Struct and others have a JSON of their own.
+# Well-known types such as Timestamp and Struct have special JSON mappings.
 _WELL_KNOWN: Final = "google.protobuf."
 
 
 def message_data(message: Message) -> Any:
-    """What a message says, fields that have their default included."""
+    """Converts a message to JSON, including fields that have their default value."""
     data = MessageToDict(message, preserving_proto_field_name=True, always_print_fields_with_no_presence=True)
     return _with_numbers(data, message.DESCRIPTOR)
 
 
 def message_of(kind: type[Message], data: Any) -> Message:
-    """The message that an object of JSON describes.
+    """Builds a message from a JSON object.
 
     Raises:
-        SerdeError: it does not fit.
+        SerdeError: the object does not match the message type.
     """
     message = kind()
     try:

@@ -1,4 +1,4 @@
-"""Files of Protobuf out of a registry: which message is where, and classes for messages that nobody has generated code for."""
+"""Locates messages in the registry's Protobuf schemas, and builds classes for messages without generated code."""
 
 from __future__ import annotations
 
@@ -22,10 +22,10 @@ from odradek.serde.registered_schema import Schema
 
 @final
 class FileOfMessages:
-    """One schema, as `.proto` text or as a descriptor in base64, with all that it imports by name."""
+    """One schema, as `.proto` text or a base64 descriptor, with its imports by name."""
 
     def __init__(self, schema: Schema, imported: Mapping[str, Schema]) -> None:
-        """Raises SerdeError when it cannot be understood."""
+        """Raises SerdeError if the schema is invalid."""
         if schema.schema_type is not SchemaType.PROTOBUF:
             raise SerdeError(f"the schema is one of {schema.schema_type}, not of Protobuf: another serde reads it")
         self._texts = {name: one.text for name, one in imported.items()}
@@ -34,11 +34,11 @@ class FileOfMessages:
 
     @property
     def names(self) -> list[str]:
-        """The full names of the messages at the top of the file."""
+        """The full names of the top-level messages."""
         return [self.message_at((index,)) for index in range(len(self._file.messages))]
 
     def full_name_of(self, name: str) -> str | None:
-        """Of a message that is named in full or without its package, nested ones too; None when the file does not have it."""
+        """Resolves a message name with or without its package, including nested messages. Returns None if there is no such message."""
         for full_name in (name, f"{self._file.package}.{name}"):
             try:
                 indexes_of_message(full_name, self._file.package, self._file.messages)
@@ -52,10 +52,10 @@ class FileOfMessages:
         return message_at_indexes(indexes, self._file.package, self._file.messages)
 
     def indexes_of(self, full_name: str) -> tuple[int, ...]:
-        """Where a message is.
+        """Returns the message indexes of a message.
 
         Raises:
-            SerdeError: the file does not have it.
+            SerdeError: the file has no such message.
         """
         try:
             return indexes_of_message(full_name, self._file.package, self._file.messages)
@@ -72,11 +72,11 @@ class FileOfMessages:
         return found
 
     def _add(self, pool: DescriptorPool, file: Any, added: set[str]) -> None:
-        """A pool wants what a file imports before the file."""
+        """A descriptor pool needs a file's imports before the file."""
         for name in file.dependency:
             if name not in added:
                 added.add(name)
-                # A schema may import a file of options without a reference to it. An empty file takes its place.
+                # A schema may import an options file without a reference to it. An empty file is substituted.
                 text = self._texts.get(name) or WELL_KNOWN_FILES.get(name, 'syntax = "proto3";')
                 self._add(pool, _descriptor(self._parsed(text), name), added)
         pool.Add(file)

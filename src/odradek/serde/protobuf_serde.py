@@ -1,12 +1,13 @@
-"""Protobuf: messages of generated classes, and the place of each in its file.
+"""The Protobuf serializer and deserializer.
 
     from shop_pb2 import Order
+
     orders = ProtobufSerde(registry, Order)
     async with Producer("127.0.0.1:9092", value_serializer=orders) as producer:
         await producer.send("orders", Order(id=7))
 
-The file of a message and those that it imports are registered as descriptors, as confluent-kafka does. Records of several messages in one
-topic are read with several classes, or with none: then the classes come out of the registry. Needs the `serde` extra.
+A message's file and its imports are registered as descriptors, as in confluent-kafka. To read a topic with several message types, pass
+several classes, or none to build them from the registry's schemas. Needs the `serde` extra.
 """
 
 from __future__ import annotations
@@ -38,12 +39,12 @@ except ImportError as error:
     raise ImportError(f"Protobuf records need protobuf: {install_command('serde')}") from error
 
 MESSAGES_MAX: Final = 1_000
-# What every registry and every library knows.
+# Files that are built into every registry and client library.
 KNOWN_PREFIXES: Final = ("google/protobuf/", "google/type/", "confluent/")
 
 
 class _Choice(NamedTuple):
-    """With which schema messages of a class are written to a subject, and where the message is in it."""
+    """The schema and message indexes that a class is written with in one subject."""
 
     registered: RegisteredSchema
     indexes: tuple[int, ...]
@@ -51,7 +52,7 @@ class _Choice(NamedTuple):
 
 @final
 class ProtobufSerde:
-    """For keys and values, to write and to read: give the object itself to `Producer` and `Consumer`. Threads may share it."""
+    """Serializes and deserializes keys and values. Pass the object itself to `Producer` and `Consumer`. It is thread-safe."""
 
     def __init__(
         self,
@@ -61,10 +62,10 @@ class ProtobufSerde:
         subject: SubjectNames | None = None,
         rules: Mapping[str, RuleExecutor] | None = None,
     ) -> None:
-        """Without classes every message is written, and what is read has classes made from the registry's schemas.
+        """Without classes, the serde writes any message, and builds classes from the registry's schemas for reading.
 
         Raises:
-            SettingError, Misuse: the settings are wrong, or something is no class of messages.
+            SettingError, Misuse: the settings are invalid, or an argument is not a message class.
         """
         for one in classes:
             if not (isinstance(one, type) and issubclass(one, Message)):
@@ -77,7 +78,7 @@ class ProtobufSerde:
         self._own: BoundedCache[object, Schema] = BoundedCache(MESSAGES_MAX)
 
     def prepare(self, topic: str, *, is_key: bool = False) -> None:
-        """Ask the registry now for all that writing this serde's classes to `topic` needs; `serialize` waits for nobody after that.
+        """Fetches everything needed to write this serde's classes to `topic`, so that `serialize` does not block on the registry.
 
         Raises:
             RegistryError: the registry does not know the schema, or cannot be reached.
@@ -86,11 +87,11 @@ class ProtobufSerde:
             self._for_writing(self._choice.subject(topic, is_key, name), one.DESCRIPTOR)
 
     def serialize(self, topic: str, data: Any, *, is_key: bool = False, headers: list[Header] | None = None) -> bytes | None:
-        """The bytes of a key or value; None stays None, a tombstone.
+        """Serializes a key or value. None (a tombstone) stays None.
 
         Raises:
             UnfitValue: a required field is missing.
-            SerdeError: it is no message, or none of this serde's classes.
+            SerdeError: the value is not a message, or not an instance of this serde's classes.
             RegistryError: the registry does not know the schema, or cannot be reached.
         """
         if data is None:
@@ -111,10 +112,10 @@ class ProtobufSerde:
         return self._choice.framed(registered, payload, headers, is_key=is_key, indexes=indexes)
 
     def deserialize(self, topic: str, data: bytes | None, *, is_key: bool = False, headers: Iterable[Header] = ()) -> Any:
-        """The message that a key or value is.
+        """Deserializes a key or value.
 
         Raises:
-            SerdeError: it was not written with a schema, is damaged, or is a message of another class.
+            SerdeError: the data has no schema id, is corrupt, or is a message of another class.
             RegistryError: the registry does not know the schema, or cannot be reached.
         """
         if data is None:
@@ -139,10 +140,10 @@ class ProtobufSerde:
         return self._choice.rules.applied(written if wanted is None else wanted.schema, message, Phase.VALUE, is_writing=False)
 
     def _migrated(self, topic: str, message: Message, name: str, wanted: Wanted) -> Message:
-        """What migration rules make of a message, which they see as JSON with the names of its file.
+        """Applies migration rules, which see the message as JSON with the field names of its schema.
 
         Raises:
-            SerdeError: it is none of the newest file.
+            SerdeError: the result does not match the target schema.
         """
         value = self._choice.rules.migrated(MessageToDict(message, preserving_proto_field_name=True), wanted.migrations)
         file = self._file(wanted.schema.schema)
@@ -174,7 +175,7 @@ class ProtobufSerde:
         return _Choice(registered, self._file(stored.schema).indexes_of(descriptor.full_name))
 
     def _with_references(self, file: Any) -> Schema:
-        """The schema of a file. What it imports is registered first, each file under a subject of its own."""
+        """Returns the schema of a file. Its imports are registered first, each under a separate subject."""
         references = []
         for imported in file.dependencies:
             if self._choice.settings[setting.SKIP_KNOWN_TYPES] and imported.name.startswith(KNOWN_PREFIXES):
@@ -197,7 +198,7 @@ class ProtobufSerde:
 
 
 def indexes_of_descriptor(descriptor: Any) -> tuple[int, ...]:
-    """The path to a message of a generated class."""
+    """The message indexes of a generated class."""
     path: list[int] = []
     while descriptor.containing_type is not None:
         path.insert(0, list(descriptor.containing_type.nested_types).index(descriptor))

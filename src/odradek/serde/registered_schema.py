@@ -1,6 +1,6 @@
-"""Schemas as a registry knows them, and the JSON in which it speaks of them.
+"""Registry schemas and their JSON form in the REST API.
 
-Unknown fields are passed over: registries say more with each release.
+Unknown fields are ignored, because registries add fields with each release.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ class SchemaReference:
 
 @dataclass(frozen=True, slots=True)
 class Schema:
-    """A text and all that is needed to understand it."""
+    """A schema's text, type and references."""
 
     text: str
     schema_type: SchemaType = SchemaType.AVRO
@@ -40,20 +40,20 @@ class Schema:
 
 @dataclass(frozen=True, slots=True)
 class RegisteredSchema:
-    """A schema with its numbers. Not every response has all of them: before release 8 there is no GUID."""
+    """A schema with its id and version. Responses may omit some of them; registries before release 8 have no GUID."""
 
     schema: Schema
     id: int | None = None
     guid: UUID | None = None
     subject: str | None = None
     version: int | None = None
-    # `ruleSet`, as the registry has it (`serde.rules` reads it).
+    # The `ruleSet` as the registry returns it. `serde.rules` reads it.
     rule_set: Mapping[str, Any] | None = field(default=None, hash=False)
 
 
 @dataclass(frozen=True, slots=True)
 class Refusal:
-    """Why a registry did not do what it was asked for: its `error_code`, its message, and the status of the response."""
+    """An error response of the registry: the HTTP status, `error_code` and message."""
 
     status: int
     code: int
@@ -64,10 +64,10 @@ class Refusal:
 
 
 def registered_schema_of(answer: Mapping[str, Any], asked: Schema | None = None) -> RegisteredSchema:
-    """What a response says. `asked` has what a short one leaves out: before release 8 it holds nothing but the id.
+    """Parses a response. `asked` supplies missing fields, because before release 8 a response may hold only the id.
 
     Raises:
-        ValueError: it is no schema.
+        ValueError: the response has no schema.
     """
     text = answer.get("schema", asked.text if asked else None)
     if not isinstance(text, str):

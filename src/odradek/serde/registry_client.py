@@ -1,11 +1,10 @@
-"""A client of any schema registry with Confluent's REST interface: Odradek's, Confluent's, Karapace.
+"""A client for schema registries with Confluent's REST API: Odradek's, Confluent's and Karapace.
 
     registry = RegistryClient("http://127.0.0.1:8081")
     order = registry.register("orders-value", Schema('{"type": "record", "name": "Order", "fields": []}'))
 
-Its calls block until the registry has answered; threads may share it. What cannot change (schemas by id, by version, and what was
-registered) is asked once, the latest version of a subject as often as `latest.cache.ttl.sec` says. In asyncio, call it in a thread
-(`await asyncio.to_thread(registry.register, ...)`).
+The client is blocking and thread-safe. It caches immutable results (schemas by id or version, and registrations), and caches a subject's
+latest version for `latest.cache.ttl.sec`. In asyncio, call it in a thread (`await asyncio.to_thread(registry.register, ...)`).
 """
 
 from __future__ import annotations
@@ -31,7 +30,7 @@ from odradek.serde.errors import RegistryRefused
 from odradek.serde.http_exchange import HttpExchange, Patience, RegistryAddress, parse_registry_address
 from odradek.serde.registered_schema import Refusal, RegisteredSchema, Schema, registered_schema_of
 
-# References that lead to references. Whoever has more has a circle.
+# A longer chain of references is taken to be a cycle.
 REFERENCE_DEPTH_MAX: Final = 100
 _TLS_PREFIX: Final = "schema.registry."
 _TLS_SETTINGS: Final = {row.name: row for row in SECURITY_SETTINGS if row.name.startswith("ssl.")}
@@ -51,11 +50,11 @@ class RegistryClient:
         sleep: Callable[[float], None] = time.sleep,
         now_s: Callable[[], float] = time.monotonic,
     ) -> None:
-        """`token` gives a bearer token whenever one is needed, for those that expire.
+        """`token` is called for each request and returns a bearer token. Use it for tokens that expire.
 
         Raises:
-            SettingError: a setting is unknown or its value not allowed.
-            Misuse: an address is none, or settings contradict each other.
+            SettingError: a setting is unknown or has an invalid value.
+            Misuse: a URL is invalid, or settings contradict each other.
         """
         given = dict(settings or {}) | ({setting.SCHEMA_REGISTRY_URL.name: url} if url is not None else {})
         of_tls = {
@@ -99,10 +98,10 @@ class RegistryClient:
     # Schemas
 
     def schema(self, id: int | UUID, *, subject: str | None = None, form: str = "") -> RegisteredSchema:
-        """The schema with an id or GUID, deleted ones too; `form` is `serialized` for the descriptor of a Protobuf schema.
+        """Returns the schema with an id or GUID, even a deleted one. `form="serialized"` requests a Protobuf descriptor.
 
         Raises:
-            RegistryRefused: there is none.
+            RegistryRefused: there is no such schema.
             RegistryUnreachable: the registry cannot be reached.
         """
 
@@ -110,16 +109,16 @@ class RegistryClient:
             path = f"/schemas/guids/{id}" if isinstance(id, UUID) else f"/schemas/ids/{id}"
             answer = self._get(path, f"schema {id} was not found", fetchMaxId="false", subject=subject, format=form)
             found = registered_schema_of(answer)
-            # Neither response repeats what was asked for.
+            # The response omits the requested id or GUID.
             return replace(found, guid=id) if isinstance(id, UUID) else replace(found, id=id)
 
         return self._by_id.get((id, subject or "", form), load)
 
     def register(self, subject: str, schema: Schema, *, is_normalized: bool = False) -> RegisteredSchema:
-        """Make `schema` the newest version of a subject, unless it is one of its versions already.
+        """Registers `schema` as the latest version of a subject, unless the subject already has it.
 
         Raises:
-            RegistryRefused: it is no schema, or data would become unreadable (409).
+            RegistryRefused: the schema is invalid or incompatible (409).
         """
 
         path = registry_path("subjects", subject, "versions") + ("?normalize=true" if is_normalized else "")
@@ -133,10 +132,10 @@ class RegistryClient:
         return self._registered.get((subject, schema, path), load)
 
     def lookup(self, subject: str, schema: Schema, *, is_normalized: bool = False, deleted: bool = False) -> RegisteredSchema:
-        """The version of a subject that is `schema`; `deleted` ones count only if they are asked for.
+        """Looks up the version of a subject that has `schema`. With `deleted`, soft-deleted versions are included.
 
         Raises:
-            RegistryRefused: the subject does not have it.
+            RegistryRefused: the subject does not have the schema.
         """
 
         query = "&".join(name for name, is_set in (("normalize=true", is_normalized), ("deleted=true", deleted)) if is_set)
@@ -153,10 +152,10 @@ class RegistryClient:
         return self._registered.get((subject, schema, path), load)
 
     def latest(self, subject: str, *, metadata: Mapping[str, str] | None = None, form: str = "") -> RegisteredSchema:
-        """The newest version of a subject, or the newest whose metadata has all these properties.
+        """Returns the latest version of a subject, or the latest that has all these metadata properties.
 
         Raises:
-            RegistryRefused: there is none.
+            RegistryRefused: there is no such version.
         """
         wanted = sorted((metadata or {}).items())
         query = urlencode([*(("key", name) for name, _ in wanted), *(("value", value) for _, value in wanted)])
@@ -172,10 +171,10 @@ class RegistryClient:
         return self._latest.get((subject, f"{form}?{query}"), load)
 
     def version(self, subject: str, version: int, *, form: str = "") -> RegisteredSchema:
-        """A version of a subject, deleted ones too, because others may refer to it.
+        """Returns a version of a subject, even a soft-deleted one, because other schemas may refer to it.
 
         Raises:
-            RegistryRefused: there is none.
+            RegistryRefused: there is no such version.
         """
 
         def load() -> RegisteredSchema:
@@ -185,10 +184,10 @@ class RegistryClient:
         return self._by_version.get((subject, version, form), load)
 
     def referenced(self, schema: Schema, *, form: str = "") -> dict[str, Schema]:
-        """Every schema that this one needs, by the name it is referred to; those that others need come first.
+        """Returns the transitive references of a schema by name, dependencies first.
 
         Raises:
-            RegistryRefused: one is missing.
+            RegistryRefused: a reference is missing.
         """
         found: dict[str, Schema] = {}
         self._gather(schema, found, form, REFERENCE_DEPTH_MAX)
@@ -204,7 +203,7 @@ class RegistryClient:
                 found[reference.name] = referred
 
     def ask(self, method: str, path: str, body: object = None) -> Any | Refusal:
-        """The JSON that any other route of the registry answers, or its refusal.
+        """Sends a request to any route, and returns the JSON response or the registry's error.
 
         Raises:
             RegistryUnreachable: the registry cannot be reached.
@@ -212,7 +211,7 @@ class RegistryClient:
         return self._exchange.ask(method, path, body)
 
     def _get(self, path: str, what: str, **query: str | None) -> Mapping[str, Any]:
-        """Raises RegistryRefused when there is nothing."""
+        """Raises RegistryRefused for an error response."""
         text = urlencode({name: value for name, value in query.items() if value})
         answer = self._exchange.ask("GET", path + ("&" if "?" in path else "?") * bool(text) + text)
         if isinstance(answer, Refusal):
@@ -222,7 +221,7 @@ class RegistryClient:
 
 
 def registry_path(*segments: str) -> str:
-    """The path of a route for `ask`; a subject may have any characters."""
+    """Builds a path for `ask`. Segments are escaped, because a subject may contain any character."""
     return "".join(f"/{quote(segment, safe='')}" for segment in segments)
 
 

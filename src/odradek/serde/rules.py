@@ -1,8 +1,8 @@
-"""The rules that a registry keeps with a schema (data contracts), carried out where records are written and read.
+"""Runs a schema's data contract rules when records are written and read.
 
-A rule says which kind of executor it needs: `CEL`, `ENCRYPT`, or a name of one's own. An executor is a function of the rule, as the
-registry has it, and the value. A CONDITION has to be true of it, a TRANSFORM gives another value. There are some for `CEL` and
-`JSONATA`. A rule without an executor refuses the record: passing over one that encrypts would write a secret in clear.
+A rule's type selects its executor: `CEL`, `ENCRYPT` or a custom name. An executor is a function of the rule, as the registry returns it,
+and the value. A CONDITION must return true, and a TRANSFORM returns the new value. Executors for `CEL` and `JSONATA` are built in. A rule
+without an executor fails the record, because skipping an encryption rule would write a secret in plaintext.
 """
 
 from __future__ import annotations
@@ -18,12 +18,12 @@ from odradek.serde.registered_schema import RegisteredSchema
 
 RuleExecutor = Callable[[Mapping[str, Any], Any], Any]
 
-# Where rules with `enableAt` run; a gateway's or server's are not this client's.
+# The `enableAt` values that apply to clients. Gateway and server rules are skipped.
 _HERE: Final = (None, "ALL", "CLIENT")
 
 
 class Phase(StrEnum):
-    """The value itself, or its bytes without the schema's id."""
+    """Whether rules apply to the value, or to its serialized bytes without the schema id."""
 
     VALUE = "domainRules"
     BYTES = "encodingRules"
@@ -31,7 +31,7 @@ class Phase(StrEnum):
 
 @final
 class RuleFailed(SerdeError):
-    """A rule of the schema does not let a record pass."""
+    """A rule of the schema rejected a record."""
 
     def __init__(self, rule: Mapping[str, Any], reason: str) -> None:
         super().__init__(f"the rule {rule.get('name')} of the schema refuses the record: {reason}")
@@ -40,7 +40,7 @@ class RuleFailed(SerdeError):
 
 @final
 class Rules:
-    """`executors` by the type of rule that they carry out."""
+    """`executors` maps rule types to their executors."""
 
     def __init__(self, executors: Mapping[str, RuleExecutor]) -> None:
         self._executors = {
@@ -50,15 +50,15 @@ class Rules:
         }
 
     def applied(self, schema: RegisteredSchema, value: Any, phase: Phase, *, is_writing: bool) -> Any:
-        """What the rules of `schema` make of a value.
+        """Applies the rules of `schema` to a value.
 
         Raises:
-            RuleFailed: a condition is not met, an executor has failed, or there is none.
+            RuleFailed: a condition is false, or an executor failed or is missing.
         """
         if not schema.rule_set or schema.rule_set.get("enableAt") not in _HERE:
             return value
         rules = schema.rule_set.get(phase) or ()
-        # What was done last when writing is undone first.
+        # Reading applies the rules in reverse order.
         for rule in rules if is_writing else reversed(rules):
             mode = rule.get("mode") or "WRITEREAD"
             if not rule.get("disabled") and mode in ("WRITEREAD", "WRITE" if is_writing else "READ"):
@@ -66,10 +66,10 @@ class Rules:
         return value
 
     def migrated(self, value: Any, migrations: Iterable[Migration]) -> Any:
-        """What the rules between two versions make of a value.
+        """Applies migration rules to a value.
 
         Raises:
-            RuleFailed: as with `applied`.
+            RuleFailed: see `applied`.
         """
         for migration in migrations:
             rule_set, is_upgrade = migration.version.rule_set or {}, migration.is_upgrade
@@ -108,6 +108,6 @@ class Rules:
 
 
 def _is_ignored(rule: Mapping[str, Any], *, is_writing: bool) -> bool:
-    """`onFailure` may have two parts, for writing and reading, or for upgrades and downgrades. Whatever is not NONE ends in an error."""
+    """`onFailure` may list two actions: for writing and reading, or for upgrades and downgrades. Any action but NONE raises an error."""
     actions = str(rule.get("onFailure") or "ERROR").split(",")
     return actions[0 if is_writing else -1].strip().upper() == "NONE"

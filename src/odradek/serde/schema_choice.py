@@ -1,7 +1,7 @@
-"""With which schema of the registry a value is written, and where its id goes: what the three formats have in common.
+"""Selects the schema to write with and where its id is stored. All three formats share this.
 
-A serde has its own schema, or none. By the settings it is registered, looked up, or another one takes its place: the newest of the subject,
-the newest with some metadata, or one with a given id. Everything is asked once; after that writing needs no registry.
+Depending on the settings, the serde's own schema is registered, looked up, or replaced by the subject's latest version, the latest with
+given metadata, or a given id. The results are cached, so later writes need no registry request.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _VERSION_NOT_FOUND: Final = 40402
 
 
 class Wanted(NamedTuple):
-    """The schema that a reader wants, and what a record has to pass on the way to it."""
+    """The reader's schema, and the migrations that lead to it."""
 
     schema: RegisteredSchema
     migrations: tuple[Migration, ...]
@@ -36,7 +36,7 @@ class Wanted(NamedTuple):
 
 @final
 class SchemaChoice:
-    """One for each serde."""
+    """Each serde has one instance."""
 
     def __init__(
         self, registry: RegistryClient, settings: Given | None, *, subject: SubjectNames | None, rules: Mapping[str, RuleExecutor] | None
@@ -62,11 +62,11 @@ class SchemaChoice:
         }
 
     def for_writing(self, subject: str, own: Schema | None) -> RegisteredSchema:
-        """The schema to write with.
+        """Returns the schema to write with.
 
         Raises:
-            RegistryRefused: the registry does not have it, or does not want it.
-            SerdeError: there is neither a schema nor a setting that says which one.
+            RegistryRefused: the registry does not have the schema, or rejects it.
+            SerdeError: there is no schema, and no setting selects one.
         """
         if self._fixed_id is not None:
             return self.registry.schema(self._fixed_id, subject=subject)
@@ -80,16 +80,16 @@ class SchemaChoice:
         return self.registry.lookup(subject, own, is_normalized=is_normalized)
 
     def reference(self, subject: str, schema: Schema) -> RegisteredSchema:
-        """The version of a schema that others refer to."""
+        """Registers or looks up a referenced schema, and returns it with its version."""
         is_normalized = self.settings[setting.NORMALIZE_SCHEMAS]
         if self._is_registering and not self.settings[setting.REFERENCE_LOOKUP_ONLY]:
             registered = self.registry.register(subject, schema, is_normalized=is_normalized)
-            if registered.version is not None:  # before release 8, a registry answers the id alone
+            if registered.version is not None:  # before release 8, a registry returns only the id
                 return registered
         return self.registry.lookup(subject, schema, is_normalized=is_normalized)
 
     def written_with(self, frame: Frame, topic: str, *, is_key: bool) -> RegisteredSchema:
-        """The schema of a record. Registries with several contexts count ids in each, and know by the subject which one is meant.
+        """Returns the writer's schema. Ids are unique only within a context, so the request includes the subject.
 
         Raises:
             RegistryError: the registry does not know the schema, or cannot be reached.
@@ -100,10 +100,10 @@ class SchemaChoice:
         return self.registry.schema(frame.schema_id, subject=subject)
 
     def for_reading(self, topic: str, written: RegisteredSchema, name: str | None, *, is_key: bool) -> Wanted | None:
-        """What readers want, when the settings leave it to the registry; `name` is that of what was written.
+        """Returns the reader's schema if the settings select one from the registry. `name` is the writer's record name.
 
         Raises:
-            SerdeError: rules lead from one version to the other, and from where is not known.
+            SerdeError: there are migration rules, but the writer's version is unknown.
             RegistryError: the registry does not have such a version, or cannot be reached.
         """
         if not self._metadata and not self.settings[setting.USE_LATEST_VERSION]:
@@ -133,10 +133,10 @@ class SchemaChoice:
         is_key: bool,
         indexes: tuple[int, ...] | None = None,
     ) -> bytes:
-        """The bytes of the record; the id goes into `headers` where the settings say so.
+        """Applies the encoding rules and adds the schema id, as a prefix or to `headers`.
 
         Raises:
-            SerdeError: there are no headers to put it into.
+            SerdeError: the id belongs in a header, but `headers` is None.
         """
         content: bytes = self.rules.applied(schema, payload, Phase.BYTES, is_writing=True)
         if not self._is_in_header[is_key]:
@@ -150,15 +150,15 @@ class SchemaChoice:
         return content
 
     def frame(self, data: bytes, headers: Iterable[Header], *, is_key: bool, has_indexes: bool = False) -> Frame:
-        """Take a record's id and payload apart; raises SerdeError when it has none."""
+        """Splits the schema id from the payload. Raises SerdeError if there is no id."""
         return read_frame(data, headers if self._is_header_read[is_key] else (), is_key=is_key, has_indexes=has_indexes)
 
 
 def serde_settings_of(given: Given) -> Settings:
-    """Settings as text or values of Python; `use.latest.with.metadata` may be a mapping.
+    """Loads settings from strings or Python values. `use.latest.with.metadata` may be a mapping.
 
     Raises:
-        SettingError: a setting is unknown or its value not allowed.
+        SettingError: a setting is unknown or has an invalid value.
     """
     texts = {
         name: ",".join(f"{key}={content}" for key, content in value.items()) if isinstance(value, Mapping) else value
@@ -171,7 +171,7 @@ def is_registering(settings: Settings, *, is_given_by_registry: bool) -> bool:
     """Whether new schemas are registered.
 
     Raises:
-        Misuse: that is asked for, and also that the registry says which schema it is.
+        Misuse: `auto.register.schemas=true` is combined with a setting that selects a schema from the registry.
     """
     if not is_given_by_registry:
         return settings[setting.AUTO_REGISTER_SCHEMAS]

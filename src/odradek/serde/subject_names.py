@@ -1,8 +1,8 @@
-"""Under which subject the schema of a record is kept.
+"""Subject name strategies.
 
-`TopicNameStrategy` keeps one schema for a topic's values and one for its keys, `RecordNameStrategy` one for a kind of record wherever it is
-written, `TopicRecordNameStrategy` one for a kind of record in a topic: with the last two a topic can have many kinds. The default,
-`AssociatedNameStrategy`, asks the registry which subject somebody has tied to the topic, and else takes the first.
+`TopicNameStrategy` uses one subject for a topic's values and one for its keys. `RecordNameStrategy` uses one per record type, and
+`TopicRecordNameStrategy` one per topic and record type; both allow several types in a topic. The default, `AssociatedNameStrategy`, uses
+the subject that the registry associates with the topic, and falls back to `TopicNameStrategy`.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from odradek.serde.errors import RegistryRefused, SerdeError
 from odradek.serde.registered_schema import Refusal
 from odradek.serde.registry_client import RegistryClient
 
-# Java's class with its package, its name alone, and what Python's client calls it.
+# A strategy can be given as Java's class name, with or without its package, or by the Python client's name.
 _NAMES: Final = {
     "topicnamestrategy": "TOPIC",
     "recordnamestrategy": "RECORD",
@@ -27,21 +27,21 @@ _NAMES: Final = {
     "associatednamestrategy": "ASSOCIATED",
 }
 _STRATEGIES: Final = ("TOPIC", "RECORD", "TOPIC_RECORD", "ASSOCIATED")
-# Topics of which an associated subject is remembered.
+# The number of topics whose associated subject is cached.
 TOPICS_MAX: Final = 1_000
 
-# The subject for a topic, whether it is for keys, and the full name of the record, message or title.
+# Maps the topic, `is_key` and the record's full name or title to a subject.
 SubjectNames = Callable[[str, bool, str | None], str]
 
 
 @final
 class NamelessSubject(SerdeError):
-    """There is nothing to make the name of a subject of."""
+    """The strategy cannot derive a subject name."""
 
 
 @final
 class NamedSubjects:
-    """Subjects by the settings of a serializer."""
+    """Names subjects according to a serializer's settings."""
 
     def __init__(self, registry: RegistryClient, settings: Settings) -> None:
         self._registry = registry
@@ -54,7 +54,7 @@ class NamedSubjects:
         self._associated: BoundedCache[tuple[str, bool], str | None] = BoundedCache(TOPICS_MAX)
 
     def __call__(self, topic: str, is_key: bool, record_name: str | None) -> str:
-        """Raises NamelessSubject when there is nothing to make one of."""
+        """Raises NamelessSubject if the strategy cannot derive a name."""
         strategy = self._of_keys if is_key else self._of_values
         if strategy == "ASSOCIATED":
             tied = self._associated.get((topic, is_key), lambda: self._ask(topic, is_key))
@@ -95,7 +95,7 @@ def strategy_named(name: str) -> str:
 
 
 def subject_name(strategy: str, topic: str, record_name: str | None, *, is_key: bool) -> str:
-    """The subject by a strategy that asks nobody."""
+    """The subject name for a strategy that needs no registry request."""
     if strategy == "TOPIC":
         return f"{topic}-{'key' if is_key else 'value'}"
     if strategy == "NONE":
