@@ -1,4 +1,4 @@
-"""Access control entries by id. The rules of matching belong to `security`; here they are only kept, through logs and snapshots."""
+"""ACLs by id, as stored in the metadata log and its snapshots. The matching rules are in `security`."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from odradek.security.acl import Acl, AclOperation, PatternType, Permission, Res
 
 @dataclass(frozen=True, slots=True)
 class AccessControlEntry:
-    """One entry; the small integers are Kafka's codes of resource type, pattern type, operation and permission."""
+    """An ACL. The integers are Kafka's codes for resource type, pattern type, operation and permission."""
 
     id: Uuid
     resource_type: int
@@ -25,7 +25,7 @@ class AccessControlEntry:
     permission_type: int
 
     def as_acl(self) -> Acl | None:
-        """The entry as the authorizer has it; None for one of a later release, about something that this one does not know."""
+        """Convert to the authorizer's type. Return None if the entry uses codes from a later release."""
         try:
             return Acl(
                 resource=ResourceKind(self.resource_type),
@@ -47,7 +47,7 @@ class AclsImage:
     entries: Mapping[Uuid, AccessControlEntry] = field(default_factory=dict)
 
     def records(self) -> Iterator[AccessControlEntryRecord]:
-        """The records that make this image out of nothing."""
+        """Yield the records that rebuild this image."""
         for entry in self.entries.values():
             yield AccessControlEntryRecord(
                 id=entry.id,
@@ -65,7 +65,7 @@ NO_ACLS = AclsImage()
 
 
 class AclsDelta:
-    """Records on top of one `AclsImage`."""
+    """Changes to an `AclsImage`."""
 
     __slots__ = ("_entries", "before")
 
@@ -89,7 +89,7 @@ class AclsDelta:
         self._writable().pop(record.id, None)
 
     def apply(self) -> AclsImage:
-        """The image after this delta; the very same object when nothing changed."""
+        """Return the new image, or the same object if nothing changed."""
         return self.before if self._entries is None else AclsImage(dict(self._entries))
 
     def _writable(self) -> dict[Uuid, AccessControlEntry]:

@@ -1,6 +1,6 @@
-"""Client quotas: limits by user, client id or address, each as a number under a key (KIP-546).
+"""Client quotas by user, client id or IP address (KIP-546).
 
-An entity is a set of (type, name) pairs; a name of None is the default entity of that type.
+An entity is a set of (type, name) pairs. A name of None is the default entity of that type.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from odradek.protocol.internal_records.metadata import ClientQuotaRecord, Entity
 
 
 class QuotaEntityPart(NamedTuple):
-    """One half of an entity: `entity_type` is `user`, `client-id` or `ip`."""
+    """One component of an entity. `entity_type` is `user`, `client-id` or `ip`."""
 
     entity_type: str
     entity_name: str | None
@@ -25,14 +25,14 @@ QuotaEntity = frozenset[QuotaEntityPart]
 
 @dataclass(frozen=True, slots=True)
 class ClientQuotasImage:
-    """Values by key, by entity."""
+    """Quota values by entity and key."""
 
     quotas: Mapping[QuotaEntity, Mapping[str, float]] = field(default_factory=dict)
 
     def matching(
         self, names: Mapping[str, str | None], types: Collection[str], *, is_strict: bool
     ) -> Iterator[tuple[QuotaEntity, Mapping[str, float]]]:
-        """Entities that have these names, by type, and some name of the other `types`; nothing else with it where `is_strict`."""
+        """Yield the entities that have `names` (by type) and any name for each of `types`. `is_strict` allows no other components."""
         exact = {QuotaEntityPart(entity_type, name) for entity_type, name in names.items()}
         for entity, values in self.quotas.items():
             is_whole = exact <= entity and {part.entity_type for part in entity}.issuperset(types)
@@ -40,7 +40,7 @@ class ClientQuotasImage:
                 yield entity, values
 
     def records(self) -> Iterator[ClientQuotaRecord]:
-        """The records that make this image out of nothing."""
+        """Yield the records that rebuild this image."""
         for entity, values in self.quotas.items():
             parts = [EntityData(entity_type=part.entity_type, entity_name=part.entity_name) for part in sorted(entity, key=_type_of)]
             for key, value in values.items():
@@ -51,7 +51,7 @@ NO_CLIENT_QUOTAS = ClientQuotasImage()
 
 
 class ClientQuotasDelta:
-    """Records on top of one `ClientQuotasImage`."""
+    """Changes to a `ClientQuotasImage`."""
 
     __slots__ = ("_changed", "before")
 
@@ -75,7 +75,7 @@ class ClientQuotasDelta:
             values[record.key] = record.value
 
     def apply(self) -> ClientQuotasImage:
-        """The image after this delta; the very same object when nothing changed."""
+        """Return the new image, or the same object if nothing changed."""
         if not self._changed:
             return self.before
         quotas: dict[QuotaEntity, Mapping[str, float]] = dict(self.before.quotas)

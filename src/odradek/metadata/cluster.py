@@ -1,7 +1,7 @@
-"""The nodes of the cluster: which brokers and controllers have registered, where they listen, and whether they may serve.
+"""The registered brokers and controllers, with their endpoints and states.
 
-A broker's epoch is the offset of its `RegisterBrokerRecord`, so that every incarnation has another one. A fenced broker is known but gets
-no leadership and is not shown to clients; one in controlled shutdown keeps its connections and gives its leadership away (KIP-631).
+A broker's epoch is the offset of its `RegisterBrokerRecord`, so each incarnation has a different one. A fenced broker leads no partitions
+and is hidden from clients. A broker in controlled shutdown keeps its connections and hands over its leaderships (KIP-631).
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from odradek.protocol.internal_records.metadata import (
     UnregisterBrokerRecord,
 )
 
-# The two switches of a BrokerRegistrationChangeRecord: -1 turns off, 0 leaves alone, 1 turns on.
+# The values of the two flags in a BrokerRegistrationChangeRecord.
 SWITCH_OFF = -1
 SWITCH_UNCHANGED = 0
 SWITCH_ON = 1
@@ -35,7 +35,7 @@ SWITCH_ON = 1
 
 @dataclass(frozen=True, slots=True)
 class Endpoint:
-    """Where one listener of a node is reached. `security_protocol` is Kafka's number: 0 PLAINTEXT, 1 SSL, 2 and 3 with SASL."""
+    """The address of a node's listener. `security_protocol` is Kafka's id: 0 PLAINTEXT, 1 SSL, 2 and 3 with SASL."""
 
     name: str
     host: str
@@ -45,7 +45,7 @@ class Endpoint:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BrokerRegistration:
-    """One broker as it registered last. `cordoned_directories` is None when the broker has never spoken of them."""
+    """A broker's latest registration. `cordoned_directories` is None if the broker has never reported them."""
 
     node_id: int
     epoch: int
@@ -104,17 +104,17 @@ class BrokerRegistration:
 
     @property
     def is_active(self) -> bool:
-        """Whether it may hold leadership and be in sync: neither fenced nor leaving."""
+        """Whether the broker may be a leader or join the ISR: it is neither fenced nor in controlled shutdown."""
         return not self.is_fenced and not self.in_controlled_shutdown
 
     def has_online_directory(self, directory: Uuid) -> bool:
-        """Whether `directory` can be one of its working ones; an id that is still open counts as working."""
+        """Whether `directory` may be online on this broker. An unassigned or migrating directory id counts as online."""
         return not self.directories or directory in self.directories or int.from_bytes(directory, "big") <= 1
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ControllerRegistration:
-    """One controller as it registered last (KIP-919)."""
+    """A controller's latest registration (KIP-919)."""
 
     node_id: int
     incarnation_id: Uuid
@@ -156,12 +156,12 @@ class ClusterImage:
     controllers: Mapping[int, ControllerRegistration] = field(default_factory=dict)
 
     def can_be_in_sync(self, broker_id: int, broker_epoch: int) -> bool:
-        """Whether the broker serves, and is still the incarnation of `broker_epoch`; -1 means any (KIP-903)."""
+        """Whether the broker is active and still has `broker_epoch`; -1 matches any epoch (KIP-903)."""
         broker = self.brokers.get(broker_id)
         return broker is not None and broker.is_active and broker_epoch in (-1, broker.epoch)
 
     def records(self) -> Iterator[RegisterBrokerRecord | RegisterControllerRecord]:
-        """The records that make this image out of nothing."""
+        """Yield the records that rebuild this image."""
         for broker in self.brokers.values():
             yield broker.to_record()
         for controller in self.controllers.values():
@@ -172,7 +172,7 @@ NO_NODES = ClusterImage()
 
 
 class ClusterDelta:
-    """Records on top of one `ClusterImage`."""
+    """Changes to a `ClusterImage`."""
 
     __slots__ = ("_brokers", "_changed_brokers", "_controllers", "before")
 
@@ -184,7 +184,7 @@ class ClusterDelta:
 
     @property
     def changed_brokers(self) -> frozenset[int]:
-        """Ids of brokers that registered, changed or went."""
+        """The ids of brokers that registered, changed or were unregistered."""
         return frozenset(self._changed_brokers)
 
     def replay_register_broker(self, record: RegisterBrokerRecord) -> None:
@@ -210,7 +210,7 @@ class ClusterDelta:
         self._controllers[record.controller_id] = ControllerRegistration.from_record(record)
 
     def apply(self) -> ClusterImage:
-        """The image after this delta; the very same object when nothing changed."""
+        """Return the new image, or the same object if nothing changed."""
         if self._brokers is None and self._controllers is None:
             return self.before
         return ClusterImage(

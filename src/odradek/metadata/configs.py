@@ -1,9 +1,8 @@
-"""Settings that are stored in the metadata log: of topics, of brokers and their default, of groups, of client metrics subscriptions.
+"""Dynamic configs in the metadata log: for topics, brokers, the cluster default, groups and client metrics subscriptions.
 
-The image maps each resource to the texts that were set for it; what a text means and what holds where nothing was set is not known here.
-A resource without settings is not in the image, so that two images with the same content are equal (`ConfigurationsImage.java`).
-
-Names of settings that no table knows are kept: a record that a newer node wrote must survive a snapshot of ours.
+The image maps each resource to its raw string values and knows nothing about their meaning or defaults. Resources without configs are
+omitted, so that images with the same content are equal (`ConfigurationsImage.java`). Unknown config names are kept, because a record from a
+newer node must survive our snapshots.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ _NOTHING: Mapping[str, str] = MappingProxyType({})
 
 
 class ConfigResource(NamedTuple):
-    """One thing that can be configured. `type` is Kafka's number, also where it is none of `ResourceType`."""
+    """A configurable resource. `type` is Kafka's id, and may be one that `ResourceType` does not define."""
 
     type: int
     name: str
@@ -29,32 +28,31 @@ class ConfigResource(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class ConfigsImage:
-    """What is set for each resource, by the name of the setting."""
+    """Config values by resource and name."""
 
     by_resource: Mapping[ConfigResource, Mapping[str, str]] = field(default_factory=dict)
 
     def of(self, resource_type: int, name: str) -> Mapping[str, str]:
-        """What is set for one resource; empty where nothing is."""
+        """Return the configs of a resource, which may be empty."""
         return self.by_resource.get(ConfigResource(resource_type, name), _NOTHING)
 
     def of_topic(self, name: str) -> Mapping[str, str]:
-        """What is set for a topic."""
         return self.of(ResourceType.TOPIC, name)
 
     def of_broker(self, node_id: int) -> Mapping[str, str]:
-        """What is set for one broker alone."""
+        """Return the per-broker configs."""
         return self.of(ResourceType.BROKER, str(node_id))
 
     def of_cluster(self) -> Mapping[str, str]:
-        """What is set for every broker that has no value of its own."""
+        """Return the cluster-wide default broker configs."""
         return self.of(ResourceType.BROKER, CLUSTER_DEFAULT)
 
     def names(self, resource_type: int) -> list[str]:
-        """The resources of one type for which something is set."""
+        """Return the names of the resources of this type that have configs."""
         return sorted(resource.name for resource in self.by_resource if resource.type == resource_type)
 
     def records(self) -> Iterator[ConfigRecord]:
-        """The records that make this image out of nothing."""
+        """Yield the records that rebuild this image."""
         for resource in sorted(self.by_resource):
             for name, value in self.by_resource[resource].items():
                 yield ConfigRecord(resource_type=resource.type, resource_name=resource.name, name=name, value=value)
@@ -64,7 +62,7 @@ NO_CONFIGS = ConfigsImage()
 
 
 class ConfigsDelta:
-    """Changes on top of an image. Each resource that a record touched is copied once and holds its new settings."""
+    """Changes to a `ConfigsImage`. The configs of each touched resource are copied once."""
 
     __slots__ = ("_before", "_changed")
 
@@ -74,7 +72,7 @@ class ConfigsDelta:
 
     @property
     def changed(self) -> Mapping[ConfigResource, Mapping[str, str]]:
-        """Every resource that a record touched, with all that is set for it now; KAFKA-14136: also where the value stayed the same."""
+        """The full configs of every resource that a record touched, even if no value changed (KAFKA-14136)."""
         return self._changed
 
     def is_changed(self, resource_type: int, name: str) -> bool:
@@ -98,17 +96,17 @@ class ConfigsDelta:
             settings[record.name] = record.value
 
     def remove_topic(self, name: str) -> None:
-        """Forget what is set for a topic, because the topic is gone."""
+        """Remove the configs of a deleted topic."""
         resource = ConfigResource(ResourceType.TOPIC, name)
         if resource in self._changed or resource in self._before.by_resource:
             self._changed[resource] = {}
 
     def remove_everything(self) -> None:
-        """Forget whatever is set, for whom ever."""
+        """Remove the configs of all resources."""
         self._changed = {resource: {} for resource in self._before.by_resource}
 
     def apply(self) -> ConfigsImage:
-        """The image with the changes; the very same one when there were none."""
+        """Return the new image, or the same object if nothing changed."""
         if not self._changed:
             return self._before
         after = dict(self._before.by_resource)

@@ -11,7 +11,7 @@ from odradek.protocol.internal_records.metadata import DelegationTokenRecord, Re
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DelegationToken:
-    """One token. Principals are texts such as `User:alice`; times are milliseconds since 1970."""
+    """A token. Principals are strings such as `User:alice`, and times are Unix milliseconds."""
 
     token_id: str
     owner: str
@@ -22,7 +22,7 @@ class DelegationToken:
     expiration_timestamp_ms: int
 
     def belongs_to(self, principal: str) -> bool:
-        """Whether somebody may see, renew and end it: the owner, who has asked for it, and the renewers."""
+        """Whether `principal` may describe, renew and expire the token: it is the owner, the requester or a renewer."""
         return principal in (self.owner, self.requester, *self.renewers)
 
 
@@ -33,7 +33,7 @@ class DelegationTokensImage:
     tokens: Mapping[str, DelegationToken] = field(default_factory=dict)
 
     def records(self) -> Iterator[DelegationTokenRecord]:
-        """The records that make this image out of nothing."""
+        """Yield the records that rebuild this image."""
         for token in self.tokens.values():
             yield DelegationTokenRecord(
                 owner=token.owner,
@@ -50,7 +50,7 @@ NO_DELEGATION_TOKENS = DelegationTokensImage()
 
 
 class DelegationTokensDelta:
-    """Records on top of one `DelegationTokensImage`."""
+    """Changes to a `DelegationTokensImage`."""
 
     __slots__ = ("_tokens", "before")
 
@@ -73,7 +73,7 @@ class DelegationTokensDelta:
         self._writable().pop(record.token_id, None)
 
     def apply(self) -> DelegationTokensImage:
-        """The image after this delta; the very same object when nothing changed."""
+        """Return the new image, or the same object if nothing changed."""
         return self.before if self._tokens is None else DelegationTokensImage(dict(self._tokens))
 
     def _writable(self) -> dict[str, DelegationToken]:

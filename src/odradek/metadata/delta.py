@@ -1,8 +1,8 @@
-"""Records on top of one image: what will be the next image, and what changed between the two.
+"""Applies metadata records to an image, producing the next image and a description of the changes.
 
-`replay` is a table from the class of a record to the part of the delta that understands it. An unknown record is fatal on purpose: a node
-that skipped what it does not know would respond differently from its neighbours. Transactions of records are not known here; who reads the
-log replays only what has been ended (`metadata.transactions`).
+`replay` dispatches each record type to the part of the delta that handles it. An unknown record is deliberately fatal, because a node that
+skipped it would diverge from the others. The delta does not handle metadata transactions; the log reader replays only completed ones
+(`metadata.transactions`).
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from odradek.protocol.internal_records.metadata import RemoveTopicRecord
 
 
 class MetadataDelta:
-    """Gathers records on top of `before`. Its parts say what changed: `topics.changed_topics`, `configs`, `cluster.changed_brokers`."""
+    """Changes to `before`. Its parts describe them: `topics.changed_topics`, `configs`, `cluster.changed_brokers`."""
 
     __slots__ = (
         "_replay_by_name",
@@ -65,7 +65,7 @@ class MetadataDelta:
             "TopicRecord": self.topics.replay_topic,
             "PartitionRecord": self.topics.replay_partition,
             "PartitionChangeRecord": self.topics.replay_partition_change,
-            # No method of this delta: holding itself, it would keep the image before it until a collection, and a start has none.
+            # Not a bound method: the reference cycle would keep the old image until a garbage collection, and none runs at startup.
             "RemoveTopicRecord": partial(_replay_remove_topic, self.topics, self.configs),
             "ClearElrRecord": self.topics.replay_clear_elr,
             "ConfigRecord": self.configs.replay_config,
@@ -78,15 +78,15 @@ class MetadataDelta:
             "DelegationTokenRecord": self.delegation_tokens.replay_delegation_token,
             "RemoveDelegationTokenRecord": self.delegation_tokens.replay_remove_delegation_token,
             "NoOpRecord": _ignore,
-            # ZooKeeper's days are over, but a log that was migrated still holds this one.
+            # ZooKeeper is no longer supported, but a migrated log still contains this record.
             "ZkMigrationStateRecord": _ignore,
         }
 
     @classmethod
     def of_everything(cls, image: MetadataImage, *, known: MetadataImage = EMPTY_IMAGE) -> MetadataDelta:
-        """The delta to `image` for who has heard of `known`: topics and settings that are gone are in it, and all that is there is new."""
+        """Return a delta from `known` to `image` that lists the deleted topics and configs, and treats all of `image` as new."""
         delta = cls(replace(EMPTY_IMAGE, topics=known.topics, configs=known.configs))
-        # Partitions are many, and their registrations are what their records would come to.
+        # Reuse the partition registrations instead of replaying their many records, which would give the same result.
         delta.topics.replace_everything(image.topics)
         delta.configs.remove_everything()
         for record in image.records_beside_topics():
@@ -94,10 +94,10 @@ class MetadataDelta:
         return delta
 
     def replay(self, record: MetadataRecord) -> None:
-        """Take one record in.
+        """Apply one record.
 
         Raises:
-            Misuse: the record speaks of something that does not exist, or is of a kind this release does not know.
+            Misuse: the record refers to something that does not exist, or its type is unknown to this release.
         """
         replay = self._replay_by_name.get(record.NAME)
         if replay is None:
@@ -105,7 +105,7 @@ class MetadataDelta:
         replay(record)
 
     def apply(self, offset: int, epoch: int, append_time_ms: int = -1) -> MetadataImage:
-        """The image after this delta, as of the record at `offset` written in raft epoch `epoch`."""
+        """Return the new image, as of the record at `offset` in Raft epoch `epoch`."""
         return replace(
             self.before,
             offset=offset,

@@ -1,7 +1,7 @@
-"""The features this release knows, the levels it supports, and what a level means for the records it writes (`Feature.java`).
+"""The features and feature levels that this release supports (`Feature.java`).
 
-One table for all: what the node registers, what ApiVersions tells clients, what a new cluster is given, and which level of
-`metadata.version` a feature needs. The second half says in which version a record is written at a level (`MetadataVersion.java`).
+One table defines what the node registers, what ApiVersions reports, the defaults of a new cluster, and the `metadata.version` that each
+feature needs. The module also maps `metadata.version` to record versions (`MetadataVersion.java`).
 """
 
 from __future__ import annotations
@@ -21,27 +21,27 @@ STREAMS_VERSION = "streams.version"
 
 METADATA_VERSION_MINIMUM = 7
 METADATA_VERSION_LATEST = 30
-# From here on records exist for: transactions of records, registered controllers, directory ids, eligible leaders, cordoned directories.
+# The first metadata.version that supports each capability.
 METADATA_TRANSACTIONS_SINCE = 13
 CONTROLLER_REGISTRATION_SINCE = 15
 DIRECTORY_IDS_SINCE = 17
 ELIGIBLE_LEADERS_SINCE = 23
 CORDONED_DIRECTORIES_SINCE = 30
 
-# Names by level, as operators know them from `kafka-storage --release-version`.
+# Level names, as in `kafka-storage --release-version`.
 METADATA_VERSION_NAMES: Mapping[int, str] = {
     7: "3.3-IV3", 8: "3.4-IV0", 9: "3.5-IV0", 10: "3.5-IV1", 11: "3.5-IV2", 12: "3.6-IV0", 13: "3.6-IV1", 14: "3.6-IV2",
     15: "3.7-IV0", 16: "3.7-IV1", 17: "3.7-IV2", 18: "3.7-IV3", 19: "3.7-IV4", 20: "3.8-IV0", 21: "3.9-IV0", 22: "4.0-IV0",
     23: "4.0-IV1", 24: "4.0-IV2", 25: "4.0-IV3", 26: "4.1-IV0", 27: "4.1-IV1", 28: "4.2-IV0", 29: "4.2-IV1", 30: "4.3-IV0",
 }  # fmt: skip
 
-# Raising metadata.version to one of these changed the format of records, so that going back below it would lose something.
+# These levels changed the record format, so a downgrade below one of them would lose metadata.
 METADATA_FORMAT_CHANGES = frozenset({8, 11, 13, 14, 15, 17, 23, 30})
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Feature:
-    """One feature: what we support, and the level a new cluster gets once its `metadata.version` is at least `default_since`."""
+    """A feature's supported range, and its default level in a new cluster whose `metadata.version` is at least `default_since`."""
 
     name: str
     supported: VersionRange
@@ -65,7 +65,7 @@ SUPPORTED_FEATURES: Mapping[str, VersionRange] = {
 
 
 def metadata_version_of(release: str) -> int | None:
-    """The level that a release goes by; None for one that nobody knows. It may have brought several, `4.0-IV0` to `4.0-IV3`: the last."""
+    """Return the level for a release name, or None if it is unknown. `4.0` means the last of `4.0-IV0` to `4.0-IV3`."""
     return max((level for level, name in METADATA_VERSION_NAMES.items() if release in (name, name.partition("-")[0])), default=None)
 
 

@@ -1,7 +1,7 @@
-"""Finalized features: the levels at which the whole cluster has agreed to work (KIP-584).
+"""Finalized features: the feature levels in effect for the whole cluster (KIP-584).
 
-`metadata.version` is a feature like the others but for two things: it has no level 0, and it is written first, because it decides in which
-versions all other records are written. `kraft.version` is never among these records; it is in the raft log's control records.
+`metadata.version` differs from other features in two ways: it has no level 0, and it is written first because it determines the versions of
+all other records. `kraft.version` is not stored here but in the Raft control records.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from odradek.protocol.internal_records.metadata import FeatureLevelRecord
 
 @dataclass(frozen=True, slots=True)
 class FeaturesImage:
-    """`finalized` holds every feature above level 0 but `metadata.version`, whose level is None until the log names it."""
+    """`finalized` holds every feature above level 0 except `metadata.version`, which is None until the log sets it."""
 
     metadata_version: int | None = None
     finalized: Mapping[str, int] = field(default_factory=dict)
@@ -29,7 +29,7 @@ class FeaturesImage:
 
     @property
     def metadata_version_or_minimum(self) -> int:
-        """The level by which records are written; the oldest one until the log says more."""
+        """The level that determines record versions: the minimum until the log sets one."""
         return METADATA_VERSION_MINIMUM if self.metadata_version is None else self.metadata_version
 
     def levels(self) -> dict[str, int]:
@@ -40,7 +40,7 @@ class FeaturesImage:
         return levels
 
     def records(self) -> Iterator[FeatureLevelRecord]:
-        """The records that make this image out of nothing, `metadata.version` first."""
+        """Yield the records that rebuild this image, `metadata.version` first."""
         if self.metadata_version is not None:
             yield FeatureLevelRecord(name=METADATA_VERSION, feature_level=self.metadata_version)
         for name, level in self.finalized.items():
@@ -51,7 +51,7 @@ NO_FEATURES = FeaturesImage()
 
 
 class FeaturesDelta:
-    """Records on top of one `FeaturesImage`."""
+    """Changes to a `FeaturesImage`."""
 
     __slots__ = ("_finalized", "_metadata_version", "before")
 
@@ -72,7 +72,7 @@ class FeaturesDelta:
             self._finalized[record.name] = record.feature_level
 
     def apply(self) -> FeaturesImage:
-        """The image after this delta; the very same object when nothing changed."""
+        """Return the new image, or the same object if nothing changed."""
         if self._finalized is None and self._metadata_version == self.before.metadata_version:
             return self.before
         finalized = self.before.finalized if self._finalized is None else dict(self._finalized)

@@ -1,8 +1,8 @@
-"""The metadata of the cluster as of one offset of `__cluster_metadata`: a value that nobody changes and everybody may keep.
+"""An immutable view of the cluster metadata at one offset of `__cluster_metadata` (`MetadataImage.java`).
 
-A handler reads one image from beginning to end of a request and so never sees half of a change. The next image is made by a
-`MetadataDelta`; parts that did not change are shared between the two. `records()` writes the image in the order in which Kafka writes
-its snapshots, features first, because their level decides the versions of all that follows (`MetadataImage.java`).
+A handler uses one image for a whole request, so it never sees a partial change. A `MetadataDelta` builds the next image, which shares the
+unchanged parts. `records()` uses the order of Kafka's snapshots: features come first, because they determine the versions of all later
+records.
 """
 
 from __future__ import annotations
@@ -26,12 +26,12 @@ from odradek.metadata.topics import NO_TOPICS, TopicsImage
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MetadataImage:
-    """`offset` is the last record inside, `epoch` the raft epoch it was written in; both -1 when nothing was read yet."""
+    """`offset` and `epoch` are those of the last record included. Both are -1 if no record has been read."""
 
     offset: int = -1
     epoch: int = -1
     last_append_time_ms: int = -1
-    # The level of the quorum's own protocol. It stands in control records and not in the image's; it is here for those who tell clients.
+    # This comes from the Raft control records, not from metadata records. It is kept here to be reported to clients.
     kraft_version: int = 0
     features: FeaturesImage = NO_FEATURES
     cluster: ClusterImage = NO_NODES
@@ -51,11 +51,11 @@ class MetadataImage:
         return levels
 
     def records_beside_topics(self) -> Iterator[MetadataRecord]:
-        """As `records`, without those of topics and partitions."""
+        """Like `records`, but without topics and partitions."""
         return replace(self, topics=NO_TOPICS).records()
 
     def records(self) -> Iterator[MetadataRecord]:
-        """The records that make this image out of nothing, in the order of a snapshot."""
+        """Yield the records that rebuild this image, in snapshot order."""
         yield from self.features.records()
         yield from self.cluster.records()
         yield from self.topics.records()

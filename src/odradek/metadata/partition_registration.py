@@ -1,8 +1,8 @@
-"""What the cluster has agreed about one partition: who holds it, who leads it, in which epoch.
+"""The metadata of one partition: replicas, ISR, leader and epochs (`PartitionRegistration.java`).
 
-A registration is a value. A `PartitionRecord` makes one, a `PartitionChangeRecord` makes the next one from the last; the controller and
-the image use the same two functions, so that they cannot disagree. The leader epoch grows whenever the change names a leader (even the
-same one) or changes the replicas; the partition epoch grows with every change (`PartitionRegistration.java`).
+A registration is immutable. A `PartitionRecord` creates one, and a `PartitionChangeRecord` derives the next. The controller and the image
+use the same two functions, so they cannot disagree. The leader epoch increases whenever a change names a leader, even the same one. The
+partition epoch increases with every change.
 """
 
 from __future__ import annotations
@@ -21,15 +21,15 @@ RECOVERY_STATE_UNCHANGED = -1
 RECOVERED = 0
 RECOVERING = 1
 
-# What a `PartitionChangeRecord` says beside its partition, in the order of its fields.
+# Returns the fields of a `PartitionChangeRecord` other than the partition id, in order.
 change_of = attrgetter(*list(signature(PartitionChangeRecord).parameters)[1:])
-# The same of a `PartitionRecord`.
+# The same for a `PartitionRecord`.
 state_of = attrgetter(*list(signature(PartitionRecord).parameters)[1:])
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PartitionRegistration:
-    """Broker ids in Kafka's order: the first replica is the preferred leader. `directories` runs beside `replicas`."""
+    """The first replica is the preferred leader. `directories` is parallel to `replicas`."""
 
     replicas: tuple[int, ...]
     directories: tuple[Uuid, ...]
@@ -45,7 +45,6 @@ class PartitionRegistration:
 
     @classmethod
     def from_record(cls, record: PartitionRecord) -> PartitionRegistration:
-        """The registration that `record` states in full."""
         return cls(
             replicas=tuple(record.replicas),
             directories=_directories_of(record.replicas, record.directories),
@@ -90,7 +89,6 @@ class PartitionRegistration:
         return self.changed_by(PartitionChangeRecord(eligible_leader_replicas=[], last_known_elr=[]))
 
     def to_record(self, topic_id: Uuid, partition_index: int) -> PartitionRecord:
-        """The record that states this registration in full."""
         return PartitionRecord(
             partition_id=partition_index,
             topic_id=topic_id,
@@ -103,7 +101,7 @@ class PartitionRegistration:
             leader_epoch=self.leader_epoch,
             partition_epoch=self.partition_epoch,
             directories=list(self.directories),
-            # Absent and empty mean the same; Kafka leaves the tag out, and so do we, to keep snapshots equal byte by byte.
+            # Absent and empty are equivalent. Omit the tag as Kafka does, so that snapshots are byte-identical.
             eligible_leader_replicas=list(self.eligible_leader_replicas) or None,
             last_known_elr=list(self.last_known_elr) or None,
         )
@@ -145,7 +143,7 @@ class PartitionRegistration:
 
 
 def _directories_of(replicas: Sequence[int], directories: Sequence[Uuid]) -> tuple[Uuid, ...]:
-    # A record older than metadata version 17 has no directories at all: every replica is then where its broker put it.
+    # Records before metadata version 17 have no directories. Each replica is then wherever its broker placed it.
     if not directories:
         return (UNASSIGNED_DIRECTORY,) * len(replicas)
     return tuple(directories)

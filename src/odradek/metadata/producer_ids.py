@@ -1,4 +1,4 @@
-"""The next producer id that nobody holds yet. The controller hands out blocks; each block moves this number (KIP-730)."""
+"""The next unallocated producer id. It advances with each block that the controller allocates (KIP-730)."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ class ProducerIdsImage:
     next_producer_id: int | None = None
 
     def records(self) -> Iterator[ProducerIdsRecord]:
-        """The record that makes this image out of nothing. Whom the last block went to is not kept: only the number matters."""
+        """Yield the record that rebuilds this image. The broker that got the last block is not stored."""
         if self.next_producer_id is not None:
             yield ProducerIdsRecord(broker_id=-1, broker_epoch=-1, next_producer_id=self.next_producer_id)
 
@@ -24,7 +24,7 @@ NO_PRODUCER_IDS = ProducerIdsImage()
 
 
 class ProducerIdsDelta:
-    """Records on top of one `ProducerIdsImage`."""
+    """Changes to a `ProducerIdsImage`."""
 
     __slots__ = ("_next_producer_id", "before")
 
@@ -36,7 +36,7 @@ class ProducerIdsDelta:
         self._next_producer_id = record.next_producer_id
 
     def apply(self) -> ProducerIdsImage:
-        """The image after this delta; the very same object when nothing changed."""
+        """Return the new image, or the same object if nothing changed."""
         if self._next_producer_id == self.before.next_producer_id:
             return self.before
         return ProducerIdsImage(self._next_producer_id)

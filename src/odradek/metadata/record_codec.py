@@ -52,12 +52,12 @@ RECORD_TYPES: tuple[type[Message], ...] = (
     records.ClearElrRecord,
 )
 _TYPE_BY_KEY: dict[int, type[Message]] = {record_type.API_KEY: record_type for record_type in RECORD_TYPES}
-# The records of which thousands differ only in their partition, and what each says beside it.
+# The record types that occur by the thousand and differ only in the partition id, with getters for their other fields.
 _REST_OF: Final[dict[type[Message], Callable[[Message], tuple[object, ...]]]] = {
     records.PartitionRecord: state_of,
     records.PartitionChangeRecord: change_of,
 }
-# How they begin, in each version. Their first field is the partition, of four bytes.
+# Their encoded prefixes in each version. The first field after the prefix is the four-byte partition id.
 _PARTITION_PREFIXES: Final = tuple(
     bytes([FRAME_VERSION, kind.API_KEY, version]) for kind in _REST_OF for version in range(kind.VERSION_MAX + 1)
 )
@@ -78,7 +78,7 @@ def encode_metadata_record(record: MetadataRecord, metadata_version: int) -> byt
 
 
 def encode_metadata_records(written: Iterable[MetadataRecord], metadata_version: int) -> Iterator[bytes]:
-    """As `encode_metadata_record`, for each. What differs from the record before only in the partition is not encoded again."""
+    """Encode several records. A record that differs from the previous one only in its partition id reuses its encoding."""
     last_said: tuple[type[Message], tuple[object, ...]] | None = None
     front = rest = b""
     for record in written:
@@ -93,10 +93,10 @@ def encode_metadata_records(written: Iterable[MetadataRecord], metadata_version:
 
 
 def decode_metadata_records(values: Iterable[bytes]) -> list[MetadataRecord]:
-    """As `decode_metadata_record`, for each. Records may share their lists, so nobody changes those.
+    """Decode several records. The records may share lists, so callers must not modify them.
 
-    A topic has thousands of partitions of a few kinds, and a broker that goes or comes changes them in a few ways: what differs only in the
-    partition is decoded once.
+    A topic's thousands of partitions have few distinct states, and a broker that stops or starts changes them in few distinct ways. Records
+    that differ only in the partition id are therefore decoded once.
     """
     decoded: list[MetadataRecord] = []
     known: dict[bytes, tuple[Callable[..., MetadataRecord], tuple[object, ...]]] = {}
@@ -116,10 +116,10 @@ def decode_metadata_records(values: Iterable[bytes]) -> list[MetadataRecord]:
 
 
 def decode_metadata_record(data: bytes) -> MetadataRecord:
-    """The record that `data` frames.
+    """Decode one framed record.
 
     Raises:
-        CorruptRecords: the bytes are no metadata record, or of a kind or version this release does not know.
+        CorruptRecords: the bytes are malformed, or the record's type or version is unknown to this release.
     """
     try:
         frame_version, position = read_unsigned_varint(data, 0)

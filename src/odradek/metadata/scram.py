@@ -1,4 +1,4 @@
-"""SCRAM credentials by mechanism and user. Passwords are never here, only what RFC 5802 lets a server keep."""
+"""SCRAM credentials by mechanism and user. Only the values that RFC 5802 lets a server keep are stored, never passwords."""
 
 from __future__ import annotations
 
@@ -25,11 +25,11 @@ class ScramImage:
     credentials: Mapping[ScramKey, ScramCredential] = field(default_factory=dict)
 
     def credential(self, mechanism: str, user: str) -> ScramCredential | None:
-        """That of a user for `SCRAM-SHA-256` or `SCRAM-SHA-512`."""
+        """Return a user's credential for `SCRAM-SHA-256` or `SCRAM-SHA-512`, or None."""
         return self.credentials.get(ScramKey(NUMBER_BY_MECHANISM[mechanism], user))
 
     def records(self) -> Iterator[UserScramCredentialRecord]:
-        """The records that make this image out of nothing."""
+        """Yield the records that rebuild this image."""
         for key, credential in self.credentials.items():
             yield UserScramCredentialRecord(
                 name=key.user,
@@ -45,7 +45,7 @@ NO_SCRAM = ScramImage()
 
 
 class ScramDelta:
-    """Records on top of one `ScramImage`."""
+    """Changes to a `ScramImage`."""
 
     __slots__ = ("_credentials", "before")
 
@@ -62,7 +62,7 @@ class ScramDelta:
         self._writable().pop(ScramKey(record.mechanism, record.name), None)
 
     def apply(self) -> ScramImage:
-        """The image after this delta; the very same object when nothing changed."""
+        """Return the new image, or the same object if nothing changed."""
         return self.before if self._credentials is None else ScramImage(dict(self._credentials))
 
     def _writable(self) -> dict[ScramKey, ScramCredential]:

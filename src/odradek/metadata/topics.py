@@ -1,8 +1,8 @@
-"""Topics and their partitions, as of one offset of the metadata log.
+"""Topics and their partitions at one offset of the metadata log.
 
-`TopicsImage` is a value that everybody may keep; `TopicsDelta` gathers records on top of one and makes the next. The delta also says
-what changed, which is what the partition registry asks: topics that are new or altered (by id), and topics that are gone. A topic that
-was deleted and created again under its name inside one delta is in both, under its two ids.
+`TopicsImage` is immutable, and `TopicsDelta` applies records to build the next one. For the partition registry, the delta also lists the
+new or changed topics and the deleted topics by id. A topic that is deleted and recreated within one delta appears in both lists, with
+different ids.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ class TopicImage:
 
 @dataclass(frozen=True, slots=True)
 class TopicsImage:
-    """Every topic, under its name and under its id."""
+    """All topics, by name and by id."""
 
     by_name: Mapping[str, TopicImage] = field(default_factory=dict)
     by_id: Mapping[Uuid, TopicImage] = field(default_factory=dict)
@@ -45,7 +45,7 @@ class TopicsImage:
         return None if image is None else image.partitions.get(partition_index)
 
     def records(self) -> Iterator[TopicRecord | PartitionRecord]:
-        """The records that make this image out of nothing: each topic followed by its partitions."""
+        """Yield the records that rebuild this image: each topic followed by its partitions."""
         for topic in self.by_id.values():
             yield TopicRecord(name=topic.name, topic_id=topic.id)
             for partition_index, registration in topic.partitions.items():
@@ -56,7 +56,7 @@ NO_TOPICS = TopicsImage()
 
 
 class TopicDelta:
-    """What happened to one topic: `before` is None for a new one; `changed_partitions` holds new and altered registrations."""
+    """Changes to one topic. `before` is None for a new topic. `changed_partitions` holds new and changed registrations."""
 
     __slots__ = ("_last", "_last_change", "before", "changed_partitions", "id", "name")
 
@@ -66,11 +66,11 @@ class TopicDelta:
         self.before = before
         self.changed_partitions: dict[int, PartitionRegistration] = {}
         self._last: PartitionRegistration | None = None
-        # Of which registration, if of any, and by what a record has made `_last`.
+        # The previous registration (if any) and the record fields that produced `_last`.
         self._last_change: tuple[PartitionRegistration | None, object] | None = None
 
     def partition(self, partition_index: int) -> PartitionRegistration | None:
-        """The registration as of now, changed or not."""
+        """Return the partition's current registration, including this delta's changes."""
         changed = self.changed_partitions.get(partition_index)
         if changed is None and self.before is not None:
             return self.before.partitions.get(partition_index)
@@ -98,7 +98,7 @@ class TopicDelta:
         self.changed_partitions[record.partition_id] = self._last
 
     def _shared(self, registration: PartitionRegistration) -> PartitionRegistration:
-        """The registration of the partition before where that is equal, as it is for most of thousands: they need the memory once."""
+        """Reuse the previous partition's registration if it is equal, as most are, to save memory."""
         if self._last == registration:
             return self._last
         self._last = registration
@@ -121,7 +121,7 @@ class TopicDelta:
 
 
 class TopicsDelta:
-    """Records on top of one `TopicsImage`."""
+    """Changes to a `TopicsImage`."""
 
     __slots__ = ("_changed", "_deleted", "_id_by_new_name", "before")
 
@@ -138,11 +138,11 @@ class TopicsDelta:
 
     @property
     def deleted_topics(self) -> Mapping[Uuid, TopicImage]:
-        """Topics of the image before that are gone."""
+        """The topics of the previous image that were deleted."""
         return self._deleted
 
     def replace_everything(self, image: TopicsImage) -> None:
-        """As if the topics that `image` lacks had been removed, and the records of all others had been replayed."""
+        """Delete the topics that `image` lacks, and mark all of its topics and partitions as changed."""
         self._deleted.update((topic.id, topic) for topic in self.before.by_id.values() if topic.id not in image.by_id)
         for topic in image.by_id.values():
             delta = self._changed[topic.id] = TopicDelta(topic.name, topic.id, self.before.by_id.get(topic.id))
@@ -171,7 +171,7 @@ class TopicsDelta:
                 self._topic(topic_id).replay_clear_elr()
 
     def replay_remove_topic(self, record: RemoveTopicRecord) -> str:
-        """Forget the topic; returns the name it had, because its configs go with it."""
+        """Delete the topic and return its name, so that its configs can be deleted too."""
         created_here = self._changed.pop(record.topic_id, None)
         existing = self.before.by_id.get(record.topic_id)
         if existing is not None:
@@ -184,7 +184,7 @@ class TopicsDelta:
         return created_here.name
 
     def apply(self) -> TopicsImage:
-        """The image after this delta; the very same object when nothing changed."""
+        """Return the new image, or the same object if nothing changed."""
         if not self._changed and not self._deleted:
             return self.before
         by_name = dict(self.before.by_name)

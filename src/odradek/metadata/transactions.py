@@ -1,6 +1,6 @@
-"""Transactions of metadata records: what stands between a Begin and an End becomes visible at once, or with an Abort never (KIP-868).
+"""Metadata transactions (KIP-868): the records between Begin and End become visible atomically, and an Abort discards them.
 
-Batches are atomic by themselves; a transaction joins several. A reader feeds records in order and gets back those that are now in force.
+A single batch is already atomic; a transaction spans several. The reader feeds records in order and gets back those that take effect.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ ABORT = "AbortTransactionRecord"
 
 
 class MetadataTransactions:
-    """Holds back the records of the open transaction."""
+    """Buffers the records of the open transaction."""
 
     __slots__ = ("_held_back",)
 
@@ -29,10 +29,10 @@ class MetadataTransactions:
         return self._held_back is not None
 
     def feed(self, record: MetadataRecord) -> Sequence[MetadataRecord]:
-        """The records that came into force by `record`.
+        """Return the records that take effect with `record`.
 
         Raises:
-            CorruptRecords: the record begins a second transaction, or ends one that nobody began.
+            CorruptRecords: the record begins a nested transaction, or ends a transaction that is not open.
         """
         if record.NAME == BEGIN:
             if self._held_back is not None:

@@ -6,11 +6,10 @@ from odradek.base.quick_tuple import NamedTuple
 
 
 class VersionRange(NamedTuple):
-    """What a node can do: every level from `minimum` to `maximum`."""
+    """The supported levels, from `minimum` to `maximum`."""
 
     minimum: int
     maximum: int
 
     def allows(self, level: int) -> bool:
-        """Whether `level` is inside."""
         return self.minimum <= level <= self.maximum
