@@ -1,10 +1,10 @@
-"""The APIs of Kafka 4.3: keys, versions, where each is offered, and where its messages are.
+"""The APIs of Kafka 4.3: keys, versions, the listeners that offer them, and their message classes.
 
-The facts are rows of `protocol.api_table`, generated from the schemas; this module names them and looks them up. Importing it loads no
-message: `request_type` and `response_type` import the module of one API when it is first asked for.
+The data is in `protocol.api_table`, which is generated from the schemas. Importing this module loads no messages: `request_type` and
+`response_type` import an API's module on first use.
 
-`version_min` to `version_max` is what a node serves. `advertised_min` is lower for one API: a 4.x broker announces Produce from 0,
-since librdkafka takes its absence for a broker that cannot decompress, and then refuses 0 to 2 (KAFKA-18659).
+A node serves `version_min` to `version_max`. `advertised_min` is lower only for Produce: a 4.x broker advertises it from version 0 and
+rejects versions 0 to 2, because librdkafka otherwise concludes that the broker does not support compression (KAFKA-18659).
 """
 
 from __future__ import annotations
@@ -20,14 +20,13 @@ from odradek.protocol.api_keys import API_VERSIONS, GET_TELEMETRY_SUBSCRIPTIONS,
 from odradek.protocol.api_table import ROWS
 from odradek.protocol.message import Message
 
-# GetTelemetrySubscriptions and PushTelemetry are announced only by a broker with a receiver for telemetry (KIP-714); without one they
-# are still served.
+# A broker advertises GetTelemetrySubscriptions and PushTelemetry only if it has a telemetry receiver (KIP-714), but always serves them.
 TELEMETRY_KEYS = frozenset({GET_TELEMETRY_SUBSCRIPTIONS, PUSH_TELEMETRY})
 
 
 @dataclass(frozen=True, slots=True)
 class ApiEntry:
-    """One API. `flexible_version_min` is 32767 where no version is flexible; `module` is its name below `protocol.messages`."""
+    """An API. `flexible_version_min` is 32767 if no version is flexible. `module` is its module in `protocol.messages`."""
 
     key: int
     name: str
@@ -61,12 +60,12 @@ def api_of(key: int) -> ApiEntry:
 
 
 def advertised_on_broker() -> list[ApiEntry]:
-    """What a 4.3 broker without a telemetry receiver announces, in the order of the keys."""
+    """Return the APIs that a 4.3 broker without a telemetry receiver advertises, in key order."""
     return [entry for entry in API_BY_KEY.values() if entry.is_on_broker and entry.key not in TELEMETRY_KEYS]
 
 
 def advertised_on_controller() -> list[ApiEntry]:
-    """What a 4.3 controller announces, in the order of the keys."""
+    """Return the APIs that a 4.3 controller advertises, in key order."""
     return [entry for entry in API_BY_KEY.values() if entry.is_on_controller]
 
 
@@ -97,13 +96,13 @@ def response_type(key: int) -> type[Message]:
 
 
 def request_header_version(key: int, version: int) -> int:
-    """2 for flexible versions, else 1 (KIP-482); 1 for an unknown key, whose body nobody reads."""
+    """Return 2 for flexible versions, otherwise 1 (KIP-482). An unknown key gets 1, because its body is never read."""
     entry = API_BY_KEY.get(key)
     return 2 if entry is not None and version >= entry.flexible_version_min else 1
 
 
 def response_header_version(key: int, version: int) -> int:
-    """1 for flexible versions, else 0; always 0 for ApiVersions, which a client reads before it knows the broker (KIP-511)."""
+    """Return 1 for flexible versions, otherwise 0. ApiVersions always uses 0, since it precedes version negotiation (KIP-511)."""
     entry = API_BY_KEY.get(key)
     is_flexible = entry is not None and version >= entry.flexible_version_min
     return 1 if is_flexible and key != API_VERSIONS else 0

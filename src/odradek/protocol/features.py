@@ -1,7 +1,7 @@
-"""The features of Kafka 4.3 as ApiVersions announces them: their ranges, and the order they stand in.
+"""The features of Kafka 4.3 as ApiVersions reports them: their ranges and their order.
 
-Kafka keeps them in hash maps, so the order on the wire is neither alphabetical nor that of any table of its own. It carries no
-meaning, but tools print it, and equal bytes are the simplest proof of an equal response.
+Kafka keeps features in hash maps, so their order on the wire is arbitrary. It is reproduced here because tools print it, and because
+identical bytes are the simplest proof of an identical response.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
-# Clients that ask below this version choke on a range that begins at 0, so it is left out for them (KAFKA-17492).
+# Clients below this ApiVersions version fail on a range that starts at 0, so such features are omitted (KAFKA-17492).
 ZERO_MINIMUM_SINCE_VERSION = 4
 
 
@@ -50,6 +50,6 @@ def supported_features(api_version: int) -> Iterable[SupportedFeature]:
 
 
 def finalized_levels(levels: Mapping[str, int]) -> list[tuple[str, int]]:
-    """The finalized features with their levels in the order of the wire; level 0 means not finalized and is left out."""
+    """Return the finalized features and levels in wire order. Level 0 means not finalized and is omitted."""
     unknown = sorted(levels.keys() - set(_FINALIZED_ORDER))
     return [(name, levels[name]) for name in [*_FINALIZED_ORDER, *unknown] if levels.get(name, 0) != 0]

@@ -1,8 +1,8 @@
-"""The headers in front of every request and response.
+"""Request and response headers.
 
-A request header has to be understood before its version is known: key, version, correlation id and client id stand at the same positions in
-header versions 1 and 2, and version 2 only adds tagged fields. The client id keeps its old form even there (KIP-482).
-A response header is the correlation id, and in version 1 tagged fields, of which Kafka 4.3 has none.
+A request header must be parsed before its version is known. The API key, API version, correlation id and client id have the same positions
+in header versions 1 and 2, and version 2 only adds tagged fields. The client id keeps its non-compact encoding even there (KIP-482). A
+response header is the correlation id plus, in version 1, tagged fields; Kafka 4.3 defines none.
 """
 
 from __future__ import annotations
@@ -20,8 +20,6 @@ _RESPONSE = Struct(">i")
 
 @dataclass(slots=True)
 class RequestHeader:
-    """Which API in which version, the correlation id of the response, and the client's name for itself."""
-
     api_key: int
     api_version: int
     correlation_id: int
@@ -29,10 +27,10 @@ class RequestHeader:
 
 
 def decode_request_header(data: bytes, position: int) -> tuple[RequestHeader, int]:
-    """The header at `position`, in whichever version its key and version imply, and where the body begins.
+    """Decode the header at `position` in the version that its API key and version imply. Also return the body's position.
 
     Raises:
-        ProtocolViolation: the data ends inside the header or is malformed. Unknown keys and versions are not refused here.
+        ProtocolViolation: the header is truncated or malformed. Unknown keys and versions are not rejected here.
     """
     cursor = FrameCursor(data, position, len(data))
     api_key, api_version, correlation_id = cursor.i16(), cursor.i16(), cursor.i32()
@@ -55,10 +53,10 @@ def encode_request_header(out: bytearray, header: RequestHeader) -> None:
 
 
 def decode_response_header(data: bytes, position: int, header_version: int) -> tuple[int, int]:
-    """The correlation id at `position`, and where the body begins.
+    """Return the correlation id at `position` and the position of the body.
 
     Raises:
-        ProtocolViolation: the data ends inside the header.
+        ProtocolViolation: the header is truncated.
     """
     cursor = FrameCursor(data, position, len(data))
     correlation_id = cursor.i32()

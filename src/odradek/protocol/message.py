@@ -1,4 +1,4 @@
-"""What every generated message and record offers, and the two whole-buffer forms of encoding and decoding."""
+"""The interface of generated messages and records, and helpers that encode or decode a whole buffer."""
 
 from __future__ import annotations
 
@@ -29,10 +29,10 @@ class Message(Protocol):
 
     @classmethod
     def decode(cls, data: bytes, position: int, version: int) -> tuple[Self, int]:
-        """The message at `position`, and the position behind it.
+        """Decode the message at `position`. Return it and the position after it.
 
         Raises:
-            ProtocolViolation: the bytes are no such message, or the version does not exist.
+            ProtocolViolation: the bytes are malformed, or the version does not exist.
         """
         ...
 
@@ -41,10 +41,10 @@ AnyMessage = TypeVar("AnyMessage", bound=Message)
 
 
 def encode_message(message: Message, version: int) -> bytes:
-    """The bytes of `message` alone.
+    """Encode `message` to bytes.
 
     Raises:
-        Misuse: the version does not exist, or cannot carry what a field holds.
+        Misuse: the version does not exist or cannot represent a field's value.
     """
     out = bytearray()
     message.encode(out, version)
@@ -52,10 +52,10 @@ def encode_message(message: Message, version: int) -> bytes:
 
 
 def decode_message(message_type: type[AnyMessage], data: bytes, version: int) -> AnyMessage:
-    """The message that `data` is, from its first to its last byte.
+    """Decode a message that fills all of `data`.
 
     Raises:
-        ProtocolViolation: the bytes are no such message, or bytes follow it, or the version does not exist.
+        ProtocolViolation: the bytes are malformed, there are trailing bytes, or the version does not exist.
     """
     message, position = message_type.decode(data, 0, version)
     if position != len(data):
