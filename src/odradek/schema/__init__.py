@@ -1,1 +1,1 @@
-"""Schemas of records: Avro, JSON Schema and Protobuf, parsed, written in one form, and compared. Pure functions of text."""
+"""Parses, canonicalizes and compares Avro, JSON Schema and Protobuf schemas. All functions are pure."""

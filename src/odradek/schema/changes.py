@@ -1,7 +1,7 @@
-"""What is different between two schemas, whether it can be read or not.
+"""Lists all changes between two schemas, whether they are compatible or not.
 
-Avro and JSON Schema are compared as JSON. A list of things with names (fields) is compared by name, a list of texts and numbers (symbols,
-`required`, a union) by what is in it. Protobuf has a comparison of its own, with a sentence for each change.
+Avro and JSON Schema are compared as JSON. Lists of named objects (fields) are compared by name, and lists of scalars (symbols, `required`,
+unions) by content. Protobuf has its own comparison, which explains each change in a sentence.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ Path = tuple[str, ...]
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """`change` is added, removed, changed or moved; in Protobuf the kind of a difference, which `old` and `new` explain together."""
+    """`change` is added, removed, changed or moved. For Protobuf it is the kind of difference, and `new` has the explanation."""
 
     change: str
     path: str
@@ -32,7 +32,7 @@ class _KnowsChanges(Protocol):
 
 
 def changes(old: ParsedSchema, new: ParsedSchema) -> list[Change]:
-    """From `old` to `new`, in the order of the schema."""
+    """The changes from `old` to `new`, in schema order."""
     if old.schema_type != new.schema_type:
         return [Change("changed", "/", str(old.schema_type), str(new.schema_type))]
     if isinstance(new, _KnowsChanges):
@@ -78,7 +78,7 @@ def _by_name(path: Path, old: Mapping[str, object], new: Mapping[str, object]) -
 
 
 def _named(values: list[object]) -> dict[str, object] | None:
-    """The things by their names; None unless each has a name of its own."""
+    """Indexes the values by name. Returns None unless each has a unique name."""
     named: dict[str, object] = {one["name"]: one for one in values if isinstance(one, dict) and isinstance(one.get("name"), str)}
     return named if len(named) == len(values) else None
 

@@ -1,6 +1,6 @@
-"""The seven levels of compatibility: which earlier versions a new schema is compared with, and who has to read whose records.
+"""The seven compatibility levels: which earlier versions a new schema is compared with, and in which direction.
 
-The same for every format; what can be read is up to `ParsedSchema.differences_from`.
+They are the same for every format. `ParsedSchema.differences_from` does the comparison.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ _Version = TypeVar("_Version")
 
 
 class CompatibilityLevel(StrEnum):
-    """As settings, requests and responses spell them."""
+    """The values are spelled as in settings and the REST API."""
 
     NONE = "NONE"
     BACKWARD = "BACKWARD"
@@ -28,12 +28,12 @@ class CompatibilityLevel(StrEnum):
 
     @property
     def new_reads_old(self) -> bool:
-        """Consumers are updated first: with the new schema they still meet old records."""
+        """Consumers are upgraded first, so the new schema must read old records."""
         return self.startswith(("BACKWARD", "FULL"))
 
     @property
     def old_reads_new(self) -> bool:
-        """Producers are updated first: consumers with the old schema meet new records."""
+        """Producers are upgraded first, so the old schema must read new records."""
         return self.startswith(("FORWARD", "FULL"))
 
     @property
@@ -49,7 +49,7 @@ class EarlierSchema:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Incompatibility:
-    """What stands between a new schema and one earlier version: at least one of the two has differences."""
+    """The incompatibilities between a new schema and one earlier version, in at least one direction."""
 
     version: int
     # Why the new schema cannot read what was written with that version.
@@ -63,16 +63,16 @@ class Incompatibility:
 
 
 def compared_versions(level: CompatibilityLevel, versions: Sequence[_Version]) -> Sequence[_Version]:
-    """Those that matter, newest first, of versions that come oldest first. Only these need to be parsed."""
+    """Given the versions oldest first, returns those to compare with, newest first. Only these need to be parsed."""
     if level is CompatibilityLevel.NONE:
         return ()
     return versions[::-1] if level.is_transitive else versions[-1:]
 
 
 def incompatibilities(new: ParsedSchema, earlier: Iterable[EarlierSchema], level: CompatibilityLevel) -> Iterator[Incompatibility]:
-    """Compare a new schema with all earlier ones, which come oldest first. The newest one that does not fit is first.
+    """Compares a new schema with the earlier ones, which are given oldest first, and yields the incompatible versions newest first.
 
-    Each version is compared when the next result is asked for: who only wants to know whether the schema may be registered takes the first.
+    The comparison is lazy, so a caller that only needs a verdict can stop at the first result.
     """
     for old in compared_versions(level, tuple(earlier)):
         new_cannot_read = _differences(new, old.schema) if level.new_reads_old else ()

@@ -1,4 +1,4 @@
-"""All formats behind one function. The module of a format is imported when its first schema comes."""
+"""One entry point for all schema formats. A format's module is imported on first use."""
 
 from __future__ import annotations
 
@@ -31,10 +31,10 @@ class _HasFormerNormalForm(Protocol):
 
 
 def parse(schema_type: str, text: str, references: Mapping[str, str], *, is_new: bool = True) -> ParsedSchema:
-    """Understand a schema of the format that `schemaType` names; `SchemaFormat` says what the other arguments are.
+    """Parses a schema of the given `schemaType`. See `SchemaFormat` for the other arguments.
 
     Raises:
-        InvalidSchema: it cannot be, or there is no such format.
+        InvalidSchema: the schema is invalid, or the format is unknown.
     """
     if schema_type not in _MODULES:
         raise InvalidSchema(f'There is no schemaType "{schema_type}"; there are {", ".join(_MODULES)}.')
@@ -53,5 +53,5 @@ def former_normal_text(schema: ParsedSchema) -> str | None:
 
 
 def under_policy(schema: ParsedSchema, policy: str | None) -> ParsedSchema:
-    """The schema as a subject with this `compatibilityPolicy` compares it. LENIENT matters to JSON Schema; others have one policy."""
+    """Applies a subject's `compatibilityPolicy` to the schema. LENIENT affects only JSON Schema."""
     return schema.lenient() if policy == "LENIENT" and isinstance(schema, _HasPolicies) else schema

@@ -1,6 +1,6 @@
-"""What is allowed in a schema and hurts later, when it has to change or when other programs read it.
+"""Lint rules for valid schemas that will be hard to evolve or for other programs to read.
 
-Every rule is about something that cannot be put right once data is written: a name, a default that is missing, a schema that is open.
+Each rule covers something that cannot be fixed once data is written, such as a name, a missing default or an open content model.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ Path = tuple[str, ...]
 
 @dataclass(frozen=True, slots=True)
 class Flaw:
-    """`rule` is a word for programs, `path` a place in the schema."""
+    """`rule` is a machine-readable id, and `path` is a location in the schema."""
 
     rule: str
     path: str
@@ -25,7 +25,7 @@ class Flaw:
 
 
 def flaws(schema: ParsedSchema) -> list[Flaw]:
-    """Those of Avro and JSON Schema. The rules of Protobuf are part of its language: fields have numbers, and all have a default."""
+    """Lints Avro and JSON Schema. Protobuf needs no rules, because all its fields have numbers and defaults."""
     if schema.schema_type is SchemaType.PROTOBUF:
         return []
     found = _avro if schema.schema_type is SchemaType.AVRO else _json

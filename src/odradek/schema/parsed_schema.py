@@ -1,4 +1,4 @@
-"""What every format of schemas can do, for those who keep schemas and need not know the format."""
+"""The interface that all schema formats implement."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from odradek.base.quick_dataclass import dataclass
 
 
 class SchemaType(StrEnum):
-    """As `schemaType` says it in requests and responses."""
+    """The values of `schemaType` in the REST API."""
 
     AVRO = "AVRO"
     JSON = "JSON"
@@ -18,15 +18,15 @@ class SchemaType(StrEnum):
 
 
 class InvalidSchema(Exception):
-    """The text is no schema of its format, or refers to what is not there. The message says what and where."""
+    """The text is not a valid schema, or has an unresolved reference. The message gives the reason and location."""
 
 
 @dataclass(frozen=True, slots=True)
 class Difference:
     """One reason why data written with the old schema cannot be read with the new one.
 
-    `kind` and `path` are the words of Confluent's registry (`READER_FIELD_MISSING_DEFAULT_VALUE`, `/fields/1`), which programs look for;
-    `explanation` is a sentence for people that names both sides.
+    `kind` and `path` match Confluent's registry (`READER_FIELD_MISSING_DEFAULT_VALUE`, `/fields/1`), because programs depend on them.
+    `explanation` is a human-readable sentence that names both sides.
     """
 
     kind: str
@@ -35,14 +35,14 @@ class Difference:
 
 
 class ParsedSchema(Protocol):
-    """A schema that was understood, with those it refers to. Immutable."""
+    """An immutable parsed schema, with its references."""
 
     @property
     def schema_type(self) -> SchemaType: ...
 
     @property
     def canonical_text(self) -> str:
-        """The text as it is kept: two texts with the same one are the same schema."""
+        """The stored text. Two schemas are the same if their canonical texts are equal."""
         ...
 
     @property
@@ -52,11 +52,11 @@ class ParsedSchema(Protocol):
 
     @property
     def field_names(self) -> Collection[str]:
-        """What the record, the object or the first message has at its top; empty where it is none."""
+        """The top-level field names of the record, object or first message. Empty for other schemas."""
         ...
 
     def normalized(self) -> ParsedSchema:
-        """The same schema in the form that `normalize=true` asks for."""
+        """The normalized schema, for `normalize=true`."""
         ...
 
     def formatted(self, form: str) -> str:
@@ -72,13 +72,12 @@ class SchemaFormat(Protocol):
     """`parse` of one format: `odradek.schema.avro`, `odradek.schema.json_schema`, `odradek.schema.protobuf`."""
 
     def __call__(self, text: str, references: Mapping[str, str], *, is_new: bool = True) -> ParsedSchema:
-        """Understand a schema.
+        """Parses a schema.
 
-        `references` are the texts of all schemas that it needs, directly or not, by the name under which they are referred to; those that
-        others need come first. A schema that is not `is_new` was taken in long ago, perhaps with a default that is refused today: it is
-        read all the same.
+        `references` maps reference names to the texts of all transitive references, dependencies first. If `is_new` is false, the schema is
+        already stored, and is accepted even if it fails today's checks, such as those of defaults.
 
         Raises:
-            InvalidSchema: it cannot be.
+            InvalidSchema: the schema is invalid.
         """
         ...

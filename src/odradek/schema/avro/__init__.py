@@ -1,3 +1,3 @@
-"""Avro: reading schemas, writing them in one form, and what a reader can read of what a writer wrote. `parse` is the way in."""
+"""Parses and canonicalizes Avro schemas, and checks their compatibility. The entry point is `parse`."""
 
 from odradek.schema.avro.avro_schema import parse as parse

@@ -1,4 +1,4 @@
-"""An Avro schema as the rest of Odradek sees it: everything that `ParsedSchema` asks for."""
+"""The `ParsedSchema` implementation for Avro."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from odradek.schema.parsed_schema import Difference, InvalidSchema, ParsedSchema
 
 @dataclass(frozen=True, slots=True, eq=False)
 class AvroSchema:
-    """Made by `parse`. `types` holds the referenced ones too, by the names in `referenced`."""
+    """The result of `parse`. `types` includes the referenced types, whose names are in `referenced`."""
 
     canonical_text: str
     root: Node
@@ -49,17 +49,17 @@ class AvroSchema:
             return self.canonical_text
 
     def formatted(self, form: str) -> str:
-        """`resolved` has the referenced types written out.
+        """The `resolved` format inlines the referenced types.
 
         Raises:
-            InvalidSchema: they are nested too deep to stand in one text.
+            InvalidSchema: the types are nested too deeply to inline.
         """
         return canonical_text(self.root, self.types, ()) if form == "resolved" else self.canonical_text
 
     def differences_from(self, old: ParsedSchema) -> Sequence[Difference]:
         assert isinstance(old, AvroSchema), f"an Avro schema was compared with one of {old.schema_type}"
         if self._is_same_as(old):
-            # Also where aliases contradict each other: a reader that finds its own schema does not look at them.
+            # This holds even with conflicting aliases, because a reader ignores aliases for its own schema.
             return ()
         return differences(self.root, self.types, old.root, old.types)
 
@@ -70,10 +70,10 @@ class AvroSchema:
 
 
 def parse(text: str, references: Mapping[str, str], *, is_new: bool = True) -> AvroSchema:
-    """Understand an Avro schema; `SchemaFormat` says what the arguments are.
+    """Parses an Avro schema. See `SchemaFormat` for the arguments.
 
     Raises:
-        InvalidSchema: it cannot be.
+        InvalidSchema: the schema is invalid.
     """
     parsed = parse_text(text, references, is_new=is_new)
     if is_new:

@@ -1,7 +1,7 @@
-"""The one form in which a schema is kept. Two texts with the same form are the same schema, so its characters are part of the format.
+"""The canonical text in which a schema is stored. It defines schema identity, so every character is part of the storage format.
 
-The order of keys, and what is left out, are those of `Schema.toString` in Avro's Java library, which registries on the JVM store and hash.
-A named type is written out where it occurs first in the text, and stands there by its name from then on.
+Key order and omitted keys follow `Schema.toString` in Java's Avro, which JVM registries store and hash. A named type is defined at its
+first use and referred to by name afterwards.
 """
 
 from __future__ import annotations
@@ -29,10 +29,10 @@ JsonObject = dict[str, JsonValue]
 
 
 def canonical_text(root: Node, types: NamedTypes, known: Iterable[FullName]) -> str:
-    """The text of a schema whose reader has the `known` types already.
+    """Returns the canonical text. The `known` types are referred to by name only.
 
     Raises:
-        InvalidSchema: types that the text defines beside one another are nested too deep when each is written where it occurs first.
+        InvalidSchema: defining each type at its first use nests the types too deeply.
     """
     written = _Writer(types, set(known)).node(root, "", NESTING_LEVELS_MAX)
     if is_deeper(written, NESTING_LEVELS_MAX):

@@ -1,7 +1,7 @@
-"""Whether the default of a field is a value of its type.
+"""Validates the defaults of Avro fields.
 
-A reader puts the default where a writer knew nothing of the field, so one that does not fit breaks every consumer, and only later. In a
-union any branch may have it: the specification asks for the first one, but libraries of today take all.
+A reader uses the default when the writer lacks the field, so an invalid default breaks consumers long after registration. A union's default
+may match any branch: the specification requires the first, but current libraries accept all.
 """
 
 from __future__ import annotations
@@ -30,10 +30,10 @@ DEFAULT_SHOWN_CHARACTERS_MAX = 100
 
 
 def check_defaults(defined: Iterable[NamedType], types: NamedTypes) -> None:
-    """Look at every field of these types.
+    """Validates the default of every field of these types.
 
     Raises:
-        InvalidSchema: a default does not fit.
+        InvalidSchema: a default does not match its type.
     """
     fitting = Fitting(types, accepts_any_string=True)
     for record in defined:
@@ -80,7 +80,7 @@ class Fitting:
             return False
         question = id(value), id(defined)
         if question not in self._known:
-            # A field that is left out has its own default, which is looked at where the field is defined.
+            # An omitted field uses its own default, which is validated where the field is defined.
             self._known[question] = all(
                 self.fits(value[field.name], field.type) if field.name in value else field.has_default for field in defined.fields
             )
@@ -116,5 +116,5 @@ def _is_integer(value: JsonValue, bits: int) -> bool:
 
 
 def _is_bytes(text: str) -> bool:
-    """Each character stands for the byte of its number."""
+    """Each character represents the byte with its code point."""
     return not text or max(text) <= "\xff"

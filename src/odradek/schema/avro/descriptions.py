@@ -1,4 +1,4 @@
-"""What a type is called in a sentence for people."""
+"""Describes Avro types in error messages."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from odradek.schema.avro.nodes import (
     UnionType,
 )
 
-# More branches than this say nothing to who reads them.
+# A longer list of branches does not help the reader.
 BRANCHES_DESCRIBED_MAX = 8
 
 
@@ -38,7 +38,7 @@ def description(type_: Node | ResolvedType) -> str:
 
 
 def type_name(type_: ResolvedType) -> str:
-    """The kind of a type in one word, as Avro's specification has it."""
+    """The type's keyword in the Avro specification."""
     match type_:
         case Primitive():
             return type_.name.value

@@ -1,7 +1,7 @@
-"""JSON as Avro schemas are written in it, read into values and written back in one form.
+"""Parses and writes the JSON of Avro schemas.
 
-Comments are allowed, as in Avro's own parser. The form that is written is the one that registries on the JVM store, to the character: no
-spaces, characters beyond ASCII as they are, floating-point numbers as Java prints them. Hashes over schemas depend on it.
+Comments are allowed, as in Avro's parser. The output matches JVM registries exactly, because schema hashes depend on it: no spaces,
+unescaped non-ASCII characters, and Java's formatting of floating-point numbers.
 """
 
 from __future__ import annotations
@@ -17,12 +17,12 @@ from odradek.schema.parsed_schema import InvalidSchema
 
 JsonValue = None | bool | int | float | str | list["JsonValue"] | dict[str, "JsonValue"]
 
-# Four times what a broker takes as one record by default; a schema has to fit into a record of the registry's topic.
+# Four times a broker's default maximum record size. A schema must fit into one record of the registry's topic.
 TEXT_CHARACTERS_MAX = 4 * 1024 * 1024
-# Levels of brackets. A record within a record costs three. Reading and writing recurse, and Python allows a thousand calls.
+# JSON nesting levels; a nested record takes three. Parsing and writing are recursive, and Python's limit is 1,000 calls.
 NESTING_LEVELS_MAX = 250
 
-# Each matches to the end of the text where its own end is missing: looking for it again from every later place would take forever.
+# An unterminated string or comment matches to the end of the text. Searching again from each later position would take quadratic time.
 _STRING_OR_COMMENT = re.compile(r'"(?:[^"\\]|\\.?)*+"?|//[^\n]*+|/\*(?:.*?\*/|.*+)', re.DOTALL)
 _ESCAPED = re.compile(r'["\\\x00-\x1f]')
 _ESCAPES = {'"': '\\"', "\\": "\\\\", "\b": "\\b", "\f": "\\f", "\n": "\\n", "\r": "\\r", "\t": "\\t"}
@@ -30,10 +30,10 @@ _SURROGATE = re.compile("[\ud800-\udfff]")
 
 
 def read_json(text: str) -> JsonValue:
-    """The value that the text holds.
+    """Parses JSON text.
 
     Raises:
-        InvalidSchema: it is empty, too large, too deep, or no JSON.
+        InvalidSchema: the text is empty, too large, too deeply nested, or not valid JSON.
     """
     if len(text) > TEXT_CHARACTERS_MAX:
         raise InvalidSchema(f"The schema has {len(text):,} characters; {TEXT_CHARACTERS_MAX:,} are allowed.")
@@ -47,14 +47,14 @@ def read_json(text: str) -> JsonValue:
     except RecursionError:
         raise _too_deep() from None
     except ValueError:
-        # Python refuses to make an integer of more digits than this, because that takes too long.
+        # Python limits the digits of a parsed integer, because the conversion is slow.
         raise InvalidSchema(f"The schema has a number of more than {sys.get_int_max_str_digits():,} digits.") from None
     _check(value, levels_left=NESTING_LEVELS_MAX)
     return value
 
 
 def is_deeper(value: JsonValue, levels: int) -> bool:
-    """Whether more brackets than that stand in one another."""
+    """Whether the value is nested more than `levels` deep."""
     if isinstance(value, dict):
         return not levels or any(is_deeper(inner, levels - 1) for inner in value.values())
     return isinstance(value, list) and (not levels or any(is_deeper(inner, levels - 1) for inner in value))
@@ -71,7 +71,7 @@ def quoted(text: str) -> str:
 
 
 def _without_comments(text: str) -> str:
-    """Spaces instead of comments, so that lines and columns stay what they are."""
+    """Replaces comments with spaces, which preserves line and column numbers."""
     if "/" not in text:
         return text
     return _STRING_OR_COMMENT.sub(_blank_comment, text)
@@ -103,7 +103,7 @@ def _too_deep() -> InvalidSchema:
 
 
 def _check(value: JsonValue, levels_left: int) -> None:
-    """Half a surrogate pair can be written in JSON, but in no file and no record."""
+    """Checks the nesting, and rejects lone surrogates: JSON can express them, but files and records cannot store them."""
     if isinstance(value, str):
         if _SURROGATE.search(value):
             raise InvalidSchema(f"The schema has half of a surrogate pair, which is no character, in the text {value[:100]!a}.")
@@ -151,7 +151,7 @@ def _escape(match: re.Match[str]) -> str:
 
 
 def _float_text(value: float) -> str:
-    """As Java's `Double.toString` has it: plain from a thousandth to ten million, with an exponent beyond; always with a decimal point."""
+    """Formats like Java's `Double.toString`: always with a decimal point, and with an exponent outside 0.001 to 10,000,000."""
     if isnan(value):
         return '"NaN"'
     if isinf(value):

@@ -1,7 +1,7 @@
-"""An Avro schema as a tree of values: what `parsing` makes of a text, and what everything else in this folder works on.
+"""The syntax tree of an Avro schema. `parsing` builds it, and the rest of this package works on it.
 
-A record, an enum or a fixed stands in the tree only as `Reference`; what it consists of is in a table by full name. So recursion is no
-special case, and it does not matter where in the text a type was defined. Attributes that Avro does not know are kept in their order.
+A record, enum or fixed appears in the tree only as a `Reference`, and its definition is in a table by full name. So recursive types need no
+special handling, and the position of a definition does not matter. Unknown attributes are kept in order.
 """
 
 from __future__ import annotations
@@ -43,12 +43,12 @@ class FullName:
 
     @classmethod
     def of(cls, text: str, enclosing_namespace: str) -> FullName:
-        """What `text` means inside a namespace: with a dot it is a full name already."""
+        """Resolves `text` in a namespace. A name with a dot is already a full name."""
         namespace, dot, simple = text.rpartition(".")
         return cls(namespace if dot else enclosing_namespace, simple)
 
     def seen_from(self, namespace: str) -> str:
-        """The shortest text that means this name there."""
+        """The shortest spelling of this name in `namespace`."""
         return self.simple if self.namespace == namespace and self.simple not in TYPE_NAMES else str(self)
 
 
@@ -77,7 +77,7 @@ class UnionType:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Reference:
-    """A named type, whether it was defined here or is only mentioned."""
+    """A use or definition of a named type."""
 
     name: FullName
 
@@ -87,7 +87,7 @@ Node = Primitive | ArrayType | MapType | UnionType | Reference
 
 @dataclass(frozen=True, slots=True, eq=False, kw_only=True)
 class Field:
-    """`default` is None for a default of null too: `has_default` tells them apart."""
+    """`default` is also None for a null default. `has_default` distinguishes the two cases."""
 
     name: str
     type: Node
@@ -106,7 +106,7 @@ class RecordType:
     aliases: tuple[FullName, ...]
     attributes: Attributes
     fields: tuple[Field, ...]
-    # "error" is a record too, for protocols.
+    # "record", or "error" in Avro protocols.
     keyword: str
 
 
@@ -131,7 +131,7 @@ class FixedType:
 
 NamedType = RecordType | EnumType | FixedType
 NamedTypes = Mapping[FullName, NamedType]
-# What a node stands for, once a reference has been followed.
+# A node after its reference has been resolved.
 ResolvedType = Primitive | ArrayType | MapType | UnionType | NamedType
 
 

@@ -1,6 +1,6 @@
-"""The form that `normalize=true` asks for: schemas that differ only in the order of attributes and aliases become one.
+"""Normalizes Avro schemas for `normalize=true`, so that the order of attributes and aliases does not matter.
 
-What has an order that readers depend on (fields, symbols, branches) keeps it, and so does what people wrote for people.
+Fields, symbols and union branches keep their order, because readers depend on it. Docs are kept too.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from odradek.schema.avro.nodes import (
     UnionType,
 )
 
-# By logical type, what it may annotate. One that stands on anything else, or that is unknown, is an attribute like others.
+# The types that each logical type may annotate. An unknown or misplaced logical type is an ordinary attribute.
 _LOGICAL_TYPES: Mapping[str, frozenset[str]] = {
     "decimal": frozenset({"bytes", "fixed"}),
     "big-decimal": frozenset({"bytes"}),
@@ -91,7 +91,7 @@ def _field(field: Field, defaults: _Defaults) -> Field:
 
 
 def _attributes(attributes: Attributes, type_name: str, fixed_size: int = 0) -> Attributes:
-    """Sorted, after the logical type with what belongs to it."""
+    """Puts the logical type and its parameters first, and sorts the other attributes."""
     if not _is_logical(attributes, type_name, fixed_size):
         return _sorted_object(attributes)
     first = ["logicalType"]
@@ -109,12 +109,12 @@ def _is_logical(attributes: Attributes, type_name: str, fixed_size: int) -> bool
     precision, scale = attributes.get("precision"), attributes.get("scale", 0)
     if not isinstance(precision, int) or not isinstance(scale, int) or not 0 <= scale <= precision or precision == 0:
         return False
-    # As many digits as every value of that many bits has.
+    # The number of decimal digits that always fit into the fixed size.
     return type_name == "bytes" or precision <= math.floor(math.log10(2) * (8 * fixed_size - 1))
 
 
 class _Defaults:
-    """The same defaults, written as their types write them: 1 is 1.0 for a double."""
+    """Normalizes defaults by their type: 1 becomes 1.0 for a double."""
 
     __slots__ = ("_fitting", "_types")
 
@@ -154,7 +154,7 @@ def _as_float(value: int | float) -> float:
 
 
 def _shortest_single(value: float) -> float:
-    """The number with the fewest digits that is the same in four bytes."""
+    """The shortest decimal number with the same 32-bit float value."""
     try:
         single = struct.pack(">f", value)
     except OverflowError:
@@ -187,5 +187,5 @@ def _full_name_order(name: FullName) -> bytes:
 
 
 def _text_order(text: str) -> bytes:
-    """Java compares texts by their UTF-16 units."""
+    """Java compares strings by UTF-16 code units."""
     return text.encode("utf-16-be", "surrogatepass")

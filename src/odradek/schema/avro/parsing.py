@@ -1,9 +1,8 @@
-"""Reads the text of an Avro schema, with those it refers to, into the tree of `nodes`.
+"""Parses an Avro schema and its references into the tree in `nodes`.
 
-The rules are those of Avro's specification, and of its Java library where the two differ, because that is what decides in the registries
-that schemas come from: comments are fine, a type may be mentioned before it is defined, an unknown logical type or attribute is kept.
-
-A schema that is not new is read leniently: what its names, symbols and defaults look like was judged when it was taken in.
+The rules follow the Avro specification. Where Java's Avro differs, they follow Java, because other registries use it: comments and forward
+references are allowed, and unknown logical types and attributes are kept. A stored schema is parsed leniently, because its names, symbols
+and defaults were validated when it was registered.
 """
 
 from __future__ import annotations
@@ -34,10 +33,10 @@ from odradek.schema.avro.nodes import (
 )
 from odradek.schema.parsed_schema import InvalidSchema
 
-# All of them are read again with every schema that refers to them.
+# References are parsed again for every schema that uses them.
 REFERENCES_MAX = 1_000
 
-# Looking whether a default fits takes several calls a level.
+# Validating a default takes several stack frames per level.
 DEFAULT_LEVELS_MAX = 100
 
 FIXED_SIZE_MAX = 2**31 - 1
@@ -47,7 +46,7 @@ JsonObject = dict[str, JsonValue]
 _NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _DECIMAL_NUMBER = re.compile(r"\s*[+-]?(\d+\.?\d*|\.\d+)([eE][+-]?\d+)?\s*|[+-]?(NaN|Infinity)")
 
-# Attributes that say what a type is. All others are kept as they are, even one that means something elsewhere, such as "order" in a record.
+# The attributes that define a type. All others are kept unchanged, even those with a meaning elsewhere, such as "order" in a record.
 _TYPE_KEYS = frozenset({"doc", "fields", "items", "name", "namespace", "size", "symbols", "values", "type", "aliases"})
 _ENUM_KEYS = _TYPE_KEYS | {"default"}
 _FIELD_KEYS = frozenset({"default", "doc", "name", "order", "type", "aliases"})
@@ -56,20 +55,20 @@ _ORDERS = frozenset({"ascending", "descending", "ignore"})
 
 @dataclass(frozen=True, slots=True)
 class ParsedText:
-    """`types` has every named type, `referenced` the names of those that came with references."""
+    """`types` has every named type. `referenced` has the names of those that references define."""
 
     root: Node
     types: Mapping[FullName, NamedType]
     referenced: frozenset[FullName]
-    # Definitions of a name that had one already, which are fine if they say the same.
+    # Repeated definitions of a name. They are allowed if they are equivalent.
     repeated: tuple[NamedType, ...]
 
 
 def parse_text(text: str, references: Mapping[str, str], *, is_new: bool) -> ParsedText:
-    """Read a schema after the texts it refers to.
+    """Parses the references and then the schema.
 
     Raises:
-        InvalidSchema: one of them is none.
+        InvalidSchema: the schema or a reference is invalid.
     """
     if len(references) > REFERENCES_MAX:
         raise InvalidSchema(f"The schema refers to {len(references):,} others, directly or not; {REFERENCES_MAX:,} are allowed.")
@@ -93,7 +92,7 @@ def parse_text(text: str, references: Mapping[str, str], *, is_new: bool) -> Par
 
 @dataclass(frozen=True, slots=True)
 class _Pending:
-    """A name that nothing had when it was read."""
+    """A name that was not yet defined when it was used."""
 
     name: FullName
     path: str
@@ -115,13 +114,13 @@ def _undefined(mention: _Pending, types: Mapping[FullName, NamedType], reference
 
 @dataclass(slots=True)
 class _Reader:
-    """Reads one text. Every method gets the path of what it reads, for messages, and the namespace that encloses it."""
+    """Parses one text. Each method takes the enclosing namespace, and the current path for error messages."""
 
     types: dict[FullName, NamedType]
     is_new: bool
     pending: list[_Pending] = field(default_factory=list)
     repeated: list[NamedType] = field(default_factory=list)
-    # Types whose body is being read: they can be mentioned already.
+    # Includes types whose body is still being parsed, because they can already be referred to.
     _names: set[FullName] = field(default_factory=set)
 
     def read(self, text: str) -> Node:
@@ -162,7 +161,7 @@ class _Reader:
             return Primitive(PrimitiveName(text), {})
         name = FullName.of(text, namespace)
         if name not in self._names:
-            # A name without a dot may mean a type without a namespace, from wherever it is mentioned.
+            # A name without a dot can refer to a type without a namespace from any namespace.
             without_namespace = FullName("", text)
             if "." not in text and without_namespace in self._names:
                 return Reference(without_namespace)
@@ -270,7 +269,7 @@ def _field(name: str, node: Node, item: JsonObject, record: FullName) -> Field:
         raise InvalidSchema(f"The {what} has the order {_shown(order)}; there are ascending, descending and ignore.")
     default = item.get("default")
     if isinstance(default, str) and isinstance(node, Primitive) and node.name in ("float", "double") and _DECIMAL_NUMBER.fullmatch(default):
-        # JSON has no other way to write NaN and the infinities, and Java's library takes any number in quotes.
+        # JSON has no other way to write NaN and the infinities, and Java's Avro accepts any quoted number.
         default = float(default)
     if is_deeper(default, DEFAULT_LEVELS_MAX):
         raise InvalidSchema(f"The default of the {what} is nested more than {DEFAULT_LEVELS_MAX} levels deep.")
@@ -295,7 +294,7 @@ def _size(name: FullName, value: JsonObject) -> int:
 
 
 def _strings(key: str, value: JsonObject, what: str) -> tuple[str, ...]:
-    """A list of texts; an absent one is empty."""
+    """Returns a list of strings, which is empty if the key is absent."""
     listed = value.get(key)
     if listed is None:
         return ()
@@ -335,6 +334,6 @@ def _below(path: str, step: str | int) -> str:
 
 
 def _shown(value: JsonValue) -> str:
-    """The beginning of a value, for a message."""
+    """A truncated value for an error message."""
     text = write_json(value)
     return text if len(text) <= 100 else f"{text[:100]}..."

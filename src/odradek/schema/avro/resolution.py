@@ -1,10 +1,10 @@
-"""Compares a whole schema of a reader with one of a writer, and says what cannot be read.
+"""Compares a reader's schema with a writer's and reports the incompatibilities.
 
-Types may contain themselves and one another, in thousands: so nothing here recurses, every pair of types is looked at once, and what is
-wrong with one is carried from there to all that contain it. A pair that contains itself is readable unless something else is wrong.
+Thousands of types may refer to each other, so this module does not recurse. It checks each pair of types once, and propagates an
+incompatibility to all pairs that contain it. A recursive pair is compatible unless something else is wrong.
 
-In the report each pair stands once, at the first place where it occurs. That a union does not take a type is left out where that very type
-is being reported on around it: mending the one mends the other. (Where the type only contains one that is, both are reported.)
+Each pair is reported once, at its first occurrence. A missing union branch is omitted if the same type is already being reported further
+out, because one fix resolves both. If the type only contains such a type, both are reported.
 """
 
 from __future__ import annotations
@@ -16,14 +16,14 @@ from odradek.schema.avro.nodes import NamedTypes, Node
 from odradek.schema.avro.resolution_rules import Choice, Mismatch, Pair, Part, Rule, Sides, rules
 from odradek.schema.parsed_schema import Difference
 
-# Two schemas of the largest size that share no structure stay far below it; a union of thousands of types with one name would not.
+# Two unrelated schemas of the maximum size stay far below this. A union of thousands of types with one name would not.
 PAIRS_COMPARED_MAX = 500_000
 
 _Key = tuple[int, int]
 
 
 def differences(reader: Node, reader_types: NamedTypes, writer: Node, writer_types: NamedTypes) -> tuple[Difference, ...]:
-    """Why the reader cannot read what the writer wrote, in the order of the reader's text; empty where it can."""
+    """Returns the incompatibilities in the order of the reader's schema."""
     sides = Sides(reader_types, writer_types)
     root = sides.pair(reader, writer)
     comparison = _Comparison()
@@ -35,13 +35,13 @@ def differences(reader: Node, reader_types: NamedTypes, writer: Node, writer_typ
 
 
 def _key(pair: Pair) -> _Key:
-    """Types are the same only if they are one object: comparing their content would be the whole work again."""
+    """Types are compared by identity, because comparing their content would repeat all the work."""
     return id(pair.reader), id(pair.writer)
 
 
 @dataclass(slots=True)
 class _OpenChoice:
-    """Falls when none of its pairs is left."""
+    """Fails when all of its pairs have failed."""
 
     owner: _Key
     left_count: int
@@ -53,11 +53,11 @@ class _Comparison:
     def __init__(self) -> None:
         self._rules: dict[_Key, list[Rule]] = {}
         self._unreadable: dict[_Key, None] = {}
-        # By pair, what becomes unreadable with it.
+        # For each pair, the choices that depend on it.
         self._containing: dict[_Key, list[_OpenChoice]] = {}
 
     def collect(self, root: Pair, sides: Sides) -> bool:
-        """Apply the rules to every pair that can be reached; False if there are too many."""
+        """Applies the rules to every reachable pair. Returns False if there are too many."""
         waiting = [root]
         met_count = 1
         while waiting:
@@ -131,7 +131,7 @@ class _Comparison:
 
 @dataclass(frozen=True, slots=True)
 class _Visit:
-    """A pair that is being reported on, and how it was reached."""
+    """A pair that is being reported, and its path."""
 
     key: _Key
     path: str

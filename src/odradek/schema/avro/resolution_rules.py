@@ -1,9 +1,8 @@
-"""Avro's rules of schema resolution, one level at a time: can a reader's type take what a writer's type wrote?
+"""Avro's schema resolution rules, applied to one pair of reader and writer types at a time.
 
-`rules` looks at two types alone. What depends on the types inside them it hands back, as parts that all have to be readable and choices of
-which one has to be; `resolution` follows them. Logical types are ignored, as readers may ignore them.
-
-The kinds, and the words in brackets at the end of an explanation, are those of Avro's Java library, which programs look for.
+`rules` does not descend into nested types. It returns them as parts, which must all be compatible, and choices, of which one must be;
+`resolution` follows them. Logical types are ignored, because readers may ignore them. The kinds, and the text in parentheses at the end of
+an explanation, come from Java's Avro, because programs match on them.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ from odradek.schema.avro.nodes import (
     resolved,
 )
 
-# By type of the reader, what else than its own type a writer may have written.
+# For each reader type, the writer types that are promoted to it.
 _PROMOTED: Mapping[str, frozenset[str]] = {
     "long": frozenset({"int"}),
     "float": frozenset({"int", "long"}),
@@ -46,7 +45,7 @@ class Pair:
 
 @dataclass(frozen=True, slots=True)
 class Mismatch:
-    """Enough to make the two types unreadable. `step` is the way to it from the pair, empty for the pair itself."""
+    """An incompatibility of two types. `step` is its path from the pair, and is empty for the pair itself."""
 
     kind: str
     step: str
@@ -55,7 +54,7 @@ class Mismatch:
 
 @dataclass(frozen=True, slots=True)
 class Part:
-    """Something inside both types, which has to be readable too. `place` says what it is: `{}` stands for what it is in."""
+    """A nested pair that must also be compatible. `place` describes it, with `{}` as a placeholder for its parent."""
 
     step: str
     place: str
@@ -64,7 +63,7 @@ class Part:
 
 @dataclass(frozen=True, slots=True)
 class Choice:
-    """One of the pairs has to be readable: these are the branches of the reader's union that may take the type."""
+    """The branches of the reader's union that might read the writer's type. One of the pairs must be compatible."""
 
     reader: UnionType
     writer: ResolvedType
@@ -72,7 +71,7 @@ class Choice:
     pairs: tuple[Pair, ...]
 
     def mismatch(self) -> Mismatch:
-        """What is wrong if none is. Most choices are fine, so it is put into words only then."""
+        """The error if no branch is compatible. It is built lazily, because most choices succeed."""
         return Mismatch(
             "MISSING_UNION_BRANCH",
             self.step,
@@ -96,7 +95,7 @@ class Sides:
 
 
 def rules(pair: Pair, sides: Sides) -> Iterator[Rule]:
-    """What decides whether the reader's type can read what the writer's wrote; nothing where it always can."""
+    """Yields the conditions under which the reader's type can read the writer's."""
     reader, writer = pair.reader, pair.writer
     if isinstance(writer, UnionType):
         yield from _written_union(reader, writer, sides)
@@ -164,7 +163,7 @@ def _record(reader: RecordType, writer: RecordType, sides: Sides) -> Iterator[Ru
 
 
 def _two_fields(reader: RecordType, field: Field, writer: RecordType, matches: list[Field], step: str) -> Mismatch:
-    """Readers rename the writer's fields by the aliases before they read, and end up with two of one name."""
+    """Readers apply aliases to the writer's fields before reading, which would give two fields the same name."""
     names = " and ".join(f'"{match.name}"' for match in matches)
     return Mismatch(
         "READER_FIELD_MATCHES_SEVERAL",
@@ -208,7 +207,7 @@ def _written_union(reader: ResolvedType, writer: UnionType, sides: Sides) -> Ite
 
 
 class _Branches:
-    """The branches of a reader's union, by what a writer's type has to have to be read by them."""
+    """The branches of a reader's union, indexed by the writer names that they match."""
 
     __slots__ = ("_by_alias", "_by_name", "_unnamed")
 

@@ -1,4 +1,4 @@
-"""JSON Schema. `parse` is the way in; begin to read at `schema.py`, and about compatibility at `rules.py`."""
+"""JSON Schema support. The entry point is `parse` in `schema.py`, and the compatibility rules start in `rules.py`."""
 
 from odradek.schema.json_schema.schema import JsonSchema, parse
 

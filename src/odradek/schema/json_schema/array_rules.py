@@ -1,7 +1,7 @@
-"""Differences of arrays: limits, the schema of all items, and positions with a schema of their own.
+"""Compares array schemas: limits, the item schema, and tuple positions.
 
-Positions come and go like the properties of an object: what counts is what the other schema allows at a position that it does not
-describe. Draft 2020-12 spells them `prefixItems`, and calls `items` what was `additionalItems`; differences have the names and paths of
+Positions are added and removed like object properties: compatibility depends on what the other schema allows at a position that it does not
+describe. Draft 2020-12 calls the positions `prefixItems`, and renames `additionalItems` to `items`. Differences use the names and paths of
 the older drafts.
 """
 
@@ -18,7 +18,7 @@ from odradek.schema.json_schema.subschema import Subschema
 
 @dataclass(frozen=True, slots=True)
 class _Layout:
-    """`positions` are None where all items have one schema, which then is `further`."""
+    """`positions` is None if all items share one schema, which is then `further`."""
 
     positions: tuple[Subschema, ...] | None
     further: Content
@@ -34,7 +34,7 @@ def array_changes(old: Subschema, new: Subschema, nodes: Nodes) -> Findings:
     before, after = _layout(old, nodes), _layout(new, nodes)
     if before.positions is None and after.positions is None:
         yield from _changes_of_all(before.further, after.further, nodes)
-        # It means nothing without positions, but registries have always compared it.
+        # The keyword has no effect without positions, but registries have always compared it.
         further = [first_content(schema, ("additionalItems",), nodes) for schema in (old, new)]
     else:
         yield from _position_changes(before, after, nodes)

@@ -1,4 +1,4 @@
-"""One text for a schema that refers to others: those stand among its definitions, and every reference is a pointer into the same text."""
+"""Bundles a schema and its references into one document. The references become definitions, and every `$ref` becomes a local pointer."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from odradek.schema.json_schema.subschema import Document, Subschema
 
 
 def bundled(root: Subschema) -> JsonValue:
-    """The value of the whole; that of `root` if it refers to no other text."""
+    """Returns the bundled document, or the value of `root` if it has no external references."""
     schemas = _within_reach(root)
     others = [
         document for document in dict.fromkeys(schema.resource.document for schema in schemas) if document is not root.resource.document
@@ -51,7 +51,7 @@ def _within_reach(root: Subschema) -> list[Subschema]:
 
 @final
 class _Copy:
-    """Of values, with pointers for references. An `$id` inside would give those another beginning, so only that of the whole stays."""
+    """Copies values and rewrites references as pointers. A nested `$id` would change their base, so only the root's is kept."""
 
     def __init__(self, schemas: list[Subschema], places: dict[Document, tuple[str, ...]]) -> None:
         self._places = places
@@ -76,5 +76,5 @@ class _Copy:
 
 
 def _escaped(step: str) -> str:
-    """For a JSON pointer in the fragment of a URI."""
+    """Escapes a step of a JSON pointer in a URI fragment."""
     return quote(step.replace("~", "~0").replace("/", "~1"), safe="!$&'()*+,;=:@~")

@@ -1,9 +1,8 @@
-"""Drives the rules through two schemas, and remembers what came out for each pair.
+"""Applies the rules to two schemas, and caches the result for each pair of subschemas.
 
-Schemas refer to themselves and to each other, so the same pair is met again and again, also while it is still being compared. Each is
-compared once; one that is under way counts as compatible until the opposite is found, and then everything is compared again with that
-knowledge. What is found incompatible stays so, which is why this ends; `STEPS_MAX` ends it where alternatives multiply. Nothing here
-recurses: a chain of references may be as long as a text allows.
+Schemas can be recursive, so a pair may be reached again while it is still being compared. Such a pair is assumed to be compatible. If that
+proves wrong, the comparison restarts with the new knowledge. It terminates because an incompatible pair stays incompatible, and `STEPS_MAX`
+bounds the work when alternatives multiply. This module does not recurse, because a chain of references can be very long.
 """
 
 from __future__ import annotations
@@ -20,20 +19,20 @@ from odradek.schema.json_schema.rules import Rules
 from odradek.schema.json_schema.subschema import Subschema
 
 STEPS_MAX = 200_000
-"""Findings of all rules together: a second or two. A schema of a thousand properties needs a few thousand."""
+"""The total number of findings, which takes a second or two. A schema with a thousand properties needs a few thousand."""
 
 PLACES_MAX = 10
-"""At how many places the differences of one pair are reported, when references lead to it from everywhere."""
+"""The maximum number of locations at which one pair is reported, when many references lead to it."""
 
 REASONS_MAX = 10
-"""A combination can differ because of one in it, and so on."""
+"""The maximum depth of nested reasons: a combination can differ because of another one inside it."""
 
 Pair: TypeAlias = tuple[Node, Node]
 Path: TypeAlias = tuple[str, ...]
 
 
 class TooManySteps(Exception):
-    """The schemas have more combinations than can be looked at."""
+    """The schemas have too many combinations to compare."""
 
 
 @final
@@ -49,7 +48,7 @@ class _Outcome:
 @final
 @dataclass(slots=True)
 class _Frame:
-    """A rule that has begun, and what it asked last."""
+    """A running rule, and its last request."""
 
     rule: Findings
     outcome: _Outcome
@@ -68,10 +67,10 @@ class _Frame:
 
 @final
 class Comparison:
-    """Of one pair of schemas.
+    """The comparison of one pair of schemas.
 
     Raises:
-        TooManySteps: it would take too long.
+        TooManySteps: the comparison would take too long.
     """
 
     def __init__(self, old: Subschema, new: Subschema, *, is_lenient: bool) -> None:
@@ -86,15 +85,15 @@ class Comparison:
         self._run()
 
     def found(self) -> Iterator[tuple[Path, Found]]:
-        """All differences, each with its path from the start."""
+        """All differences, each with its path from the root."""
         return self._report(self._start, is_compatible_too=True)
 
     def incompatible(self) -> Iterator[tuple[Path, Found]]:
-        """The differences because of which old data cannot be read; none if it can."""
+        """The differences that make old data unreadable."""
         return self._report(self._start, is_compatible_too=False)
 
     def reason(self, path: Path, found: Found) -> tuple[Path, Found] | None:
-        """Why what would have had to fit does not, where that is not said already."""
+        """The underlying difference of the nearest candidate, if `found` has one."""
         reason = None
         for _ in range(REASONS_MAX):
             if found.nearest is None:

@@ -1,4 +1,4 @@
-"""What a schema allows where no keyword names the property or the position: anything, nothing, or what a schema behind it says."""
+"""The content model: what a schema allows for an undescribed property or position. That is anything, nothing, or a subschema."""
 
 from __future__ import annotations
 
@@ -25,12 +25,12 @@ def content_of(schema: Subschema | None, nodes: Nodes) -> Content:
 
 
 def first_content(schema: Subschema, keywords: tuple[str, ...], nodes: Nodes) -> Content:
-    """What the first of the keywords says that is there."""
+    """The content model of the first keyword that is present."""
     return content_of(next((schema.one[keyword] for keyword in keywords if keyword in schema.one), None), nodes)
 
 
 def property_content(schema: Subschema, name: str, nodes: Nodes) -> Content:
-    """What may stand in a property that `properties` does not have."""
+    """The content model of a property that is not in `properties`."""
     for pattern, behind in schema.named.get("patternProperties", {}).items():
         if _fits(pattern, name):
             return content_of(behind, nodes)
@@ -38,7 +38,7 @@ def property_content(schema: Subschema, name: str, nodes: Nodes) -> Content:
 
 
 def describe(content: Content, nodes: Nodes) -> str:
-    """For explanations."""
+    """Describes a content model in explanations."""
     if isinstance(content, bool):
         return "anything" if content else "nothing"
     return nodes.describe(content)
@@ -54,13 +54,13 @@ def content_changes(old: Content, new: Content, keyword: str, nodes: Nodes) -> F
 
 def _fits(pattern: str, name: str) -> bool:
     expression = _compiled(_in_unicode(pattern))
-    # Look-around is beyond RE2, whose time is linear whatever people write. Such patterns mostly exclude a few names, so they count as
-    # fitting.
+    # RE2 runs in linear time for any pattern, but does not support lookaround. Such patterns mostly exclude a few names, so they count as
+    # matching.
     return expression is None or expression.search(_in_unicode(name)) is not None
 
 
 def _in_unicode(text: str) -> str:
-    """Without halves of surrogate pairs, which JSON can have and RE2 cannot."""
+    """Replaces lone surrogates, which JSON allows and RE2 does not."""
     return text.encode("utf-8", "replace").decode()
 
 

@@ -1,7 +1,7 @@
-"""Every way in which two JSON Schemas can differ: its name, whether new schemas still read old data, and the sentence that says so.
+"""The kinds of differences between two JSON Schemas, each with its compatibility and explanation.
 
-The names are those of Confluent's registry, because programs look for them. `old` and `new` in a sentence are what the two schemas say; it
-speaks of writer and reader, because an earlier version is the reader when consumers are updated last.
+The names come from Confluent's registry, because programs match on them. In an explanation, `old` and `new` describe the two schemas.
+Explanations use "writer" and "reader", because the earlier version is the reader when consumers are upgraded last.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ class Verdict(Enum):
     COMPATIBLE = auto()
     INCOMPATIBLE = auto()
     INCOMPATIBLE_IF_STRICT = auto()
-    """Compatible under the policy LENIENT, which trusts that data has no properties that its schema does not describe."""
+    """Compatible under the LENIENT policy, which assumes that data has only the properties that its schema describes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,7 +27,7 @@ class DifferenceKind:
         return self.verdict is Verdict.COMPATIBLE or (is_lenient and self.verdict is Verdict.INCOMPATIBLE_IF_STRICT)
 
 
-# The surprise of everybody who comes from Avro, so it says more than others.
+# This rule surprises Avro users, so its explanation is longer.
 _ADDED_TO_OPEN = (
     "The reader's schema asks for {new} in the property {name}. The writer's does not describe that property and allows further ones, so"
     " data may have anything under this name. Two ways out: the compatibility policy LENIENT for this subject, or schemas that say"

@@ -1,4 +1,4 @@
-"""What rules find when they compare two schemas: a difference, or two schemas further inside that have to be compared first."""
+"""The results of comparison rules: a difference, or a request to compare two subschemas first."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ Branch: TypeAlias = Subschema | Node
 
 @dataclass(frozen=True, slots=True)
 class Compare:
-    """Asks whether `new` can read what `old` allows. If it `counts`, differences in there are differences here."""
+    """A request to check whether `new` can read what `old` allows. If `counts` is true, the differences found also count for the parent."""
 
     old: Branch
     new: Branch
@@ -24,9 +24,10 @@ class Compare:
 
 @dataclass(frozen=True, slots=True)
 class Found:
-    """A difference, with what both sides say. `kind` is a name of `differences.KINDS`; the path begins at the schemas that are compared.
+    """A difference, with a description of both sides. `kind` is a key of `differences.KINDS`, and `path` is relative to the compared
+    schemas.
 
-    `nearest` is what would have had to fit, where many things were tried.
+    `nearest` is the closest candidate if several were tried.
     """
 
     kind: str
@@ -37,4 +38,4 @@ class Found:
 
 
 Findings: TypeAlias = Generator[Found | Compare, bool, None]
-"""A rule. Each `yield Compare(...)` gives whether it can: rules do not call each other for what is further inside, `comparison.py` does."""
+"""A rule. Each `yield Compare(...)` returns whether the pair is compatible. Rules never recurse; `comparison.py` drives them."""

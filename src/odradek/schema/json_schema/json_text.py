@@ -1,7 +1,7 @@
-"""JSON as a schema's text has it: read so that nothing of it is lost, and written in the one way that counts as its identity.
+"""Parses JSON losslessly, and writes the canonical text that identifies a schema.
 
-Numbers keep their spelling (`1.0` stays `1.0`) and objects the order of their keys, because the registry's ids hang on the text. In
-comparisons `1.0` and `1` are one number, and `true` is none.
+Numbers keep their spelling (`1.0` stays `1.0`) and objects keep their key order, because schema ids depend on the text. In comparisons,
+`1.0` equals `1`, and `true` is not a number.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from typing import TypeAlias, final
 from odradek.schema.parsed_schema import InvalidSchema
 
 NESTING_MAX = 200
-"""Levels of objects and lists. Everything that walks through a text recursively rests on it; people's schemas have 30."""
+"""JSON nesting levels. All recursive traversals rely on this limit. Real schemas have about 30."""
 
 
 @final
@@ -36,10 +36,10 @@ JsonValue: TypeAlias = "bool | str | Number | list[JsonValue] | dict[str, JsonVa
 
 
 def read_json(text: str) -> JsonValue:
-    """The value of a text, which may begin with a byte order mark.
+    """Parses JSON text, which may start with a byte order mark.
 
     Raises:
-        InvalidSchema: it is no JSON, or nested too deeply.
+        InvalidSchema: the text is not valid JSON, or is nested too deeply.
     """
     text = text.removeprefix("\ufeff")
     if not text.strip():
@@ -72,7 +72,7 @@ def _is_nested_deeper(value: JsonValue, levels: int) -> bool:
 
 
 def write_json(value: JsonValue, *, is_sorted: bool = False) -> str:
-    """Compact JSON, with keys in the order in which they stand or sorted."""
+    """Writes compact JSON, with the keys in their original order or sorted."""
     pieces: list[str] = []
     _write(value, is_sorted, pieces)
     return "".join(pieces)
@@ -106,7 +106,7 @@ def _in_utf16(key: str) -> bytes:
     return key.encode("utf-16-be", "surrogatepass")
 
 
-# Half of a surrogate pair can be written in JSON, but not in UTF-8: it stays an escape.
+# JSON can express a lone surrogate but UTF-8 cannot, so it stays escaped.
 _ESCAPED = re.compile('["\\\\\x00-\x1f\ud800-\udfff]')
 _SHORT_ESCAPES = {'"': '\\"', "\\": "\\\\", "\b": "\\b", "\f": "\\f", "\n": "\\n", "\r": "\\r", "\t": "\\t"}
 
@@ -122,7 +122,7 @@ def _escape(match: re.Match[str]) -> str:
 
 @final
 class Sameness:
-    """Gives equal values the same number, so that large ones are compared and found at once."""
+    """Gives equal values the same number, so that large values can be compared and looked up quickly."""
 
     def __init__(self) -> None:
         self._numbers: dict[object, int] = {}
@@ -130,12 +130,12 @@ class Sameness:
         self._referring: set[int] = set()
 
     def are_same(self, value: JsonValue, other: JsonValue) -> bool:
-        """Whether they are equal, wherever they stand: what refers to something else may mean another thing elsewhere."""
+        """Whether the values are equal and contain no reference, whose meaning would depend on its location."""
         number = self.number_of(value)
         return number == self.number_of(other) and number not in self._referring
 
     def number_of(self, value: JsonValue) -> int:
-        """Whoever asks keeps `value` as it is."""
+        """The caller must not modify `value` afterwards."""
         if not isinstance(value, (dict, list)):
             return self._numbers.setdefault((type(value), value), len(self._numbers))
         known = self._known.get(id(value))
@@ -148,7 +148,7 @@ class Sameness:
         number = self._numbers.setdefault(key, len(self._numbers))
         if (isinstance(value, dict) and not _REFERENCES.isdisjoint(value)) or not self._referring.isdisjoint(inner_numbers):
             self._referring.add(number)
-        # The value is kept with its number: another one could get the address of one that is gone.
+        # Keep the value alive, so that its id is not reused.
         self._known[id(value)] = (value, number)
         return number
 

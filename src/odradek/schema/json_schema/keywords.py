@@ -1,7 +1,7 @@
-"""Drafts of JSON Schema, their keywords, and what values these may have.
+"""The JSON Schema drafts, their keywords and the valid values of each.
 
-Unknown keywords are free, as are known ones of another draft. Where a draft's metaschema asks for more than the right type of value (no
-empty `required`, no doubles in `enum`), nothing is refused: registries have always taken such schemas.
+Unknown keywords and keywords of other drafts may have any value. Metaschema constraints beyond the value's type (a non-empty `required`, no
+duplicates in `enum`) are not enforced, because registries have always accepted such schemas.
 """
 
 from __future__ import annotations
@@ -26,13 +26,13 @@ _METASCHEMA = re.compile(r"https?://json-schema\.org/(?:draft-0(?P<number>[467])
 
 
 def draft_of_metaschema(uri: JsonValue) -> Draft | None:
-    """The draft whose metaschema this is."""
+    """The draft that a metaschema URI identifies."""
     match = _METASCHEMA.fullmatch(uri) if isinstance(uri, str) else None
     return Draft(int(match["number"] or match["year"])) if match else None
 
 
 class Form(Enum):
-    """What the value of a keyword looks like."""
+    """The shape of a keyword's value."""
 
     SCHEMA = auto()
     SCHEMAS = auto()
@@ -54,7 +54,7 @@ class Form(Enum):
 
 @dataclass(frozen=True, slots=True)
 class _Keywords:
-    """Keywords of one form, and the drafts that know them."""
+    """Keywords of one form, and the drafts that define them."""
 
     form: Form
     names: str
@@ -67,7 +67,7 @@ _TABLE = (
     _Keywords(Form.SCHEMA, "additionalItems", last=Draft.DRAFT_2019_09),
     _Keywords(Form.SCHEMA, "contains propertyNames", first=Draft.DRAFT_6),
     _Keywords(Form.SCHEMA, "if then else", first=Draft.DRAFT_7),
-    # Texts without `$schema` count as draft 7, but what writes them may use words of later drafts, such as Pydantic with its `prefixItems`.
+    # A schema without `$schema` counts as draft 7, but generators may use later keywords, such as pydantic's `prefixItems`.
     _Keywords(Form.SCHEMA, "unevaluatedItems unevaluatedProperties contentSchema", first=Draft.DRAFT_7),
     _Keywords(Form.SCHEMA, "items", first=Draft.DRAFT_2020_12),
     _Keywords(Form.SCHEMA_OR_SCHEMAS, "items", last=Draft.DRAFT_2019_09),
@@ -76,7 +76,7 @@ _TABLE = (
     _Keywords(Form.SCHEMAS_BY_NAME, "properties patternProperties"),
     _Keywords(Form.DEFINITIONS, "definitions $defs"),
     _Keywords(Form.SCHEMAS_BY_NAME, "dependentSchemas", first=Draft.DRAFT_7),
-    # Later drafts split it in two, but go on to understand it.
+    # Later drafts split this keyword in two, but still support it.
     _Keywords(Form.DEPENDENCIES, "dependencies"),
     _Keywords(Form.NAMES_BY_NAME, "dependentRequired", first=Draft.DRAFT_7),
     _Keywords(Form.NAMES, "required"),
@@ -108,7 +108,7 @@ TYPES = ("string", "number", "integer", "boolean", "null", "object", "array")
 
 
 def is_schema(value: JsonValue) -> bool:
-    """Whether it can be one at all. Draft 4 knew `true` and `false` only behind some keywords; here it takes them anywhere."""
+    """Whether the value can be a schema. Draft 4 allows `true` and `false` only for some keywords, but they are accepted anywhere here."""
     return isinstance(value, (dict, bool))
 
 
@@ -117,7 +117,7 @@ def is_names(value: JsonValue) -> bool:
 
 
 def complaint(form: Form, value: JsonValue) -> str | None:
-    """What the keyword needs instead of this value; None if it is right. The schemas inside have a check of their own."""
+    """Describes the expected value, or returns None if the value is valid. Subschemas are checked separately."""
     match form:
         case Form.SCHEMA:
             return None if is_schema(value) else "a schema (an object, true or false)"

@@ -1,7 +1,7 @@
-"""The documents that make up a schema, its own and those it refers to: every schema in them with its place, and where each reference leads.
+"""Indexes the subschemas of a schema and its referenced documents, and resolves each `$ref`.
 
-A reference is a URI, relative to the `$id` around it, with a JSON pointer or an anchor behind `#`. The registry's clients also refer to a
-schema by the bare name under which they list it in `references`. Nothing is ever fetched: what is in none of the documents is unknown.
+A reference is a URI relative to the enclosing `$id`, with a JSON pointer or an anchor after `#`. Registry clients also use the bare name
+from `references`. Nothing is ever fetched: a target outside these documents is unknown.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from odradek.schema.json_schema.subschema import Document, Resource, Subschema
 from odradek.schema.parsed_schema import InvalidSchema
 
 SCHEMAS_MAX = 200_000
-"""Schemas in all documents together. A text of a megabyte has at most that many, and people's texts have hundreds."""
+"""The total number of subschemas. A megabyte of text has at most this many, and real schemas have hundreds."""
 
 
 @final
@@ -63,7 +63,7 @@ class Library:
                     waiting += self._below(schema, keyword, form, value)
 
     def _name(self, schema: Subschema) -> None:
-        """Note the URI and the anchors by which others may refer to it."""
+        """Registers the schema's URI and anchors."""
         identifier = schema.text("id" if schema.draft == Draft.DRAFT_4 else "$id") or ""
         uri, _, anchor = identifier.partition("#")
         if uri:
@@ -77,7 +77,7 @@ class Library:
                 schema.resource.anchors.setdefault(name, schema)
 
     def _below(self, schema: Subschema, keyword: str, form: Form, value: JsonValue) -> list[Subschema]:
-        """Schemas in the value of a keyword, which is known to be right."""
+        """Returns the subschemas in a keyword's value, which has already been validated."""
         if form is Form.REFERENCE and isinstance(value, str):
             self._unresolved.append((schema, keyword, value))
         elif form in (Form.SCHEMAS, Form.SCHEMA_OR_SCHEMAS) and isinstance(value, list):
@@ -105,7 +105,7 @@ class Library:
 
     def _candidates(self, around: Resource, uri: str) -> list[Resource]:
         if not uri:
-            # Generators of schemas put an `$id` on every property, and go on to write `#/definitions/...` as if they had not.
+            # Schema generators put an `$id` on every property, but still write `#/definitions/...` relative to the document.
             return [around, around.document.root.resource]
         uris = (_joined(around.uri, uri), _joined(around.document.root.resource.uri, uri), uri)
         return [self._resources[candidate] for candidate in dict.fromkeys(uris) if candidate in self._resources]
@@ -125,7 +125,7 @@ class Library:
         place = root.pointer + steps
         known = self._places.get((root.resource.document, place))
         if known is None:
-            # Schemas may also stand where no keyword expects them, such as `#/components/schemas/Order`.
+            # A schema may also be located outside any keyword, such as at `#/components/schemas/Order`.
             known = Subschema(value, root.draft, place, root.resource)
             self._walk(known)
         return known
@@ -139,15 +139,15 @@ def _child(parent: Subschema, value: JsonValue, *steps: str) -> Subschema:
 def _joined(base: str, uri: str) -> str:
     try:
         return urljoin(base, uri)
-    except ValueError:  # such as a bracket without its partner in the host
+    except ValueError:  # such as an unmatched bracket in the host
         return uri
 
 
 def all_documents(root: JsonValue, references: Mapping[str, JsonValue], *, is_checked: bool) -> Subschema:
-    """The root of a schema, with every reference followed.
+    """Returns the root of a schema, with all references resolved.
 
     Raises:
-        InvalidSchema: a keyword of the schema has a wrong value, or a reference leads nowhere.
+        InvalidSchema: a keyword has an invalid value, or a reference cannot be resolved.
     """
     library = Library()
     schema = library.add(root, "")

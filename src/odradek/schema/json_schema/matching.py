@@ -1,4 +1,4 @@
-"""Which branch of a new combination reads which branch of the old one."""
+"""Matches the branches of an old combined schema with compatible branches of the new one."""
 
 from __future__ import annotations
 
@@ -14,18 +14,18 @@ _Branches: TypeAlias = Sequence[Branch]
 
 @dataclass(frozen=True, slots=True)
 class Matching:
-    """`partners` are indexes of new branches by those of old ones. `alone` is an old branch that should have a partner and has none."""
+    """`partners` maps old branch indexes to new ones. `alone` is an old branch that needs a partner and has none."""
 
     partners: dict[int, int]
     alone: int | None
 
 
 def matched(old: _Branches, new: _Branches, equal: Mapping[int, int]) -> Generator[Found | Compare, bool, Matching]:
-    """As many compatible pairs as the smaller side has branches, each of them in one pair only.
+    """Finds a distinct compatible partner for each branch of the smaller side.
 
-    Most branches stay as they are, so each tries the one that is `equal` to it first, then the one at its own position. One that finds no
-    free partner looks for a chain of others that can give way (the augmenting paths of bipartite matching). Who finds none will not find
-    one later either, so the search ends with the first that should have had one.
+    Most branches do not change, so each tries the `equal` branch first and then the one at its own position. If no partner is free, it
+    searches for an augmenting path, as in bipartite matching. A branch without such a path will not have one later, so the search stops at
+    the first branch that needs a partner and has none.
     """
     partner_of_new: dict[int, int] = {}
     alone_max = max(0, len(old) - len(new))
@@ -57,7 +57,7 @@ def _give_a_partner(
 
 
 def _exchange(free: int, start: int, reached_from: dict[int, int], partner_of_new: dict[int, int]) -> None:
-    """Walk back from the free branch; each on the way takes the one before it."""
+    """Reassigns the partners along the augmenting path, starting from the free branch."""
     partners = {index: other for other, index in partner_of_new.items()}
     other: int | None = free
     while other is not None:

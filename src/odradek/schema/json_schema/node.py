@@ -1,8 +1,7 @@
-"""What a schema is when it is compared: of one kind, or a combination of several.
+"""The form in which a schema is compared: a single kind, or a combination of several.
 
-Most people's schemas are of one kind, such as an object with its properties. One that says more (`type` and `enum`, or `type` with
-several names) is a combination: whatever is said together has to hold together, as in `allOf`; several types are alternatives, as in
-`anyOf`. A `$ref` is what it leads to.
+Most schemas have one kind, such as an object with properties. A schema with several constraints (`type` and `enum`) is treated as `allOf`,
+and one with several types as `anyOf`. A `$ref` is replaced by its target.
 """
 
 from __future__ import annotations
@@ -44,7 +43,7 @@ _KIND_OF_TYPE = {
     "array": Kind.ARRAY,
 }
 
-# A schema without `type` is taken for what its keywords are about.
+# Without `type`, the kind is inferred from the keywords.
 _KEYWORDS_OF_KIND = {
     kind: frozenset(keywords.split())
     for kind, keywords in (
@@ -62,9 +61,9 @@ _KEYWORDS_OF_KIND = {
 
 @final
 class Node:
-    """Equal only to itself, so that a pair of nodes stands for one comparison.
+    """Nodes are compared by identity, so a pair of nodes identifies one comparison.
 
-    `schema` has the keywords. Where it says more than one thing, `is_whole` is true for the combination and false for each part.
+    `schema` has the keywords. If it has several constraints, `is_whole` is true for the combination and false for each part.
     """
 
     __slots__ = ("branches", "is_integer", "is_whole", "kind", "operator", "schema", "unknown")
@@ -79,7 +78,7 @@ class Node:
         self.unknown = ""
 
     def __str__(self) -> str:
-        """For explanations: short, whatever the schema."""
+        """A short description for explanations."""
         match self.kind:
             case Kind.ENUM | Kind.CONST:
                 return f"{self.kind.value} {shown(self.schema, self.kind.value)}"
@@ -105,7 +104,7 @@ def shortened(text: str) -> str:
 
 @final
 class Nodes:
-    """The node of each schema, always the same one, however many references lead to the schema."""
+    """Maps each schema to a single node, however many references lead to it."""
 
     def __init__(self) -> None:
         self._known: dict[Subschema, Node] = {}
@@ -117,7 +116,7 @@ class Nodes:
             if known is not None:
                 schema = known
                 break
-            if schema in followed:  # references in a circle say nothing
+            if schema in followed:  # a reference cycle allows anything
                 schema = Node(Kind.ANYTHING, schema, is_whole=True)
                 break
             followed[schema] = None
@@ -127,7 +126,7 @@ class Nodes:
         return schema
 
     def describe(self, schema: Subschema | Node) -> str:
-        """For explanations: what a schema asks for, with the first branches of a combination."""
+        """Describes a schema in explanations, including the branches of a small combination."""
         node = self.of(schema)
         if node.kind is not Kind.COMBINED or not 0 < len(node.branches) <= BRANCHES_SHOWN_MAX:
             return str(node)
@@ -135,7 +134,7 @@ class Nodes:
 
 
 def _what_it_says(schema: Subschema) -> Subschema | Node:
-    """Another schema, where there is only a reference to it."""
+    """Returns the schema's node, or the target if the schema is only a reference."""
     if isinstance(schema.value, bool):
         return Node(Kind.ANYTHING if schema.value else Kind.NOTHING, schema, is_whole=True)
     parts = _parts(schema)
@@ -150,7 +149,7 @@ def _what_it_says(schema: Subschema) -> Subschema | Node:
 
 def _parts(schema: Subschema) -> list[Subschema | Node]:
     parts: list[Subschema | Node] = [target or _unknown(schema, keyword) for keyword, target in schema.targets.items()]
-    # Up to draft 7, nothing beside `$ref` counts.
+    # Drafts up to 7 ignore the siblings of a `$ref`.
     if parts and schema.draft <= Draft.DRAFT_7:
         return parts
     keywords = schema.keywords

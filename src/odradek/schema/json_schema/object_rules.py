@@ -1,7 +1,7 @@
-"""Differences of objects.
+"""Compares object schemas.
 
-Whether a property may come or go depends on what the other schema allows under its name when it does not describe it (`content.py`): with
-an open schema, old data may have had anything there.
+Whether a property may be added or removed depends on the other schema's content model (`content.py`). With an open schema, old data may
+have any value under that name.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The rule for any two schemas: by their kinds, and for combinations by how their branches match."""
+"""Compares any two schemas by their kinds, and combined schemas by matching their branches."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from odradek.schema.json_schema.subschema import Subschema
 
 @final
 class Rules:
-    """Called with an old and a new node; gives what differs."""
+    """Takes an old and a new node, and yields their differences."""
 
     def __init__(self, nodes: Nodes) -> None:
         self._nodes = nodes
@@ -53,7 +53,7 @@ class Rules:
                 yield Found("TYPE_CHANGED", (), self._nodes.describe(old), self._nodes.describe(new))
 
     def _exclusion_changes(self, old: Subschema, new: Subschema) -> Findings:
-        """What is excluded may become less: the new exclusion has to fit into the old one."""
+        """The new schema may exclude less, but not more."""
         is_narrowed = yield Compare(new, old, counts=False)
         is_extended = yield Compare(old, new, counts=False)
         if not (is_narrowed and is_extended):
@@ -70,7 +70,7 @@ class Rules:
             yield from self._changes_of_both(old, before, new, after)
 
     def _branches(self, node: Node) -> Sequence[Branch]:
-        """Without doubles, which change nothing."""
+        """Drops duplicate branches, which have no effect."""
         branches: dict[object, Branch] = {}
         for branch in node.branches:
             branches.setdefault(self._same.number_of(branch.value) if isinstance(branch, Subschema) else branch, branch)
@@ -104,7 +104,8 @@ class Rules:
         matching = (yield from matched(before, after, self._equal(before, after))) if is_looser else Matching({}, 0)
         count_change = _count_change(old.operator, len(before), new.operator, len(after))
         if matching.alone is not None or count_change in ("SUM_TYPE_NARROWED", "PRODUCT_TYPE_EXTENDED"):
-            # The whole may have moved into a combination, or out of one: an enum that may now be null, or a `$ref` that got a description.
+            # The whole schema may have moved into or out of a combination, such as an enum that became nullable or a `$ref` that got a
+            # description.
             is_moved = yield from self._moved(old, before, new, after)
             if is_moved:
                 return
@@ -138,7 +139,7 @@ class Rules:
         return False
 
     def _without_partner(self, old: Node, before: Sequence[Branch], after: Sequence[Branch], alone: int) -> Found:
-        """People want to know which branch has changed: probably the one that is most like it."""
+        """Reports the most similar new branch, which is probably the one that changed."""
         branch = before[alone]
         kind = self._nodes.of(branch).kind
         nearest = min(range(len(after)), key=lambda other: (self._nodes.of(after[other]).kind is not kind, other != alone, other))
@@ -151,7 +152,7 @@ class Rules:
 
 
 def _is_looser(old: str, old_count: int, new: str, new_count: int) -> bool:
-    """Whether another operator asks for no more, if the branches stay."""
+    """Whether the new operator is at most as strict, given the same branches."""
     return new == "anyOf" or (old_count == 1 and (new_count == 1 or new == "oneOf")) or (new_count == 1 and old == "allOf")
 
 
@@ -164,10 +165,10 @@ def _count_change(old: str, old_count: int, new: str, new_count: int) -> str | N
 
 
 def _path(node: Node, branch: Branch, index: int) -> tuple[str, ...]:
-    """Parts of one schema have no place of their own."""
+    """The parts of a single schema have no separate path."""
     return (node.operator, str(index)) if isinstance(branch, Subschema) else ()
 
 
 def _are_bytes(old: Node, new: Node) -> bool:
-    """Kafka Connect writes the same bytes as text or as a number, and says so here."""
+    """Kafka Connect writes the same bytes as a string or as a number, and marks both with `connect.type`."""
     return old.schema.text("connect.type") == "bytes" == new.schema.text("connect.type")

@@ -1,4 +1,4 @@
-"""Differences of strings, numbers, fixed values, and of what every schema has: limits, title, default."""
+"""Compares strings, numbers, enums and constants, and the limits and annotations of any schema."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from odradek.schema.json_schema.keywords import Draft
 from odradek.schema.json_schema.node import Kind, Node, shortened, shown
 from odradek.schema.json_schema.subschema import Subschema
 
-# Enough for the quotient of any two numbers that people write; what is beyond counts as no multiple.
+# Enough precision for realistic numbers. A larger quotient counts as not a multiple.
 _DIVISION = Context(prec=400)
 
 
 def in_capitals(keyword: str) -> str:
-    """`maxLength` as the names of differences have it: `MAX_LENGTH`."""
+    """Converts `maxLength` to `MAX_LENGTH`, as in the names of differences."""
     return re.sub("([A-Z])", r"_\1", keyword).upper()
 
 
@@ -81,7 +81,7 @@ def limit_changes(old: Subschema, new: Subschema, upper: str, lower: str) -> Ite
 
 
 def _limit(schema: Subschema, keyword: str) -> Decimal | None:
-    """In draft 4, `exclusiveMinimum` is true or false, and the number stands in `minimum`."""
+    """In draft 4, `exclusiveMinimum` is a boolean, and the limit is in `minimum`."""
     if schema.keywords.get(keyword) is True:
         return schema.number(keyword.removeprefix("exclusive").lower())
     return schema.number(keyword)
@@ -92,7 +92,7 @@ def _text(number: Decimal | None) -> str:
 
 
 def value_changes(old: Node, new: Node, same: Sameness) -> Iterator[Found]:
-    """Of `enum` and `const`."""
+    """Compares `enum` or `const` values."""
     keyword = old.kind.value
     before = {same.number_of(value) for value in _values(old)}
     after = {same.number_of(value) for value in _values(new)}

@@ -1,4 +1,4 @@
-"""JSON Schema of drafts 4, 6, 7, 2019-09 and 2020-12 as the registry sees it: a text, its identity, and what it can read."""
+"""The `ParsedSchema` implementation for JSON Schema drafts 4, 6, 7, 2019-09 and 2020-12."""
 
 from __future__ import annotations
 
@@ -18,16 +18,16 @@ from odradek.schema.json_schema.subschema import Subschema
 from odradek.schema.parsed_schema import Difference, InvalidSchema, ParsedSchema, SchemaType
 
 TEXT_CHARACTERS_MAX = 2_000_000
-"""Of a new schema, and of one that it refers to. Kafka takes a megabyte by default, and all of a registry's schemas are kept in memory."""
+"""The size limit of a new schema or reference. Kafka accepts a megabyte by default, and a registry keeps all schemas in memory."""
 
 REFERENCES_MAX = 1_000
 
 DIFFERENCES_MAX = 500
-"""More help nobody, and in a deeply nested schema each has a long path."""
+"""More differences are not useful, and in a deeply nested schema each has a long path."""
 
 
 def parse(text: str, references: Mapping[str, str], *, is_new: bool = True) -> JsonSchema:
-    """Understand a JSON Schema, as `SchemaFormat` says."""
+    """Parses a JSON Schema. See `SchemaFormat`."""
     if is_new and len(text) > TEXT_CHARACTERS_MAX:
         raise InvalidSchema(
             f"the schema has {len(text)} characters, and at most {TEXT_CHARACTERS_MAX} are taken: move parts of it into references"
@@ -78,7 +78,7 @@ class JsonSchema:
         return write_json(bundled(self._root), is_sorted=self._is_sorted) if form == "resolved" else self.canonical_text
 
     def lenient(self) -> JsonSchema:
-        """This schema under the policy LENIENT, which trusts that data has no properties that its schema does not describe."""
+        """This schema under the LENIENT policy, which assumes that data has only the properties that its schema describes."""
         return replace(self, _is_lenient=True)
 
     def differences_from(self, old: ParsedSchema) -> Sequence[Difference]:

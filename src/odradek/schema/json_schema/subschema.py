@@ -1,4 +1,4 @@
-"""A schema at its place in a text: its keywords, the schemas below it, and what it refers to."""
+"""A schema at one location in a document, with its keywords, subschemas and reference targets."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from odradek.schema.json_schema.keywords import Draft
 
 @final
 class Document:
-    """One text. Its name is that by which others refer to it; the schema itself has none."""
+    """One schema text. `name` is its reference name, and is empty for the main schema."""
 
     __slots__ = ("name", "root")
 
@@ -23,7 +23,7 @@ class Document:
 
 @final
 class Resource:
-    """A schema with a URI of its own: references inside are relative to that, and `#/...` begins here."""
+    """A schema with its own URI, which is the base for the references and `#/...` pointers inside it."""
 
     __slots__ = ("anchors", "document", "root", "uri")
 
@@ -36,16 +36,16 @@ class Resource:
 
 @final
 class Subschema:
-    """Two of them are equal if they are the same place; what they say is in `value`.
+    """Subschemas are equal only if they have the same location. `value` is the content.
 
-    `one`, `many` and `named` hold the schemas below, by keyword: a single one, a list, an object of them. `targets` has what `$ref` leads
-    to, None if unknown.
+    `one`, `many` and `named` hold the child schemas by keyword: a single schema, a list, or an object of schemas. `targets` has the target
+    of `$ref`, or None if it is unknown.
     """
 
     __slots__ = ("draft", "keywords", "many", "named", "one", "pointer", "resource", "targets", "value")
 
     def __init__(self, value: JsonValue, draft: Draft, pointer: tuple[str, ...], around: Resource | str) -> None:
-        """`around` is the resource that it stands in, or the name of the document that begins with it."""
+        """`around` is the enclosing resource, or the document's name for a root schema."""
         self.value = value
         self.keywords: Mapping[str, JsonValue] = value if isinstance(value, dict) else {}
         self.draft = draft
@@ -58,7 +58,7 @@ class Subschema:
 
     @property
     def place(self) -> str:
-        """For messages."""
+        """The location for error messages."""
         return "#/" + "/".join(self.pointer)
 
     def number(self, keyword: str) -> Decimal | None:

@@ -1,4 +1,4 @@
-"""Protobuf as a format of schemas: `.proto` text or base64 descriptors, without the package `protobuf`."""
+"""Protobuf schemas as `.proto` text or base64 descriptors. This does not need the `protobuf` package."""
 
 from odradek.schema.protobuf.protobuf_schema import ProtobufSchema, parse
 

@@ -1,6 +1,6 @@
-"""What a new schema has to keep beyond the grammar, so that everyone who gets it can use it: protoc refuses what is refused here.
+"""Semantic checks for new schemas. protoc also rejects everything that is rejected here.
 
-Schemas that were taken in long ago are not checked. Options are not either: one that nobody defines harms nobody who reads data.
+Stored schemas are not checked. Neither are options, because an undefined option does not affect reading data.
 """
 
 from __future__ import annotations
@@ -28,17 +28,17 @@ from odradek.schema.protobuf.elements import (
 from odradek.schema.protobuf.names import OWN_PATH, Library, joined
 from odradek.schema.protobuf.tokens import place_in
 
-# Taken by the libraries of Protobuf.
+# Reserved for Protobuf implementations.
 IMPLEMENTATION_NUMBERS: Final = Range(19_000, 19_999)
 MAP_KEYS: Final = SCALARS - {"double", "float", "bytes"}
 _PROTO3: Final = "proto3"
 
 
 def check_file(file: File, library: Library, text: str) -> None:
-    """Check `file`, the own one of `library`; `text` is what it was read from.
+    """Checks `file`, the main file of `library`. `text` is its source.
 
     Raises:
-        InvalidSchema: it breaks a rule.
+        InvalidSchema: the file breaks a rule.
     """
     _Checking(file, library, text).file()
 
@@ -70,7 +70,7 @@ class _Checking:
                     self._type(name, file.package, procedure.offset, f"rpc {procedure.name}", is_message=True)
 
     def _names(self, elements: Iterable[_Named], scope: str) -> None:
-        """Everything in one place has a name of its own, and constants stand beside their enum."""
+        """Names must be unique in a scope. Enum constants share the scope of their enum."""
         seen: dict[str, _Named] = {}
         for element in elements:
             if element.name in seen:
@@ -165,7 +165,7 @@ class _Checking:
         self._none_reserved(enum.constants, enum.reserved, enum.name)
 
     def _none_reserved(self, elements: Iterable[Field | Constant], reserved: Iterable[Reserved], scope: str) -> None:
-        """Neither name nor number may be taken again. Both lists can be long, so ranges are passed in the order of the numbers."""
+        """Rejects reserved names and numbers. Both lists can be long, so they are sorted and scanned together."""
         values = [value for each in reserved for value in each.values]
         names = {value.value for value in values if not isinstance(value, Range)}
         ranges = sorted((value.first, value.last) for value in values if isinstance(value, Range))

@@ -1,7 +1,7 @@
-"""A descriptor as a file, for clients that register what their generated code holds: base64 of a FileDescriptorProto.
+"""Converts a FileDescriptorProto to a `File`, for clients that register the base64 descriptor of their generated code.
 
-The text that comes of it says what the descriptor says: full names of types with a leading dot, and maps as repeated messages. Comments and
-positions are gone, and so are options whose definition is not among the imports.
+The result follows the descriptor: type names are fully qualified with a leading dot, and maps are repeated messages. Comments, source
+positions, and options whose definition is not imported are lost.
 """
 
 from __future__ import annotations
@@ -42,10 +42,10 @@ from odradek.schema.protobuf.well_known_files import DESCRIPTOR_PATH
 
 
 def read_descriptor(data: bytes, library: Library, path: str) -> File:
-    """The file that a FileDescriptorProto describes; it becomes the one at `path` in `library`.
+    """Parses a FileDescriptorProto, and stores the file at `path` in `library`.
 
     Raises:
-        InvalidSchema: the bytes are no such descriptor.
+        InvalidSchema: the bytes are not a valid descriptor.
     """
     schema = library.names_in(DESCRIPTOR_PATH).type_called("google.protobuf.FileDescriptorProto")
     assert schema is not None
@@ -55,14 +55,14 @@ def read_descriptor(data: bytes, library: Library, path: str) -> File:
         library.put(path, file)
         descriptor = MessageCodec(library, library.names_in(path)).decode(schema, data)
         file = _DescriptorFile(_Record(descriptor)).file()
-    # Names in a descriptor are any bytes. They must not say something else when they stand in a text.
+    # Names in a descriptor are arbitrary bytes, so check that they do not change the meaning of the printed text.
     if parse_file(print_file(file)) != file:
         raise InvalidSchema("the descriptor has names that no .proto file can have")
     return file
 
 
 class _Record:
-    """A message in text format, asked for one field after the other."""
+    """Typed access to the fields of a text-format message."""
 
     def __init__(self, message: Aggregate) -> None:
         self._fields = dict(message.fields)
@@ -130,7 +130,7 @@ class _DescriptorFile:
     def _message(self, record: _Record) -> Message:
         nested = record.records("nested_type")
         groups = _groups_of([*record.records("field"), *record.records("extension")])
-        # By the position of their oneof; -1 for those in none, which in proto3 have one each if they are optional.
+        # Keyed by oneof index. Fields outside a oneof have -1, including proto3 optional fields with their synthetic oneofs.
         members: dict[int, list[Field]] = {}
         for each in record.records("field"):
             position = each.number("oneof_index") if each.has("oneof_index") and not each.has("proto3_optional") else -1
@@ -158,7 +158,7 @@ class _DescriptorFile:
         )
 
     def _field(self, record: _Record, messages: Sequence[_Record]) -> Field:
-        """`messages` are those beside the field: a group has its body there."""
+        """`messages` are the messages in the field's scope, which include the body of a group."""
         type_name = record.text("type").removeprefix("TYPE_").lower()
         label = record.text("label").removeprefix("LABEL_").lower()
         if label == "optional" and (self._syntax or record.has("oneof_index")) and not record.has("proto3_optional"):
@@ -214,12 +214,12 @@ def _groups_of(fields: Sequence[_Record]) -> frozenset[str]:
 
 
 def _apart(fields: Sequence[Field]) -> tuple[tuple[Field, ...], tuple[Field, ...]]:
-    """Fields, and groups."""
+    """Separates plain fields from groups."""
     return tuple(each for each in fields if each.body is None), tuple(each for each in fields if each.body is not None)
 
 
 def _default(text: str, type_name: str) -> Text | Word:
-    """Bytes have the escapes of C in a descriptor."""
+    """A descriptor stores a bytes default with C escapes."""
     if type_name == "bytes":
         return Text(Tokens(f'"{text}"').string("the default"))
     return Text(text) if type_name == "string" else Word(text)

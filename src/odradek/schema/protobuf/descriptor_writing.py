@@ -1,7 +1,7 @@
-"""A file as the descriptor that protoc would make of its canonical text, for clients that ask for `format=serialized`.
+"""Builds the descriptor that protoc would generate from a file's canonical text, for `format=serialized`.
 
-One thing is different: what a map or a group adds to the messages inside another stands behind those that are declared there. Records say
-their message by its position, and positions are counted in the text.
+There is one difference: the nested messages that maps and groups generate come after the declared ones. Records identify their message by
+index, and the indexes are counted in the text.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ from odradek.schema.protobuf.option_values import options_as_message
 from odradek.schema.protobuf.printing import quoted
 from odradek.schema.protobuf.well_known_files import DESCRIPTOR_PATH
 
-# What clients call the file; those who load it give it the name under which it is imported.
+# The file name that clients use. A client renames the file to its import path when it loads it.
 FILE_NAME: Final = "default"
 
 
@@ -110,7 +110,7 @@ class _DescriptorText:
         )
 
     def _synthetic_oneofs(self, message: Message) -> dict[str, str]:
-        """By field: an `optional` in proto3 is a oneof of its own."""
+        """The synthetic oneof of each proto3 `optional` field, by field name."""
         if self._file.syntax != "proto3":
             return {}
         taken = {field.name for field, _ in message.all_fields()} | {oneof.name for oneof in message.oneofs}
@@ -222,7 +222,7 @@ def _texts(texts: Iterable[str]) -> Values:
 
 
 def _reserved_ranges(reserved: Iterable[Reserved], *, behind_end: int) -> Values:
-    """In messages the end is the number behind the last one, in enums the last one itself."""
+    """The end is exclusive in messages and inclusive in enums."""
     ranges = [value for each in reserved for value in each.values if isinstance(value, Range)]
     return Values(tuple(_record(start=_number(each.first), end=_number(each.last + behind_end)) for each in ranges))
 
@@ -232,7 +232,7 @@ def _reserved_names(reserved: Iterable[Reserved]) -> Values:
 
 
 def default_text(default: Value, type_name: str) -> str:
-    """The default of a field as descriptors have it: numbers as decimals, bytes with the escapes of C, everything else as it is."""
+    """Formats a default as in descriptors: numbers in decimal, bytes with C escapes, and everything else unchanged."""
     if isinstance(default, Text):
         return quoted(default.value)[1:-1] if type_name == "bytes" else default.value
     if not isinstance(default, Word):

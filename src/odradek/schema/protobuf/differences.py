@@ -1,10 +1,8 @@
-"""What changed between two Protobuf schemas, in the words of Confluent's registry.
+"""Compares two Protobuf schemas, using the difference names of Confluent's registry.
 
-Messages and enums are the same thing if they have the same name in the same place. Fields are if they have the same number, whatever oneof
-they are in, and so are constants. Types from imports are compared where a field uses them on both sides. They may refer to each other in
-circles, so pairs wait in a queue, each is compared once, and what does not fit is then passed on to the fields that use it.
-
-`old` is what the data was written with, `new` is what reads it.
+Messages and enums are matched by name and scope. Fields are matched by number, regardless of their oneof, and so are enum constants.
+Imported types are compared when a field uses them on both sides. They may be mutually recursive, so each pair is queued and compared once,
+and incompatibilities are then propagated to the fields that use it. `old` is the writer's schema and `new` the reader's.
 """
 
 from __future__ import annotations
@@ -93,7 +91,7 @@ class _Comparison:
             self._incompatible.append(self._current)
 
     def _pass_on(self) -> None:
-        """A field whose imported type does not fit does not fit either, and neither does the message it is in."""
+        """Propagates an incompatible imported type to the fields that use it, and to their messages."""
         visited = set()
         while self._incompatible:
             pair = self._incompatible.pop()
@@ -104,7 +102,7 @@ class _Comparison:
                     self._incompatible.append(user)
 
     def _types(self, old: _Place, new: _Place, path: str) -> None:
-        """Messages and enums that are declared in the same place."""
+        """Compares the messages and enums of one scope."""
         old_messages = {each.name: each for each in old.element.messages if not each.is_map_entry}
         new_messages = {each.name: each for each in new.element.messages if not each.is_map_entry}
         for name in old_messages:
@@ -167,7 +165,7 @@ class _Comparison:
         self._types(old, new, path)
 
     def _field(self, old: Field, new: Field, old_message: _Place, new_message: _Place, path: str) -> None:
-        """The same number on both sides."""
+        """Compares two fields with the same number."""
         if old.name != new.name:
             self._add("FIELD_NAME_CHANGED", path, f"field {new.number} is {old.name} in the old schema and {new.name} in the new one")
         old_type = type_of(old, old_message.full_name, old_message.path, self._old)
@@ -206,7 +204,7 @@ class _Comparison:
             )
 
     def _use(self, old: Declaration, new: Declaration, difference: Difference) -> None:
-        """Have imported messages compared, reported to `difference` where they do not fit."""
+        """Queues two imported messages for comparison. `difference` is reported if they are incompatible."""
         pair = (old.full_name, new.full_name)
         if pair not in self._users:
             self._waiting.append((old, new))

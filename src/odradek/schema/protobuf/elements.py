@@ -1,8 +1,7 @@
-"""A `.proto` file as values: what its text says, without comments, layout, and the order between things of different kinds.
+"""The syntax tree of a `.proto` file, without comments, layout, or the order between different kinds of elements.
 
-What is equal here is the same schema, so the canonical text is printed from it and parsing that text gives it back. Names of types stand as
-they were written; what they mean depends on the imports, and `names.py` finds it. An `offset` is the position in the text, for messages
-about faults; what was read from a descriptor has none.
+Equal trees are the same schema. The canonical text is printed from the tree, and parsing it gives the same tree. Type names are kept as
+written, and `names.py` resolves them. An `offset` is a position in the text for error messages; elements from a descriptor have none.
 """
 
 from __future__ import annotations
@@ -12,10 +11,10 @@ from dataclasses import dataclass, field
 from typing import Final, TypeAlias
 
 NO_OFFSET: Final = -1
-# What is no option in a descriptor, but written like one. In the canonical text these are the last.
+# These are written like options, but are not options in a descriptor. They come last in the canonical text.
 FIELD_PROPERTIES: Final = ("default", "json_name")
 IMPORT_KINDS: Final = ("", "public", "weak")
-# The greatest number of a field, and of a constant.
+# The largest field number and enum constant.
 FIELD_NUMBER_MAX: Final = (1 << 29) - 1
 CONSTANT_NUMBER_MAX: Final = (1 << 31) - 1
 
@@ -26,7 +25,7 @@ SCALARS: Final = frozenset(
 
 @dataclass(frozen=True, slots=True)
 class Text:
-    """A string. Bytes that are no UTF-8 are kept as Python's surrogate escapes."""
+    """A string. Bytes that are not valid UTF-8 are kept as surrogate escapes."""
 
     value: str
 
@@ -56,7 +55,7 @@ Value: TypeAlias = Text | Word | Values | Aggregate
 
 
 def listed(value: Value) -> tuple[Value, ...]:
-    """The values of a field, be there one or more."""
+    """The values of a single or repeated field."""
     return value.values if isinstance(value, Values) else (value,)
 
 
@@ -77,7 +76,7 @@ IS_MAP_ENTRY: Final = Option(("map_entry",), Word("true"))
 
 @dataclass(frozen=True, slots=True)
 class Range:
-    """Numbers that are reserved, or open to extensions. Both ends belong to it."""
+    """An inclusive range of reserved or extension numbers."""
 
     first: int
     last: int
@@ -85,7 +84,7 @@ class Range:
 
 @dataclass(frozen=True, slots=True)
 class Reserved:
-    """One `reserved` statement. Names are words in editions, and texts before."""
+    """One `reserved` statement. Names are identifiers in editions, and strings in proto2 and proto3."""
 
     values: tuple[Range | Text | Word, ...]
 
@@ -144,7 +143,7 @@ class Enum:
 
 @dataclass(frozen=True, slots=True)
 class Extend:
-    """Fields that are added to a message of another place."""
+    """An `extend` block, which adds fields to another message."""
 
     type: str
     fields: tuple[Field, ...] = ()
@@ -168,7 +167,7 @@ class Message:
 
     @property
     def is_map_entry(self) -> bool:
-        """Descriptors spell `map<k, v>` as a message of its own, which may stand in the text as well."""
+        """Descriptors represent `map<k, v>` as a separate entry message, which may also appear in the text."""
         return IS_MAP_ENTRY in self.options
 
     def all_fields(self) -> Iterator[tuple[Field, Oneof | None]]:
@@ -213,7 +212,7 @@ class Import:
 
 @dataclass(frozen=True, slots=True)
 class File:
-    """`syntax` is `proto2`, `proto3`, the number of an edition, or empty where the file does not say it, which means `proto2`."""
+    """`syntax` is `proto2`, `proto3`, an edition number, or empty if it is unspecified, which means `proto2`."""
 
     syntax: str = ""
     package: str = ""
@@ -230,10 +229,10 @@ class File:
 
 
 def ordered_imports(imports: Iterable[Import]) -> tuple[Import, ...]:
-    """By kind, otherwise as they come: the order of the canonical text, in which a `File` has them."""
+    """Sorts imports by kind, keeping their order otherwise, as in the canonical text and in `File`."""
     return tuple(sorted(imports, key=lambda each: IMPORT_KINDS.index(each.kind)))
 
 
 def ordered_field_options(options: Iterable[Option]) -> tuple[Option, ...]:
-    """The same for the options of a `Field`."""
+    """Sorts the options of a `Field` into canonical order."""
     return tuple(sorted(options, key=lambda option: FIELD_PROPERTIES.index(option.name) + 1 if option.name in FIELD_PROPERTIES else 0))

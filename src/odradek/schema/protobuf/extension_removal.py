@@ -1,4 +1,4 @@
-"""A file without extensions, for `format=ignore_extensions`: none declared, no room for any, and none among the options."""
+"""Removes extension declarations, extension ranges and custom options, for `format=ignore_extensions`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a field holds, as far as its bytes tell: a scalar, a message, a map or a group. Enums are numbers there."""
+"""Classifies fields by their wire representation: scalar, message, map or group. Enums count as scalars."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ class Kind(StrEnum):
     GROUP = "group"
 
 
-# Scalars of one group read each other's bytes.
+# The scalars in each group are wire-compatible.
 _SCALAR_GROUPS: Final[Mapping[str, int]] = {
     name: group
     for group, names in enumerate(
@@ -38,7 +38,7 @@ _SCALAR_GROUPS: Final[Mapping[str, int]] = {
 
 @dataclass(frozen=True, slots=True)
 class FieldType:
-    """`text` is for people. `name` is that of a scalar (`enum` for all enums), or of a message without the package of its file."""
+    """`text` is for messages. `name` is the scalar's name (`enum` for all enums), or the message's name without its package."""
 
     kind: Kind
     text: str
@@ -63,7 +63,7 @@ def type_of(field: Field, scope: str, path: str, library: Library) -> FieldType:
 
 
 def map_entry_of(declaration: Declaration | None) -> Message | None:
-    """The message with key and value, if a map was written as one that is repeated."""
+    """The entry message, if a map was written as a repeated message."""
     message = declaration.element if declaration else None
     return message if isinstance(message, Message) and message.is_map_entry and len(message.fields) == 2 else None
 
@@ -73,7 +73,7 @@ def _type_called(name: str, scope: str, path: str, library: Library) -> FieldTyp
         return FieldType(Kind.SCALAR, name, name)
     declaration = library.names_in(path).find(name, scope)
     if declaration is None:
-        # Only in a schema that was taken in long ago, without what it refers to.
+        # This happens only in a stored schema whose references are missing.
         return FieldType(Kind.MESSAGE, name, name.removeprefix("."))
     if isinstance(declaration.element, Enum):
         return FieldType(Kind.SCALAR, f"enum {declaration.full_name}", "enum")
@@ -86,12 +86,12 @@ def name_without_package(declaration: Declaration, library: Library) -> str:
 
 
 def read_each_other(old: str, new: str) -> bool:
-    """Whether two scalars have the same bytes."""
+    """Whether two scalars are wire-compatible."""
     return _SCALAR_GROUPS[old] == _SCALAR_GROUPS[new]
 
 
 def label_of(field: Field) -> str:
-    """`required`, `optional`, `repeated`, or nothing; editions say the first one as a feature."""
+    """`required`, `optional`, `repeated`, or empty. Editions express `required` as a feature."""
     for option in field.options:
         if option.path == ("features", "field_presence") and option.value == Word("LEGACY_REQUIRED"):
             return "required"

@@ -1,6 +1,6 @@
-"""Messages as text (`name: "x", number: 1`) to Protobuf's bytes and back, by the schema of the message.
+"""Converts messages between text format (`name: "x", number: 1`) and the binary format, using their schema.
 
-`google/protobuf/descriptor.proto` is such a schema. So one codec serves descriptors, their options, and the options that people define.
+`google/protobuf/descriptor.proto` is such a schema, so one codec handles descriptors, their options and custom options.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from odradek.schema.protobuf.wire_format import (
     write_sized,
 )
 
-# Messages in descriptors take two levels for each level of their schema, options some more.
+# A descriptor needs two levels for each nesting level of its schema, and options need some more.
 MESSAGE_DEPTH_MAX: Final = 100
 
 
@@ -40,7 +40,7 @@ class _Member(NamedTuple):
 
 
 class MessageCodec:
-    """Knows all messages of a library; `names` are those in whose words extensions are written."""
+    """Handles all messages of a library. Extensions are resolved with `names`."""
 
     def __init__(self, library: Library, names: Names) -> None:
         self._library = library
@@ -48,7 +48,7 @@ class MessageCodec:
         self._members: dict[str, dict[str | int, _Member]] = {}
 
     def encode(self, message: Declaration, value: Aggregate) -> bytes:
-        """The bytes of `value`. Fields that the message does not have, or that do not fit their type, are left out."""
+        """Encodes `value`. Unknown fields and values of the wrong type are skipped."""
         members = self._members_of(message)
         encoded = []
         for name, each in value.fields:
@@ -80,10 +80,10 @@ class MessageCodec:
         return write_scalar(number, type_name, number_of(value.value, type_name))
 
     def decode(self, message: Declaration, data: bytes, depth: int = 0) -> Aggregate:
-        """The inverse of `encode`. Fields that the message does not have are left out.
+        """The inverse of `encode`. Unknown fields are skipped.
 
         Raises:
-            InvalidSchema: the bytes are no such message.
+            InvalidSchema: the bytes are not a valid message of this type.
         """
         if depth > MESSAGE_DEPTH_MAX:
             raise InvalidSchema(f"messages in the descriptor may be nested {MESSAGE_DEPTH_MAX} deep")
@@ -94,7 +94,7 @@ class MessageCodec:
             if member is not None:
                 fields.setdefault(member.name, []).extend(self._decoded(member, shape, content, depth))
         is_repeated = {name: member.field.label == "repeated" or bool(member.field.map_key) for name, member in members.items()}
-        # A field that is not repeated but comes again: the last one counts.
+        # If a singular field occurs more than once, the last value wins.
         return Aggregate(
             tuple(
                 (name, values[-1] if len(values) == 1 or not is_repeated[name] else Values(tuple(values)))
@@ -140,7 +140,7 @@ def field_type(field: Field, message: Declaration, names: Names) -> Declaration 
 
 
 def map_entry(field: Field) -> Message:
-    """The message that a map repeats in the bytes."""
+    """The entry message that represents a map on the wire."""
     fields = (Field("", field.map_key, "key", 1), Field("", field.type, "value", 2))
     return Message(entry_name(field.name), options=(IS_MAP_ENTRY,), fields=fields)
 
@@ -151,10 +151,10 @@ def entry_name(field_name: str) -> str:
 
 
 def number_of(word: str, type_name: str) -> int | float:
-    """What a word of a schema means as a value of a scalar type.
+    """Parses a literal as a value of a scalar type.
 
     Raises:
-        ValueError: nothing.
+        ValueError: the literal is not valid for the type.
     """
     if type_name == "bool":
         return ("false", "true").index(word)
@@ -191,7 +191,7 @@ def _word(member: _Member, content: int | bytes) -> Word:
 
 
 def _unpacked(member: _Member, content: bytes) -> Iterator[int | bytes]:
-    """Numbers that stand together behind one tag."""
+    """Decodes a packed repeated field."""
     if member.field.type in PACKED_AS:
         size = struct.calcsize(PACKED_AS[member.field.type][1])
         yield from (content[start : start + size] for start in range(0, len(content), size))

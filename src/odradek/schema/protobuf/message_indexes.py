@@ -1,8 +1,8 @@
-"""Which message of a file a record holds, as it stands between the schema's id and the payload.
+"""The message indexes between the schema id and the payload, which identify a record's message type.
 
-A file can have many messages, and the id names only the file. So a record says the position of its message among those at the top of the
-file, then among those nested in it, and so on: `[1, 0]` is the first message inside the second. Enums do not count. The bytes are the count
-and the positions, as zigzag numbers; the first message of a file, `[0]`, is by far the most frequent one and takes the single byte 0.
+The schema id identifies only the file. The indexes are the message's position among the top-level messages, then among the nested ones, and
+so on: `[1, 0]` is the first message inside the second. Enums are not counted. The encoding is the count followed by the indexes, as zigzag
+varints. The most common case, `[0]`, is the single byte 0.
 """
 
 from __future__ import annotations
@@ -14,12 +14,12 @@ from odradek.base.errors import Misuse, ProtocolViolation
 from odradek.wire.varint import read_unsigned_varint, read_varint, write_varint
 
 FIRST_MESSAGE: Final = (0,)
-# As deep as messages may be nested in a schema; a longer path is damage, and would be read up to the end of the record.
+# A longer path than any schema can nest is corrupt, and would be read up to the end of the record.
 MESSAGE_INDEXES_MAX: Final = 100
 
 
 class MessageNode(Protocol):
-    """A message as far as positions go: its own name, and the messages declared inside it in their order."""
+    """A message's name, and its nested messages in declaration order."""
 
     @property
     def name(self) -> str: ...
@@ -49,10 +49,10 @@ def indexes_of_message(full_name: str, package: str, messages: Sequence[MessageN
 
 
 def message_at_indexes(indexes: Sequence[int], package: str, messages: Sequence[MessageNode]) -> str:
-    """The full name of the message to which `indexes` lead; the inverse of `indexes_of_message`.
+    """Returns the full name of the message at `indexes`. This is the inverse of `indexes_of_message`.
 
     Raises:
-        ProtocolViolation: they lead to nothing: the record was written with another schema than its id says.
+        ProtocolViolation: there is no such message, so the record does not match its schema id.
     """
     names = [package] if package else []
     for position in indexes:
@@ -78,13 +78,13 @@ def encode_message_indexes(indexes: Sequence[int]) -> bytes:
 
 
 def decode_message_indexes(data: bytes, position: int) -> tuple[tuple[int, ...], int]:
-    """The path that begins at `position`, and the position of the payload behind it.
+    """Returns the indexes that start at `position`, and the position of the payload after them.
 
-    The first message is understood as one byte and written out (`02 00`). Clients of long ago wrote plain instead of zigzag numbers. Those
-    are recognized where zigzag would give a negative number, which covers all messages at the top of a file.
+    The first message is accepted both as one byte and in full (`02 00`). Old clients wrote unsigned varints instead of zigzag. They are
+    detected when zigzag decoding gives a negative number, which covers all top-level messages.
 
     Raises:
-        ProtocolViolation: the data ends inside the path, or it cannot be one.
+        ProtocolViolation: the indexes are truncated or invalid.
     """
     if position < len(data) and data[position] == 0:
         return FIRST_MESSAGE, position + 1

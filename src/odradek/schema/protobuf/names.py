@@ -1,8 +1,8 @@
-"""What the names in a file mean: its own types, and those of the files it imports.
+"""Resolves type names in a file and its imports.
 
-A name without a leading dot is looked for from the innermost message outwards. Whatever protoc finds is found here, too. protoc gives up
-when only the first part of a name exists somewhere inside; Confluent's registry goes on, and so does this. A file sees what it imports, and
-what those files import publicly.
+A name without a leading dot is looked up from the innermost message outwards. Every name that protoc resolves is resolved here too. protoc
+fails if only the first part of a name matches in an inner scope; this module continues outwards, like Confluent's registry. A file sees its
+imports and their public imports.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ class Extension:
 
 
 class Names:
-    """What one file can refer to."""
+    """The names that are visible in one file."""
 
     def __init__(self, path: str, files: Mapping[str, File], library: Library) -> None:
         """`files` are the file at `path` and those that it sees."""
@@ -58,7 +58,7 @@ class Names:
             self._declare(message, full_name, path)
 
     def type_called(self, full_name: str) -> Declaration | None:
-        """By a full name without leading dot."""
+        """Looks up a type by its full name without the leading dot."""
         return self._types.get(full_name)
 
     def find(self, name: str, scope: str) -> Declaration | None:
@@ -71,7 +71,7 @@ class Names:
 
     @cached_property
     def extensions(self) -> Mapping[str, Extension]:
-        """By full name. What they extend is known to the file that declares them, and need not be to this one."""
+        """The visible extensions by full name. Each extendee is resolved in the declaring file, and need not be visible in this one."""
         return {
             each.full_name: each
             for path in self._files
@@ -105,7 +105,7 @@ def _found(name: str, scope: str, by_full_name: Mapping[str, _Found]) -> _Found 
 
 
 class Library:
-    """The schema's own file and all that can be imported, each read when it is asked for."""
+    """The main file and all importable files, which are parsed on demand."""
 
     def __init__(self, read: Callable[[str], File | None]) -> None:
         """`read` gives the file of an import path, or None if there is none."""
@@ -114,7 +114,7 @@ class Library:
         self._names: dict[str, Names] = {}
 
     def put(self, path: str, file: File) -> None:
-        """Take `file` for `path` from now on."""
+        """Sets or replaces the file at `path`."""
         self._files[path] = file
         self._names.pop(path, None)
 
@@ -126,19 +126,19 @@ class Library:
 
     def file(self, path: str) -> File | None:
         if path not in self._files:
-            # Descriptors ask for their imports while they are read; one that imports itself finds an empty file.
+            # Reading a descriptor loads its imports. A descriptor that imports itself sees an empty file.
             self._files[path] = None
             self._files[path] = self._read(path)
         return self._files[path]
 
     def names_in(self, path: str) -> Names:
-        """What the names in the file at `path` mean."""
+        """The names that are visible in the file at `path`."""
         if path not in self._names:
             self._names[path] = Names(path, {path: self.file(path) or File(), **dict(self._seen_from(path))}, self)
         return self._names[path]
 
     def _seen_from(self, path: str) -> Iterator[tuple[str, File]]:
-        """What the file imports, and what that passes on."""
+        """The file's imports, and their transitive public imports."""
         file = self.file(path)
         waiting = [each.path for each in file.imports] if file else []
         visited = {path}
@@ -158,7 +158,7 @@ def joined(scope: str, name: str) -> str:
 
 
 def messages_inside(place: File | Message) -> Iterator[Message]:
-    """Those declared in a file or message, also as groups."""
+    """The messages declared in a file or message, including groups."""
     yield from place.messages
     if isinstance(place, Message):
         yield from (field.body for field, _ in place.all_fields() if field.body is not None)

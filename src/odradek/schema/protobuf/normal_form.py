@@ -1,7 +1,6 @@
-"""The form in which schemas are equal that mean the same, for `normalize=true`.
+"""Normalizes Protobuf schemas for `normalize=true`, so that equivalent schemas are equal.
 
-Whatever may be said in several ways or orders is said in one. The order of messages stays, because records name their message by its
-position.
+Each construct gets one spelling and order. Messages keep their order, because records identify their message by index.
 """
 
 from __future__ import annotations
@@ -141,7 +140,7 @@ class _Normalizing:
 def _plain_default(option: Option, type_name: str) -> Option:
     """`default = 0x10` is `default = 16`."""
     if option.name == "default" and isinstance(option.value, Word) and type_name in SCALARS:
-        # Schemas of long ago may have defaults that are none.
+        # Stored schemas may have invalid defaults.
         with suppress(InvalidSchema):
             return replace(option, value=Word(default_text(option.value, type_name)))
     return option

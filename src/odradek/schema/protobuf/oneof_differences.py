@@ -1,7 +1,7 @@
-"""What changed between the oneofs of two versions of one message.
+"""Compares the oneofs of two versions of a message.
 
-At most one field of a oneof is kept when it is read. So fields may come together in one only if data could never hold two of them: they
-were in one oneof before, or there is just one.
+A reader keeps at most one field of a oneof. So fields may be moved into a oneof only if existing data cannot have two of them set: they
+were in the same oneof before, or there is only one.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from odradek.schema.protobuf.elements import Field, Message
 
 
 def compare_oneofs(old: Message, new: Message, path: str) -> Iterator[Difference]:
-    """Fields are known by their numbers; `path` is that of the message."""
+    """Fields are matched by number. `path` is the path of the message."""
     old_oneofs = {field.number: oneof.name if oneof else "" for field, oneof in old.all_fields()}
     new_oneofs = {field.number: oneof.name if oneof else "" for field, oneof in new.all_fields()}
     old_names, new_names = {each.name for each in old.oneofs}, {each.name for each in new.oneofs}
@@ -48,7 +48,7 @@ def compare_oneofs(old: Message, new: Message, path: str) -> Iterator[Difference
 
 
 def _joined_fields(members: list[Field], old_oneofs: dict[int, str], path: str, new_place: str, old_message: str) -> Iterator[Difference]:
-    """Whether the members of a new oneof could be set side by side before."""
+    """Reports members of a new oneof that could previously be set at the same time."""
     kept = [field for field in members if field.number in old_oneofs]
     plain = [field for field in kept if not old_oneofs[field.number]]
     origins = {old_oneofs[field.number] for field in kept} - {""}

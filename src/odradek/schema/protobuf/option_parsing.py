@@ -1,16 +1,16 @@
-"""Options with their values, which can be whole messages in Protobuf's text format."""
+"""Parses options, whose values can be messages in Protobuf's text format."""
 
 from __future__ import annotations
 
 from odradek.schema.protobuf.elements import Aggregate, Option, Text, Value, Values, Word, listed
 from odradek.schema.protobuf.tokens import Tokens
 
-# Deeper than any option that people write, and far from the depth at which Python gives up.
+# Deeper than any realistic option, and well below Python's recursion limit.
 VALUE_NESTING_MAX = 32
 
 
 def parse_option_statement(tokens: Tokens) -> Option:
-    """`option a = b;`, of which the first word is taken already."""
+    """Parses `option a = b;` after its first token."""
     option = _option(tokens)
     tokens.expect(";")
     return option

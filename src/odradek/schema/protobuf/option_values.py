@@ -1,6 +1,6 @@
-"""The options of one place as one message, and back: `(limits).upper = 5` and `(limits) = {upper: 5}` are the same.
+"""Converts the options of an element to and from one message, so that `(limits).upper = 5` equals `(limits) = {upper: 5}`.
 
-In the message, extensions stand in brackets with their full names, as in Protobuf's text format.
+In the message, extensions have their full names in brackets, as in Protobuf's text format.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from odradek.schema.protobuf.names import Names
 
 
 def options_as_message(options: Iterable[Option], names: Names, scope: str) -> Aggregate:
-    """All options in one; an extension that is not known keeps the name it was written with."""
+    """Merges the options into one message. An unknown extension keeps its name as written."""
     message: dict[str, Value] = {}
     for option in options:
         path = [_full_name(part, names, scope) for part in option.path]
@@ -32,7 +32,7 @@ def _put(message: dict[str, Value], path: list[str], value: Value) -> None:
     name, *rest = path
     before = message.get(name)
     if rest:
-        # A part of a message that may have other parts already.
+        # Set one field of a message that may already have others.
         inner = dict(before.fields) if isinstance(before, Aggregate) else {}
         _put(inner, rest, value)
         message[name] = Aggregate(tuple(inner.items()))

@@ -1,6 +1,6 @@
-"""From `.proto` text to elements: the grammar of proto2, proto3 and edition 2023.
+"""Parses `.proto` text with the grammar of proto2, proto3 and edition 2023.
 
-What the grammar allows and the language does not, such as two fields of one number, is found by `checks.py`.
+`checks.py` finds semantic errors, such as duplicate field numbers.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ from odradek.schema.protobuf.elements import (
 from odradek.schema.protobuf.option_parsing import parse_bracketed_options, parse_option_statement
 from odradek.schema.protobuf.tokens import Tokens
 
-# As deep as protoc goes.
+# The same limit as in protoc.
 MESSAGE_NESTING_MAX: Final = 31
 LABELS: Final = ("optional", "required", "repeated")
 SYNTAXES: Final = ("proto2", "proto3")
@@ -41,10 +41,10 @@ EDITIONS: Final = ("2023",)
 
 
 def parse_file(text: str) -> File:
-    """The elements of a whole file.
+    """Parses a whole file.
 
     Raises:
-        InvalidSchema: the text is against the grammar.
+        InvalidSchema: the text has a syntax error.
     """
     tokens = Tokens(text)
     syntax = _syntax(tokens)
@@ -150,7 +150,7 @@ def _message_body(tokens: Tokens, name: str, offset: int, depth: int) -> Message
             case _:
                 field = _field(tokens, depth)
                 (fields if field.body is None else groups).append(field)
-    # One by one they would be read as the wrong kind if two were exchanged here, so they are named.
+    # Keyword arguments, because swapping two of these tuples would go unnoticed.
     return Message(
         name=name,
         reserved=tuple(reserved),
@@ -200,7 +200,7 @@ def _group(tokens: Tokens, label: str, offset: int, depth: int) -> Field:
 
 
 def _fields(tokens: Tokens, depth: int, options: list[Option] | None = None) -> tuple[tuple[Field, ...], tuple[Field, ...]]:
-    """Fields and groups up to the closing brace. Options are allowed where there is a list for them."""
+    """Parses fields and groups up to the closing brace. Options are allowed only if `options` is given."""
     fields: list[Field] = []
     groups: list[Field] = []
     tokens.expect("{")

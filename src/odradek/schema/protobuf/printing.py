@@ -1,6 +1,6 @@
-"""The canonical text of a `.proto` file, as Confluent's registry writes it: the same schema always gives the same characters.
+"""Prints the canonical text of a `.proto` file, as Confluent's registry does.
 
-Things of one kind stand together, kinds in a fixed order with a blank line between them. What is nested is indented by two spaces, with its
+Elements are grouped by kind, in a fixed order and separated by blank lines. Nested elements are indented by two spaces, including their
 blank lines.
 """
 
@@ -148,7 +148,7 @@ def _procedure(procedure: Procedure) -> list[str]:
 
 
 def _options(options: Iterable[Option]) -> list[str]:
-    """Statements of their own."""
+    """Prints options as separate statements."""
     lines = []
     for option in options:
         first, *rest = _option(option)
@@ -158,7 +158,7 @@ def _options(options: Iterable[Option]) -> list[str]:
 
 
 def _bracketed(options: Sequence[Option]) -> list[str]:
-    """What follows a field, from the space before the bracket on; one empty line for no options."""
+    """Prints a field's options, starting with the space before the bracket. Without options, the result is one empty line."""
     if not options:
         return [""]
     if len(options) == 1:
@@ -185,7 +185,7 @@ def _value(value: Value) -> list[str]:
 
 
 def _separated(items: Sequence[list[str]]) -> list[str]:
-    """Indented, with a comma behind each but the last."""
+    """Indents the items and separates them with commas."""
     for item in items[:-1]:
         item[-1] += ","
     return _indented(_joined(items))
@@ -199,7 +199,7 @@ def _ended(statement: str, options: Sequence[Option]) -> list[str]:
 
 
 def _body(head: str, sections: Iterable[list[str]]) -> list[str]:
-    # The blank lines between are not indented here, but they are when what holds this is.
+    # The separating blank lines are not indented here, only when the enclosing block is.
     lines = _sections(_indented(section) for section in sections)
     return [f"{head} {{", *lines, "}"] if lines else [f"{head} {{}}"]
 

@@ -22,12 +22,12 @@ from odradek.schema.protobuf.parsing import parse_file
 from odradek.schema.protobuf.printing import print_file
 from odradek.schema.protobuf.well_known_files import WELL_KNOWN_FILES
 
-# A schema has to fit a record of Kafka, which has at most 1 MiB by default.
+# A schema must fit into a Kafka record, which is at most 1 MiB by default.
 SCHEMA_CHARACTERS_MAX: Final = 1 << 20
-# A descriptor says more than the text that is made of it.
+# A descriptor is larger than the text generated from it.
 DESCRIPTOR_CHARACTERS_MAX: Final = 4 << 20
 REFERENCES_MAX: Final = 1000
-# Many schemas share what they import. Large ones take too much memory to keep.
+# Many schemas share their imports, so parsed files are cached. Large files would use too much memory.
 _KEPT_FILES_MAX: Final = 256
 _KEPT_CHARACTERS_MAX: Final = 16 << 10
 _BASE64: Final = re.compile(r"[A-Za-z0-9+/_\s\ufeff-]+={0,2}\s*")
@@ -65,7 +65,7 @@ class ProtobufSchema:
 
     @property
     def messages(self) -> Sequence[Message]:
-        """Those at the top of the file, for `message_indexes`."""
+        """The top-level messages, for `message_indexes`."""
         return self._file.messages
 
     def normalized(self) -> ProtobufSchema:
@@ -85,7 +85,7 @@ class ProtobufSchema:
         return self.canonical_text
 
     def changes_from(self, old: ParsedSchema) -> Sequence[Difference]:
-        """Everything that is different, whether it can be read or not."""
+        """All differences, whether they are compatible or not."""
         assert isinstance(old, ProtobufSchema)
         return compare_files(old._library, self._library)
 

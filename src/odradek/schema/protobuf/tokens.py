@@ -1,6 +1,6 @@
-"""The words, numbers, strings and signs of `.proto` text, one after the other, with a place for every complaint.
+"""Splits `.proto` text into tokens, with positions for error messages.
 
-A name with its dots (`.shop.Order`) is one token. Comments and blanks are gone. The last token is empty.
+A dotted name (`.shop.Order`) is one token. Comments and whitespace are dropped. The last token is empty.
 """
 
 from __future__ import annotations
@@ -20,19 +20,19 @@ _TOKEN: Final = re.compile(
 )
 _ESCAPE: Final = re.compile(rb"\\(?:([0-7]{1,3})|[xX]([0-9A-Fa-f]{1,2})|u([0-9A-Fa-f]{4})|U([0-9A-Fa-f]{8})|(.))", re.DOTALL)
 _ESCAPED: Final = dict(zip(b"abfnrtv\\'\"?", b"\a\b\f\n\r\t\v\\'\"?", strict=True))
-# No number of Protobuf has more digits, and Python refuses those with thousands.
+# No Protobuf integer has more digits, and Python rejects integers with thousands.
 _INTEGER: Final = re.compile(r"0[xX][0-9A-Fa-f]{1,32}|0[0-7]{0,32}|[1-9][0-9]{0,32}")
 
 
 class Token(NamedTuple):
-    # `name`, `number`, `string`, `sign`; `end` behind the last one
+    # `name`, `number`, `string`, `sign`, or `end` after the last token
     kind: str
     text: str
     offset: int
 
 
 def place_in(text: str, offset: int) -> str:
-    """Where people find `offset`, as the beginning of a message; nothing if there is no text, as for descriptors."""
+    """The line and column of `offset` as an error prefix. It is empty if there is no text, as for descriptors."""
     if offset < 0:
         return ""
     before = text[:offset]
@@ -40,7 +40,7 @@ def place_in(text: str, offset: int) -> str:
 
 
 class Tokens:
-    """The tokens of a text, and what a parser does with them all the time."""
+    """The tokens of a text, with common parser operations."""
 
     def __init__(self, text: str) -> None:
         self._text = text
@@ -72,11 +72,11 @@ class Tokens:
         return self.fault(f"{self._text[position]!r} means nothing here", position)
 
     def fault(self, message: str, offset: int | None = None) -> InvalidSchema:
-        """To be raised: `message` with a place, that of the next token if no other is given."""
+        """Builds an error with a position, which defaults to that of the next token."""
         return InvalidSchema(place_in(self._text, self.next.offset if offset is None else offset) + message)
 
     def expected(self, what: str) -> InvalidSchema:
-        """To be raised: the next token is not `what` stands here."""
+        """Builds an error for a next token that is not `what`."""
         return self.fault(f"expected {what}, found {self.next.text or 'the end of the schema'}")
 
     @property
@@ -94,7 +94,7 @@ class Tokens:
         return token
 
     def skip(self, text: str) -> bool:
-        """Take the next token if it is `text`, and say whether it was."""
+        """Consumes the next token if it is `text`, and returns whether it did."""
         if self.next.text == text:
             self._next += 1
             return True
@@ -117,7 +117,7 @@ class Tokens:
         return self.take().text
 
     def integer(self, what: str) -> int:
-        """A number with or without minus, in any base."""
+        """An optionally negative integer in any base."""
         is_negative = self.skip("-")
         if self.next.kind != "number" or not _INTEGER.fullmatch(self.next.text):
             raise self.expected(what)
@@ -125,7 +125,7 @@ class Tokens:
         return -number if is_negative else number
 
     def string(self, what: str) -> str:
-        """Strings that follow each other are one."""
+        """Adjacent string literals are concatenated."""
         if self.next.kind != "string":
             raise self.expected(what)
         content = b""
@@ -151,7 +151,7 @@ class Tokens:
 
 
 def integer_of(text: str) -> int:
-    """The value of an integer as `.proto` text spells it: octal behind a zero, hexadecimal behind `0x`."""
+    """Parses an integer literal: octal after a leading zero, hexadecimal after `0x`."""
     if text[:2] in ("0x", "0X"):
         return int(text, 16)
     return int(text, 8 if text[0] == "0" else 10)

@@ -1,8 +1,8 @@
-"""The files that every Protobuf schema may import without a reference, because every library of Protobuf brings them.
+"""The well-known files that any schema may import without a reference, because every Protobuf library includes them.
 
-Only what schemas refer to: names, types and numbers, as Google (`google/protobuf`: BSD-3-Clause, `google/type`: Apache-2.0) and Confluent
-(Apache-2.0) publish them. Comments and options are left out. `descriptor.proto` also says how descriptors are read and written; it lacks
-`source_code_info`, which can be larger than all the rest and is not needed.
+They contain only names, types and numbers, as published by Google (`google/protobuf`: BSD-3-Clause, `google/type`: Apache-2.0) and
+Confluent (Apache-2.0). Comments and options are omitted. `descriptor.proto` is also used to read and write descriptors. It omits
+`source_code_info`, which is not needed and can be larger than all the rest.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Protobuf's bytes below the level of types: fields with a number and one of five shapes."""
+"""Protobuf's untyped wire format: fields with a number and a wire type, here called a shape."""
 
 from __future__ import annotations
 
@@ -19,10 +19,10 @@ _NUMBER_BYTES_MAX: Final = 10
 
 
 def read_fields(data: bytes) -> Iterator[tuple[int, int, int | bytes]]:
-    """The fields of a message in their order: number, shape, and the number or the bytes. A group gives the bytes inside it.
+    """Yields the number, wire type and value of each field in order. A group's value is the bytes inside it.
 
     Raises:
-        InvalidSchema: the bytes are no message.
+        InvalidSchema: the bytes are not a valid message.
     """
     position = 0
     while position < len(data):
@@ -51,7 +51,7 @@ def _read_value(data: bytes, position: int, number: int, shape: int) -> tuple[in
 
 
 def _read_group(data: bytes, start: int, number: int) -> tuple[bytes, int]:
-    """What is inside a group whose start was read. Groups inside are counted, not entered: depth costs nothing."""
+    """Returns the content of a group after its start tag. Nested groups are tracked without recursion."""
     open_groups = [number]
     position = start
     while open_groups:
@@ -80,7 +80,7 @@ def _read_number(data: bytes, position: int) -> tuple[int, int]:
 
 
 def write_number(value: int) -> bytes:
-    """A number of 64 bits, seven a byte; a negative one takes all ten bytes."""
+    """Encodes a 64-bit varint. A negative number takes all ten bytes."""
     value &= 0xFFFF_FFFF_FFFF_FFFF
     out = bytearray()
     while value > 0x7F:
@@ -91,15 +91,15 @@ def write_number(value: int) -> bytes:
 
 
 def write_sized(number: int, content: bytes) -> bytes:
-    """A field with text, bytes or a message."""
+    """Encodes a length-delimited field: a string, bytes or a message."""
     return write_number(number << 3 | SIZED) + write_number(len(content)) + content
 
 
 def write_scalar(number: int, type_name: str, value: int | float) -> bytes:
-    """A field with a number, a truth value or a constant.
+    """Encodes a numeric, boolean or enum field.
 
     Raises:
-        ValueError: `value` does not fit its type.
+        ValueError: `value` is out of range for its type.
     """
     if type_name in PACKED_AS:
         shape, form = PACKED_AS[type_name]
