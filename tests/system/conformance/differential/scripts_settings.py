@@ -64,8 +64,10 @@ def _tell_all(exchange: Exchange, label: str, request: DescribeConfigsRequest) -
     response = exchange.quietly(request, 4)
     assert isinstance(response, DescribeConfigsResponse)
     result = response.results[0]
-    exchange.transcript.append(f"{label}: error {result.error_code}, {len(result.configs)} settings")
-    for setting in sorted(result.configs, key=lambda setting: setting.name):
+    # Like Kafka, a broker describes every setting that it was started with. `odradek up` passes this one, which joining nodes read.
+    configs = [setting for setting in result.configs if setting.name != "odradek.automatic.replication.settings"]
+    exchange.transcript.append(f"{label}: error {result.error_code}, {len(configs)} settings")
+    for setting in sorted(configs, key=lambda setting: setting.name):
         if setting.name in _OWN_TO_A_NODE:
             setting.value, setting.synonyms, setting.config_source = "", [], 0
         exchange.transcript.append(f"  {exchange.notation.text_of_part(setting)}")
