@@ -1,7 +1,7 @@
-"""How keys and values become bytes, and bytes keys and values.
+"""Serializer and deserializer interfaces for keys and values.
 
-A function of topic and value is enough for most. Those that want to know more, as `odradek.serde` does, get the record's headers too, and
-whether it is a key.
+Most are plain functions of the topic and the data. `RecordSerializer` and `RecordDeserializer`, which `odradek.serde` implements, also
+receive the record's headers and whether the data is a key.
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ from odradek.records.record import Header
 if TYPE_CHECKING:
     from odradek.client.consumer.core.fetched_part import ConsumerRecord
 
-# The bytes of a key or value of a topic.
+# Takes a topic and a key or value, and returns bytes.
 Serializer = Callable[[str, Any], bytes | None]
-# What the bytes of a key or value are made into.
+# Takes a topic and the bytes of a key or value, and returns an object.
 Deserializer = Callable[[str, bytes | None], Any]
-# Both of a record at once; what belongs into the headers is there afterwards.
+# Serializes both the key and the value of a record, and may append to its headers.
 PairSerializer = Callable[[str, Any, Any, list[Header]], tuple[bytes | None, bytes | None]]
 
 
@@ -30,12 +30,12 @@ _IS_IN_LOOP: Final[ContextVar[bool]] = ContextVar("odradek_is_in_loop", default=
 
 
 class WouldWait(Exception):
-    """A deserializer has to ask another server. The consumer calls it again in a thread, so that heartbeats go on."""
+    """A deserializer needs to make a blocking request. The consumer calls it again in a thread, so that heartbeats continue."""
 
 
 @contextmanager
 def without_waiting() -> Iterator[None]:
-    """Inside, `check_may_wait` raises."""
+    """Make `check_may_wait` raise within this context."""
     token = _IS_IN_LOOP.set(True)
     try:
         yield
@@ -44,28 +44,28 @@ def without_waiting() -> Iterator[None]:
 
 
 def check_may_wait() -> None:
-    """To be called before anything that waits for others; raises WouldWait where an event loop would wait too."""
+    """Call this before a blocking operation. Raises WouldWait if the operation would block the event loop."""
     if _IS_IN_LOOP.get():
         raise WouldWait
 
 
 @runtime_checkable
 class RecordSerializer(Protocol):
-    """Writes keys and values, and may add to the headers."""
+    """Serializes keys and values, and may add headers."""
 
     def serialize(self, topic: str, data: Any, *, is_key: bool, headers: list[Header]) -> bytes | None: ...
 
 
 @runtime_checkable
 class RecordDeserializer(Protocol):
-    """Reads keys and values, with the headers beside them."""
+    """Deserializes keys and values, with access to the record's headers."""
 
     def deserialize(self, topic: str, data: bytes | None, *, is_key: bool, headers: Sequence[Header]) -> Any: ...
 
 
 @final
 class UnreadableRecord(ClientError):
-    """A deserializer has failed with a record, which is here as it was written; its error is the `__cause__`."""
+    """A deserializer failed. `record` is the raw record, and `__cause__` is the deserializer's error."""
 
     def __init__(self, record: ConsumerRecord, cause: Exception) -> None:
         self.partition = TopicPartition(record.topic, record.partition)
@@ -75,7 +75,7 @@ class UnreadableRecord(ClientError):
 
 
 def pair_serializer(key_serializer: Serializer | RecordSerializer, value_serializer: Serializer | RecordSerializer) -> PairSerializer:
-    """One function for keys and values of either kind."""
+    """Combine a key serializer and a value serializer, of either interface, into one function."""
     key_of, value_of = _serializing(key_serializer, is_key=True), _serializing(value_serializer, is_key=False)
     return lambda topic, key, value, headers: (key_of(topic, key, headers), value_of(topic, value, headers))
 
@@ -89,7 +89,7 @@ def _serializing(serializer: Serializer | RecordSerializer, *, is_key: bool) -> 
 def deserializing(
     deserializer: Deserializer | RecordDeserializer | None, *, is_key: bool
 ) -> Callable[[str, bytes | None, Sequence[Header]], Any]:
-    """One way to call them all; without a deserializer, bytes stay bytes."""
+    """Adapt either deserializer interface to one signature. Without a deserializer, the bytes are returned unchanged."""
     if deserializer is None:
         return lambda topic, data, headers: data
     if isinstance(deserializer, RecordDeserializer):

@@ -1,4 +1,4 @@
-"""`odradek consume TOPIC`: prints records, as kcat -C and kafka-console-consumer do, and more."""
+"""`odradek consume TOPIC`: prints records, like `kcat -C` and kafka-console-consumer."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
-    # `consume orders -10`, as with `tail`: what looks like a number is no option for argparse.
+    # Support `consume orders -10`, as in `tail`. argparse treats a negative number as a positional argument.
     if len(options.topics) > 1 and _LAST.fullmatch(options.topics[-1]):
         options.begin = offset_argument(options.topics.pop())
     if options.group is not None and options.partition:
@@ -84,7 +84,7 @@ def run(options: argparse.Namespace) -> int:
 
 
 def _pattern(text: str) -> re.Pattern[str]:
-    """The type of an option, for argparse."""
+    """The argparse type for a regular expression."""
     try:
         return re.compile(text)
     except re.error as error:

@@ -1,4 +1,4 @@
-"""Fetched batches as Arrow tables. Only who wants those imports this module: it needs pyarrow."""
+"""Converts fetched batches to Arrow tables. This module needs pyarrow, so it is imported only on demand."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ TOPIC_FIELD: Final = pa.field("topic", pa.string(), nullable=False)
 
 
 def part_as_table(part: FetchedPart) -> pa.Table:
-    """What a consumer has not handed out of a fetch, as `as_table`, with the column `topic` before the others."""
+    """The undelivered records of a fetched part, with a `topic` column followed by the columns of `as_table`."""
     data, batches = part.left()
     found = gather(data, batches, first_offset=part.next_offset, until_offset=part.end_offset, aborted=part.aborted)
     tables = [raw_table(part.partition.partition, gathered) for gathered in found]
@@ -26,7 +26,7 @@ def part_as_table(part: FetchedPart) -> pa.Table:
 
 
 def joined(tables: Sequence[pa.Table]) -> pa.Table:
-    """One table of several from `part_as_table`, or an empty one."""
+    """Concatenate tables from `part_as_table`. An empty sequence gives an empty table."""
     return pa.concat_tables(tables) if tables else pa.schema([TOPIC_FIELD, *RAW_SCHEMA]).empty_table()
 
 

@@ -88,7 +88,7 @@ class ClassicMember(GroupMember):
             self.rejoin("the subscription has changed")
 
     def rejoin(self, reason: str) -> None:
-        """Have the next poll start a rebalance."""
+        """Make the next poll start a rebalance."""
         self._join_reason = self._join_reason or reason
         self.changed.set()
 

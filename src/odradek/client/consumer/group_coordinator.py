@@ -1,4 +1,4 @@
-"""A member's own way to the coordinator of its group: a request that waits for others there does not hold up what reads records."""
+"""A member's dedicated connection to its group coordinator, so that a request that waits for other members does not block fetches."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ from odradek.protocol.messages.sync_group import SyncGroupRequest
 
 Response = TypeVar("Response", bound=Message)
 
-# What says that the coordinator is another broker now, or not there yet.
+# These errors mean that the coordinator has moved or is not available yet.
 ELSEWHERE: Final = frozenset({ErrorCode.NOT_COORDINATOR, ErrorCode.COORDINATOR_NOT_AVAILABLE})
 
 
 @final
 class GroupCoordinator:
-    """The coordinator of one group, found when it is needed and looked for again after `lost`."""
+    """The coordinator of one group. It is discovered on demand, and again after `lost`."""
 
     def __init__(self, requester: Requester, group_id: str, timeout_s: float) -> None:
         self.group_id = group_id
@@ -35,11 +35,11 @@ class GroupCoordinator:
     async def ask(
         self, request: Message, response_type: type[Response], timeout_s: float | None = None, *, version_min: int = 0
     ) -> Response:
-        """One request; what its response says is the caller's affair.
+        """Send one request. The caller handles the error codes in the response.
 
         Raises:
-            ConnectionLost: nobody can say whether it was carried out.
-            ClientError: there is no coordinator in time.
+            ConnectionLost: the request may or may not have been executed.
+            ClientError: no coordinator was found in time.
         """
         timeout_s = timeout_s or self._timeout_s
         if self._node_id is None:
@@ -51,7 +51,7 @@ class GroupCoordinator:
                 return await connection.request(request, response_type, timeout_s, version_min=version_min)
             except asyncio.CancelledError:
                 if isinstance(request, JoinGroupRequest | SyncGroupRequest):
-                    # The coordinator reads nothing behind a request that waits for others: not even that the member leaves.
+                    # The coordinator reads no further request on this connection, not even LeaveGroup, while a join or sync is pending.
                     await connection.close()
                 raise
         except ConnectionLost:
@@ -59,10 +59,10 @@ class GroupCoordinator:
             raise
 
     async def leave(self, members: Sequence[MemberIdentity]) -> None:
-        """Have members leave the group, at their own wish or in their name.
+        """Send LeaveGroup for these members.
 
         Raises:
-            ClientError: their sessions have to end by themselves.
+            ClientError: the request failed, so the members stay in the group until their sessions expire.
         """
         try:
             await self.ask(
@@ -73,6 +73,6 @@ class GroupCoordinator:
                 await self.ask(LeaveGroupRequest(group_id=self.group_id, member_id=member.member_id), LeaveGroupResponse)
 
     def lost(self) -> None:
-        """Another broker coordinates the group now."""
+        """Forget the coordinator, so that the next request rediscovers it."""
         self.requester.pool.ask_another()
         self._node_id = None

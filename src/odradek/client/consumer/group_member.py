@@ -159,7 +159,7 @@ class GroupMember(ABC):
         self.changed.set()
 
     def _fail(self, error: Exception) -> None:
-        """Have the next poll raise `error`."""
+        """Make the next poll raise `error`."""
         self._failure = error
         self.changed.set()
 

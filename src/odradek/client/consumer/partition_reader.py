@@ -1,4 +1,4 @@
-"""Reads partitions from one offset to another, without a group: the next fetch is on its way while the last one is worked on."""
+"""Reads offset ranges of partitions without a group. The next fetch is in flight while the caller processes the previous one."""
 
 from __future__ import annotations
 
@@ -23,14 +23,14 @@ from odradek.records.visibility import Visibility
 @final
 @dataclass(frozen=True, slots=True)
 class ReadBatches:
-    """What one fetch has brought, and the offsets that are wanted of it."""
+    """The batches of one fetch, and the offset range that was requested."""
 
     partition: TopicPartition
     wanted: OffsetRange
     fetched: FetchedBatches
 
     def records(self) -> Iterator[Record]:
-        """Those that are wanted and that readers are shown."""
+        """The records in the requested range, excluding control records and aborted transactions."""
         visibility = Visibility(self.fetched.aborted)
         for position, header in iterate_batches(self.fetched.batches):
             if visibility.shows(self.fetched.batches, position, header):
@@ -41,7 +41,7 @@ class ReadBatches:
 
 @final
 class PartitionReader:
-    """Every fetch has `timeout_s`, with everything that is tried again in it."""
+    """`timeout_s` applies to each fetch, including its retries."""
 
     def __init__(
         self,
@@ -58,16 +58,16 @@ class PartitionReader:
         self._leaders = RememberedLeaders()
 
     async def ends(self, partitions: Collection[TopicPartition]) -> dict[TopicPartition, int]:
-        """How far each partition can be read now: to its last stable offset, or with READ_UNCOMMITTED to its high watermark.
+        """The last stable offset of each partition, or its high watermark with READ_UNCOMMITTED.
 
         Raises:
-            ClientError: a partition does not exist, or has no leader in time.
+            ClientError: a partition does not exist, or no leader was found in time.
         """
         call = ListOffsets(LATEST_TIMESTAMP, isolation_level=self._isolation_level)
         return (await self._requester.ask(call, partitions, self._deadline())).all()
 
     async def read(self, plan: ReadingPlan) -> AsyncGenerator[ReadBatches]:
-        """All that the plan wants. Close the iterator where it is left early.
+        """Read all ranges of the plan. A caller that stops early must close the iterator.
 
         Raises:
             ClientError: a partition cannot be read.

@@ -1,13 +1,13 @@
-"""The second pass of a cleaning: what stays of each batch (`Cleaner.cleanInto`, `MemoryRecords.filterTo`). Compiled by mypyc.
+"""The second compaction pass, which filters each batch (`Cleaner.cleanInto`, `MemoryRecords.filterTo`). Compiled by mypyc.
 
-A record stays if it is the last one of its key, or lies behind what the first pass has read. A tombstone stays until the delete horizon
-in the header of its batch, which is set when it is met for the first time. Of aborted transactions nothing stays, and a marker only until
-its horizon, which is set once the records before it have gone.
+A record is retained if it is the latest for its key, or if it comes after the range that the first pass read. A tombstone is retained until
+the delete horizon in its batch header, which is set when the cleaner first sees it. Aborted records are discarded. A transaction marker is
+retained until its delete horizon, which is set once the records of its transaction are gone.
 
-An empty batch stays where it alone says how far a producer, or the part that was cleaned, had come. Batches that stay as they are become
-ranges of the block they were read in, and are written without being touched.
+An empty batch is retained if it is a producer's last batch or the last batch of the cleaned range. Unchanged batches are written as slices
+of the input block.
 
-Like the first pass it goes in steps of so many records, because nothing else in the process runs while a step does.
+Like the first pass, this pass processes a bounded number of records per step, because a step blocks the rest of the process.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ NO_HORIZON: Final[i64] = -1
 
 @final
 class LastBatch:
-    """What a log's last batch of a producer is known by: its last offset, or its epoch where the producer has only ended transactions."""
+    """Identifies a producer's last batch in the log: by last offset, or by epoch if the producer has only transaction markers."""
 
     __slots__ = ("last_offset", "producer_epoch")
 
@@ -57,7 +57,7 @@ class LastBatch:
 
 @final
 class CleaningRules:
-    """What holds for all batches of one cleaning. `end_offset` is the upper bound of what may be cleaned now."""
+    """The inputs shared by all batches of one compaction. `end_offset` is the upper bound of the cleanable range."""
 
     __slots__ = ("delete_retention_ms", "end_offset", "last_batches", "latest", "now_ms", "transactions")
 
@@ -80,9 +80,10 @@ class CleaningRules:
 
 @final
 class BatchFilter:
-    """Goes through the blocks of a few segments, and gives what has to be written into the one that takes their place.
+    """Filters the blocks of a segment group and returns the data for the segment that replaces it.
 
-    `end` is the end of that segment; it is told of every batch that stays. `position` is that of the next batch in the block.
+    `end` tracks the end of the new segment and is updated for every retained batch. `position` is the position of the next batch in the
+    block.
     """
 
     __slots__ = (
@@ -107,7 +108,7 @@ class BatchFilter:
         self._end = end
         self._block = b""
         self._parts: list[bytes | memoryview] = []
-        # Where the batches begin that stay as they are and wait for being written.
+        # The start of the current run of unchanged batches that have not been written yet.
         self._run_begin: i64 = 0
         self._header: BatchHeader | None = None
         self._start: i64 = 0
@@ -120,20 +121,20 @@ class BatchFilter:
         self.kept_records: i64 = 0
 
     def begin_block(self, block: bytes) -> None:
-        """Go on in `block`, which begins with a batch; its last one need not be whole. The parts of the last block have been taken."""
+        """Continue with `block`, which starts at a batch boundary and may end in a partial batch. Call `take_parts` first."""
         self._block = block
         self._run_begin = 0
         self.position = 0
 
     def take_parts(self) -> list[bytes | memoryview]:
-        """What has to be written of the block, of which no whole batch is left."""
+        """Return the output for the current block. All of its complete batches must have been processed."""
         assert self._header is None, "a block was left in the middle of a batch"
         self._close_run(self.position)
         parts, self._parts = self._parts, []
         return parts
 
     def step(self, records_max: i64) -> bool:
-        """Go on through some `records_max` records; False when no whole batch is left in the block.
+        """Process about `records_max` records. Return False when the block has no complete batch left.
 
         Raises:
             CorruptRecords: a batch is damaged.
@@ -153,7 +154,7 @@ class BatchFilter:
         return True
 
     def _open_batch(self) -> bool:
-        """Decide on the next batch; `_walk` is there afterwards if its records decide. False if there is no whole one."""
+        """Examine the next batch, and set `_walk` if its records need filtering. Return False if there is no complete batch."""
         block = self._block
         start = self.position
         size = batch_size_at(block, start, len(block))
@@ -190,14 +191,14 @@ class BatchFilter:
         return True
 
     def _is_needless(self, header: BatchHeader, start: i64) -> bool:
-        """Whether nothing depends on the marker in a control batch any more."""
+        """Whether the transaction marker in a control batch is no longer needed."""
         key = marker_key(self._block, start, header.size, header.record_count)
         if key is None:
             return True
         return self._rules.transactions.is_marker_needless(header.producer_id, header.last_offset(), control_type_of(key))
 
     def _is_last_of_producer(self, header: BatchHeader) -> bool:
-        """Whether the log would forget where the producer was without this batch."""
+        """Whether the log needs this batch to retain the producer's state."""
         if header.producer_id < 0:
             return False
         last = self._rules.last_batches.get(header.producer_id)
@@ -208,7 +209,7 @@ class BatchFilter:
         return header.attributes & CONTROL_FLAG != 0 and header.producer_epoch == last.producer_epoch
 
     def _filter_records(self, walk: RecordWalk, records_max: i64) -> bool:
-        """Decide on so many records of the batch; whether that were all."""
+        """Filter up to `records_max` records. Return whether the batch is finished."""
         header, kept = self._header, self._kept
         assert header is not None
         assert kept is not None
@@ -236,7 +237,7 @@ class BatchFilter:
         return False
 
     def _close_batch(self) -> None:
-        """All records of the batch are decided on."""
+        """Retain, rebuild or drop the batch after all of its records have been filtered."""
         header, kept = self._header, self._kept
         assert header is not None
         assert kept is not None
@@ -250,13 +251,13 @@ class BatchFilter:
         if kept.count == header.record_count and not begins_to_count:
             self._end.note_batch(header.last_offset(), header.max_timestamp, header.size)
             return
-        # A damaged batch must not get a right checksum.
+        # Rebuilding must not give a corrupt batch a valid checksum.
         check_crc(self._block, self._start, header)
         horizon_ms = self._rules.now_ms + self._rules.delete_retention_ms if begins_to_count else NO_HORIZON
         self._replace(self._start, header, rebuilt_batch(header, kept, horizon_ms))
 
     def _replace(self, start: i64, header: BatchHeader, batch: bytes) -> None:
-        """Write `batch` instead of the one at `start`, or nothing."""
+        """Replace the batch at `start` with `batch`, or drop it if `batch` is empty."""
         self._close_run(start)
         self._run_begin = start + header.size
         if len(batch) > 0:

@@ -1,7 +1,7 @@
-"""Which part of a log can be compacted now, and which log needs it most (`LogCleanerManager.java`, `LogToClean.java`).
+"""Determines the cleanable range of a log and selects the next log to compact (`LogCleanerManager.java`, `LogToClean.java`).
 
-A log is clean up to its first dirty offset. From there on it can be cleaned up to the first segment that may not be: the active one, the
-one in which the last stable offset lies, and one that has a record younger than `min.compaction.lag.ms`.
+A log is clean up to its first dirty offset. The cleanable range extends from there to the first uncleanable segment: the active segment,
+the one that contains the last stable offset, or one with a record younger than `min.compaction.lag.ms`.
 """
 
 from __future__ import annotations
@@ -16,9 +16,9 @@ from odradek.storage.segment.segment import Segment
 
 @dataclass(frozen=True, slots=True, kw_only=True, eq=False)
 class DirtyLog:
-    """A log as a cleaner sees it: clean before `first_dirty_offset`, not to be touched from `end_offset` on, which begins a segment.
+    """A log that is clean before `first_dirty_offset` and uncleanable from `end_offset`, a segment's base offset.
 
-    `delay_ms` is for how long it should have been cleaned already by `max.compaction.lag.ms`; 0 if it is not overdue.
+    `delay_ms` is how long compaction is overdue according to `max.compaction.lag.ms`, or 0.
     """
 
     log: Log
@@ -30,18 +30,18 @@ class DirtyLog:
 
     @property
     def dirty_ratio(self) -> float:
-        """How much of what can be cleaned is dirty."""
+        """Dirty bytes as a fraction of the clean and cleanable bytes."""
         total_bytes = self.clean_bytes + self.cleanable_bytes
         return self.cleanable_bytes / total_bytes if total_bytes else 0.0
 
     @property
     def is_due(self) -> bool:
-        """Whether the topic's settings ask for a cleaning now."""
+        """Whether the topic's settings require compaction now."""
         return self.cleanable_bytes > 0 and (self.delay_ms > 0 or self.dirty_ratio > self.log.configuration.min_cleanable_dirty_ratio)
 
 
 def dirty_log(log: Log, now_ms: int) -> DirtyLog:
-    """Look at one log.
+    """Compute the cleanable range of a log.
 
     Raises:
         OSError: an index could not be read.
@@ -66,12 +66,12 @@ def dirty_log(log: Log, now_ms: int) -> DirtyLog:
 
 
 def roll_if_overdue(log: Log, now_ms: int) -> bool:
-    """Begin a new segment if the active one, which nobody cleans, has a record older than `max.compaction.lag.ms`; whether it did.
+    """Roll the active segment if it has a record older than `max.compaction.lag.ms`, and return whether it was rolled.
 
-    Kafka does so with the next append, and never where none comes.
+    The active segment is never compacted. Kafka rolls it only on the next append, so never on an idle partition.
 
     Raises:
-        StorageFailure: the disk refused.
+        StorageFailure: a disk write failed.
         OSError: the disk could not be read.
     """
     if not _delay_ms([log.segments.active], now_ms, log.configuration.max_compaction_lag_ms):
@@ -81,7 +81,7 @@ def roll_if_overdue(log: Log, now_ms: int) -> bool:
 
 
 def first_dirty_offset_of(log: Log) -> int:
-    """Up to where the log was cleaned last; its start if that is not known, or cannot be true any more."""
+    """The offset where the last compaction ended, or the log start offset if that is unknown or out of range."""
     offset = log.first_dirty_offset
     if offset is None or not log.log_start_offset <= offset <= log.log_end_offset:
         return log.log_start_offset
@@ -89,7 +89,7 @@ def first_dirty_offset_of(log: Log) -> int:
 
 
 def dirtiest(logs: Iterable[DirtyLog]) -> DirtyLog | None:
-    """The one to clean next, None if none is due."""
+    """The next log to compact, or None if none is due."""
     return max((log for log in logs if log.is_due), key=lambda log: log.dirty_ratio, default=None)
 
 
@@ -103,7 +103,7 @@ def _bytes_of(segments: Iterable[Segment]) -> int:
 
 
 def _delay_ms(dirty: Iterable[Segment], now_ms: int, max_lag_ms: int) -> int:
-    """For how long the oldest dirty segment has been older than `max.compaction.lag.ms`."""
+    """The time by which the age of the oldest dirty segment exceeds `max.compaction.lag.ms`."""
     if max_lag_ms == LONG_MAX:
         return 0
     first_batches = (next(segment.batches(segment.base_offset, LONG_MAX), None) for segment in dirty)

@@ -1,7 +1,7 @@
-"""One cleaning of a log, as far as a thread can do it: keys are read, and segments written anew beside the old ones (`Cleaner.java`).
+"""The part of a compaction that runs in a thread: building the offset map and writing new segments (`Cleaner.java`).
 
-Nothing here touches the log. What is written bears the suffix `.cleaned` and is on the disk for good when `clean` returns; whoever owns the
-log puts it in its place (`storage.log.replacement`), group by group, so that the disk never has to hold more than one segment twice.
+This module never modifies the log. New files have the suffix `.cleaned` and are durable when `clean` returns. The log's owner swaps them in
+one group at a time (`storage.log.replacement`), so compaction needs extra disk space for at most one segment.
 """
 
 from __future__ import annotations
@@ -26,19 +26,19 @@ from odradek.storage.files.open_files import OpenFiles
 from odradek.storage.segment.scan import size_announced
 from odradek.storage.segment.segment import Segment
 
-# What is done between two calls of `Pace`: about a tenth of a millisecond, for which everybody else in the process waits.
+# The work between two calls of `Pace`. It blocks the rest of the process for about 0.1 ms.
 RECORDS_PER_STEP: Final = 256
 
-# As long as that takes it to empty so many slots of the table.
+# Initializing this many slots of the offset map takes about as long.
 SLOTS_PER_STEP: Final = 8192
 
-# Hears how many bytes were read or written since it was called last. It may wait, and what it raises ends the cleaning.
+# Receives the number of bytes read or written since its last call. It may block, and an exception from it aborts the compaction.
 Pace = Callable[[int], None]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CleanerMemory:
-    """What one cleaning may have: for the keys, how full their table may get, and for a block that is read."""
+    """The memory limits of one compaction: the size and load factor of the offset map, and the size of a read block."""
 
     keys_bytes: int
     load_factor: float
@@ -47,7 +47,7 @@ class CleanerMemory:
 
 @final
 class Cleaning:
-    """The way of one log through both passes: `read_keys`, then `clean` for each of `groups`. `end_offset` is where it will be clean to."""
+    """One compaction of a log. Call `read_keys`, then `clean` for each of `groups`. The log is then clean up to `end_offset`."""
 
     __slots__ = ("_memory", "_pace", "_plan", "_rules", "end_offset", "statistics")
 
@@ -69,11 +69,11 @@ class Cleaning:
         self.statistics = CleaningStatistics()
 
     def read_keys(self) -> None:
-        """Find the last offset of each key that is not clean yet; if there are too many for the memory, of those that come first.
+        """Build the offset map for the dirty range, or for as long a prefix of it as fits in memory.
 
         Raises:
             CorruptRecords: a segment is damaged.
-            OSError: a file is not there any more, or the disk failed.
+            OSError: a file no longer exists, or the disk failed.
         """
         plan, latest = self._plan, self._rules.latest
         dirty = [(base, end) for base, end in pairwise([*plan.size_by_segment, plan.end_offset]) if end > plan.first_dirty_offset]
@@ -89,13 +89,13 @@ class Cleaning:
                     break
             if scan.is_full:
                 break
-            # Where records have gone at the end of a segment, the next one says how far it went.
+            # A segment may end in an offset gap, so the next segment's base offset determines its end.
             latest.latest_offset = next_offset - 1
         self.end_offset = int(latest.latest_offset) + 1
         self.statistics.keys_ratio = int(latest.count) / int(latest.count_max)
 
     def groups(self) -> Sequence[Sequence[int]]:
-        """The base offsets of the segments to clean, those together that will be one."""
+        """The base offsets of the segments to clean. Each group is merged into one segment."""
         plan = self._plan
         segments = [
             SegmentSize(
@@ -117,11 +117,11 @@ class Cleaning:
         return [[segment.base_offset for segment in group] for group in groups]
 
     def clean(self, group: Sequence[int]) -> Segment:
-        """Write what stays of a group into one new segment, whose files have the suffix `.cleaned`. None of them is open afterwards.
+        """Write the retained records of a group to one new segment with the suffix `.cleaned`, and close its files.
 
         Raises:
             CorruptRecords: a segment is damaged.
-            OSError: a file is not there any more, or the disk failed; nothing is left of what was written.
+            OSError: a file no longer exists, or the disk failed. The partial output is removed.
         """
         plan = self._plan
         made = cleaned_segment(plan, group[0], 0, is_new=True)
@@ -154,7 +154,7 @@ class Cleaning:
         for aborted in self._rules.transactions.take_kept():
             made.transaction_index.append(aborted)
         made.leave()
-        # Also where nothing was aborted: a file of every kind takes the place of the old one, whatever a crash leaves of the others.
+        # Create the transaction index even if it is empty, so that every old file is replaced, whichever of them survive a crash.
         made.transaction_index.handle.file(create=True)
         for handle in made.handles():
             handle.file().fsync()
@@ -163,7 +163,7 @@ class Cleaning:
         plan.filesystem.fsync_directory(plan.directory)
 
     def _blocks(self, base_offset: int, worker: KeyScan | BatchFilter) -> Iterator[None]:
-        """Have `worker` go through a segment; after each block it is the caller's turn."""
+        """Run `worker` over a segment, yielding after each block."""
         path = f"{self._plan.directory}/{offset_name(base_offset)}{LOG_SUFFIX}"
         file = self._plan.filesystem.open(path)
         position, size = 0, self._plan.size_by_segment[base_offset]
@@ -191,7 +191,7 @@ class Cleaning:
 
 
 def cleaned_segment(plan: CleaningPlan, base_offset: int, size: int, *, is_new: bool = False) -> Segment:
-    """The new segment of a cleaning; unless it `is_new`, it has been written, with so many bytes of batches."""
+    """The output segment of a compaction. Unless `is_new` is set, it has already been written and holds `size` bytes of batches."""
     made = Segment(OpenFiles(plan.filesystem), plan.directory, base_offset, size, created_ms=plan.now_ms, jitter_ms=0, is_new=is_new)
     for handle in made.handles():
         handle.path += CLEANED_SUFFIX
@@ -199,7 +199,7 @@ def cleaned_segment(plan: CleaningPlan, base_offset: int, size: int, *, is_new: 
 
 
 def discard(made: Segment) -> None:
-    """Remove what was written of a segment that will not be used."""
+    """Remove the files of an output segment that will not be used."""
     for handle in made.handles():
         with suppress(OSError):
             handle.unlink()

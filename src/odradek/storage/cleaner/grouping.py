@@ -1,4 +1,4 @@
-"""Which segments become one when they are cleaned, so that a log does not end in ever smaller ones (`Cleaner.groupSegmentsBySize`)."""
+"""Groups segments to merge during compaction, so that segments do not keep shrinking (`Cleaner.groupSegmentsBySize`)."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ class SegmentSize:
 
 
 def grouped(segments: Sequence[SegmentSize], *, segment_bytes: int, index_bytes: int, end_offset: int) -> list[list[SegmentSize]]:
-    """Neighbours whose files fit into those of one segment, and whose offsets into 31 bits. `end_offset` is behind the last of them."""
+    """Group adjacent segments that fit into one segment's size limits and 31-bit relative offsets. `end_offset` follows the last one."""
     groups: list[list[SegmentSize]] = []
     for index, segment in enumerate(segments):
         last_offset = (segments[index + 1].base_offset if index + 1 < len(segments) else end_offset) - 1

@@ -1,8 +1,8 @@
-"""SipHash-1-3 with 128 bits of output: by what a cleaner knows a key. Compiled by mypyc.
+"""SipHash-1-3 with 128-bit output, which the cleaner uses to identify keys. Compiled by mypyc.
 
-Python's own dictionaries hash strings so, with half of the output. The digest depends on a secret, so that nobody can prepare two keys that
-a cleaner takes for one. It is written out here because it runs for every record of a log twice: a call into a library, the copy of the key
-that it wants and the object it returns cost three times as much as all the rest.
+Python's dictionaries hash strings with the 64-bit variant. The digest depends on a secret, so a producer cannot craft colliding keys. It is
+implemented here because it runs twice per record: a library call, with its key copy and result object, costs three times as much as all the
+other work.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from typing import Final
 from librt.strings import read_u64_le
 from mypy_extensions import i64, u64
 
-# Compiled, numbers have 64 bits anyway, and this costs nothing.
+# The mask is free in compiled code, where integers have 64 bits.
 MASK: Final[u64] = 0xFFFF_FFFF_FFFF_FFFF
 COMPRESSION_WORDS: Final[i64] = 8
 FINAL_ROUNDS: Final[i64] = 3
@@ -21,14 +21,14 @@ SECOND_OUTPUT: Final[u64] = 0xDD
 
 
 def key_digest(data: bytes, begin: i64, end: i64, secret_0: u64, secret_1: u64) -> tuple[u64, u64]:
-    """The digest of the bytes between `begin` and `end`, as two numbers."""
+    """The digest of `data[begin:end]`, as two 64-bit integers."""
     v0: u64 = secret_0 ^ 0x736F_6D65_7073_6575
     v1: u64 = secret_1 ^ 0x646F_7261_6E64_6F6D ^ FIRST_OUTPUT
     v2: u64 = secret_0 ^ 0x6C79_6765_6E65_7261
     v3: u64 = secret_1 ^ 0x7465_6462_7974_6573
     first: u64 = 0
     words = (end - begin) // COMPRESSION_WORDS
-    # One more for the bytes that fill no word, and for the size.
+    # One extra round for the trailing bytes and the length.
     input_rounds = words + 1
     for step in range(input_rounds + 2 * FINAL_ROUNDS):
         word: u64 = 0
@@ -57,7 +57,7 @@ def key_digest(data: bytes, begin: i64, end: i64, secret_0: u64, secret_1: u64) 
 
 
 def _last_word(data: bytes, begin: i64, end: i64) -> u64:
-    """The bytes that fill no word, and the size in the highest byte."""
+    """The trailing bytes, with the length in the highest byte."""
     size = end - begin
     word: u64 = u64(size & 0xFF) << 56
     position = end - size % COMPRESSION_WORDS

@@ -1,6 +1,6 @@
-"""The first pass of a cleaning: which offset is the last of each key in the part of the log that is not clean yet. Compiled by mypyc.
+"""The first compaction pass, which finds the latest offset of each key in the dirty range. Compiled by mypyc.
 
-It goes in steps of so many records, because nothing else in the process runs while a step does.
+It processes a bounded number of records per step, because a step blocks the rest of the process.
 """
 
 from __future__ import annotations
@@ -28,9 +28,9 @@ def marker_key(data: bytes, position: i64, size: i64, record_count: i64) -> byte
 
 @final
 class KeyScan:
-    """Notes in `latest` every key from `first_offset` on. `position` is that of the next batch in the block.
+    """Adds every key at or after `first_offset` to `latest`. `position` is the position of the next batch in the block.
 
-    `is_full` says that the table took no more keys: what lies behind its `latest_offset` is left for another cleaning.
+    `is_full` is set when the offset map is full. The records after its `latest_offset` are left for a later compaction.
     """
 
     __slots__ = ("_base_offset", "_block", "_first_offset", "_last_offset", "_latest", "_transactions", "_walk", "is_full", "position")
@@ -47,12 +47,12 @@ class KeyScan:
         self.is_full = False
 
     def begin_block(self, block: bytes) -> None:
-        """Go on in `block`, which begins with a batch; its last one need not be whole."""
+        """Continue with `block`, which starts at a batch boundary and may end in a partial batch."""
         self._block = block
         self.position = 0
 
     def step(self, records_max: i64) -> bool:
-        """Go on through some `records_max` records; False when no whole batch is left in the block, or the table is full.
+        """Process about `records_max` records. Return False when the block has no complete batch left or the offset map is full.
 
         Raises:
             CorruptRecords: a batch is damaged.
@@ -73,7 +73,7 @@ class KeyScan:
         return True
 
     def _open_batch(self) -> bool:
-        """Look at the next batch; `_walk` is there afterwards if its records count. False if there is no whole one."""
+        """Examine the next batch, and set `_walk` if its keys need scanning. Return False if there is no complete batch."""
         block = self._block
         position = self.position
         size = batch_size_at(block, position, len(block))
@@ -108,7 +108,7 @@ class KeyScan:
         return True
 
     def _note_records(self, walk: RecordWalk, records_max: i64) -> bool:
-        """Note the keys of so many records; whether the batch is at its end."""
+        """Add the keys of up to `records_max` records. Return whether the batch is finished."""
         latest = self._latest
         body = walk.body
         for _ in range(records_max):

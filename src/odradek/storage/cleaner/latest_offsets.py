@@ -1,7 +1,7 @@
-"""The last offset of each key in the part of a log that is compacted, in as much memory as its owner allows (`SkimpyOffsetMap.java`).
+"""The cleaner's offset map: the latest offset of each key, in bounded memory (`SkimpyOffsetMap.java`).
 
-A key is known by a digest of 128 bits (`key_digest`), so that every key costs the same: three numbers in a table with open addressing.
-mypyc compiles this module; interpreted it is for tests and small logs.
+Keys are stored as 128-bit digests (`key_digest`), so each takes three integers in an open-addressing table. mypyc compiles this module; the
+interpreted version is only suitable for tests and small logs.
 """
 
 from __future__ import annotations
@@ -15,28 +15,28 @@ from odradek.storage.cleaner.key_digest import key_digest
 
 # A digest and an offset.
 SLOT_BYTES: Final = 24
-# The slot is made of 32 bits of the digest by one multiplication.
+# The slot index is computed from 32 bits of the digest with one multiplication.
 SLOTS_MAX: Final = (1 << 31) - 1
 UINT64_MAX: Final = (1 << 64) - 1
 
 
 def slots_for(memory_bytes: int, load_factor: float, keys_max: int) -> int:
-    """How many slots a table gets that may have `memory_bytes`, and cannot hold more than `keys_max` keys."""
+    """The number of slots for a table of at most `memory_bytes` that will hold at most `keys_max` keys."""
     wanted = int(keys_max / load_factor) + 2
     return max(2, min(memory_bytes // SLOT_BYTES, wanted, SLOTS_MAX))
 
 
 @final
 class LatestOffsets:
-    """Key -> its last offset. Holds at most `count_max` keys; `latest_offset` is up to where the log has been read for it, -1 at first.
+    """Maps up to `count_max` keys to their latest offsets. `latest_offset` is the last offset scanned, initially -1.
 
-    Before the first key `prepare` is called until it returns False.
+    Call `prepare` until it returns False before adding the first key.
     """
 
     __slots__ = ("_digests", "_offsets", "_secret_0", "_secret_1", "_slots", "count", "count_max", "latest_offset")
 
     def __init__(self, slots: int, load_factor: float, secret: int) -> None:
-        """`secret` has 128 bits that nobody can know."""
+        """`secret` is 128 unpredictable bits."""
         self._slots: i64 = slots
         self._secret_0: u64 = secret & UINT64_MAX
         self._secret_1: u64 = secret >> 64
@@ -47,17 +47,17 @@ class LatestOffsets:
         self.latest_offset: i64 = -1
 
     def prepare(self, slots: i64) -> bool:
-        """Empty so many more slots; False when all are. The memory comes with them, which takes its time."""
+        """Initialize up to `slots` more slots, and return False when all are done. This is incremental because allocation is slow."""
         digests, offsets = self._digests, self._offsets
         for _ in range(min(slots, self._slots - len(offsets))):
             digests = append(append(digests, 0), 0)
-            # An offset is stored with 1 added, so that 0 is a slot without a key.
+            # Offsets are stored plus 1, so that 0 marks an empty slot.
             offsets = append(offsets, 0)
         self._digests, self._offsets = digests, offsets
         return len(offsets) < self._slots
 
     def put(self, data: bytes, begin: i64, end: i64, offset: i64) -> bool:
-        """Note that the key between `begin` and `end` of `data` comes at `offset`, above all before; False if there is no room."""
+        """Map the key `data[begin:end]` to `offset`, which must exceed all earlier offsets. Return False if the map is full."""
         first, second = key_digest(data, begin, end, self._secret_0, self._secret_1)
         slot = self._slot_of(first, second)
         if self._offsets[slot] == 0:
@@ -71,12 +71,12 @@ class LatestOffsets:
         return True
 
     def get(self, data: bytes, begin: i64, end: i64) -> i64:
-        """The last offset of the key between `begin` and `end` of `data`, -1 if it did not come."""
+        """The latest offset of the key `data[begin:end]`, or -1 if it is absent."""
         first, second = key_digest(data, begin, end, self._secret_0, self._secret_1)
         return self._offsets[self._slot_of(first, second)] - 1
 
     def _slot_of(self, first: u64, second: u64) -> i64:
-        """Where the key with this digest stands, or would."""
+        """The slot that holds this digest, or the empty slot for it."""
         digests, offsets, slots = self._digests, self._offsets, self._slots
         slot = (i64(first >> 32) * slots) >> 32
         while offsets[slot] != 0 and (digests[2 * slot] != first or digests[2 * slot + 1] != second):

@@ -1,4 +1,4 @@
-"""What a cleaning in a thread has to know of a log: taken from it in one step, so that the log can go on changing."""
+"""A snapshot of the log state that a compaction thread needs, so that the log can keep changing while the thread runs."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ from odradek.storage.segment.transaction_index import AbortedTransaction
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CleaningPlan:
-    """One cleaning: keys are read from `first_dirty_offset` to `end_offset`, and everything before `end_offset` is written anew.
+    """One compaction, which scans keys from `first_dirty_offset` to `end_offset` and rewrites everything before `end_offset`.
 
-    `size_by_segment` has the base offsets in order. The plan is valid until the cleaner's lease is revoked.
+    `size_by_segment` is ordered by base offset. The plan is valid until the cleaner's lease is revoked.
     """
 
     filesystem: FileSystem
@@ -31,11 +31,11 @@ class CleaningPlan:
 
 
 def plan_cleaning(dirty: DirtyLog, now_ms: int) -> CleaningPlan:
-    """How to clean a log now.
+    """Build the compaction plan from the log's current state.
 
     Raises:
         StorageFailure: the disk could not be read.
-        CorruptIndex: an index of aborted transactions is damaged.
+        CorruptIndex: a transaction index is damaged.
     """
     log = dirty.log
     segments = log.segments.between(0, dirty.end_offset)

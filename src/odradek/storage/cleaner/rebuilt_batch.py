@@ -1,7 +1,7 @@
-"""A batch of which some records have gone, or which begins to count the time of its tombstones (`MemoryRecords.buildRetainedRecordsInto`).
+"""Rebuilds a batch after removing records or to set its delete horizon (`MemoryRecords.buildRetainedRecordsInto`).
 
-Everything by which a producer, a follower or a reader knows the batch stays: base offset, last offset, leader epoch, producer and sequence.
-Compiled by mypyc.
+The fields that identify the batch to producers, followers and consumers are preserved: base offset, last offset, leader epoch, producer and
+sequence. Compiled by mypyc.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ INT32_MAX: Final[i64] = 0x7FFF_FFFF
 
 @final
 class KeptRecords:
-    """The records of one batch that stay, as runs of bytes in its uncompressed `body`. Timestamps are deltas to the batch's own base."""
+    """The retained records of one batch, as byte ranges of its uncompressed `body`. Timestamps are deltas from its base timestamp."""
 
     __slots__ = ("_run_begin", "_run_end", "_runs", "body", "count", "first_timestamp", "has_tombstone", "latest_timestamp")
 
@@ -38,7 +38,7 @@ class KeptRecords:
         self.has_tombstone = False
 
     def keep(self, record: RecordWalk) -> None:
-        """The record where the walk is stays."""
+        """Retain the walk's current record."""
         timestamp = record.timestamp_delta
         if self.count == 0:
             self.first_timestamp = timestamp
@@ -54,7 +54,7 @@ class KeptRecords:
         self._run_end = record.end
 
     def runs(self) -> list[tuple[int, int]]:
-        """Where they lie in the body."""
+        """The byte ranges of the retained records in `body`."""
         self._close_run()
         self._run_end = -1
         return self._runs
@@ -65,7 +65,7 @@ class KeptRecords:
 
 
 def rebuilt_batch(header: BatchHeader, kept: KeptRecords, delete_horizon_ms: i64) -> bytes:
-    """The batch with the records that were kept. `delete_horizon_ms` is -1 unless its tombstones begin to count now."""
+    """Build a batch of the retained records. `delete_horizon_ms` is -1 unless the delete horizon is being set now."""
     attributes = header.attributes
     has_append_time = attributes & LOG_APPEND_TIME_FLAG != 0
     if delete_horizon_ms >= 0:
@@ -78,7 +78,7 @@ def rebuilt_batch(header: BatchHeader, kept: KeptRecords, delete_horizon_ms: i64
     else:
         base_timestamp = header.base_timestamp + kept.first_timestamp
     if has_append_time:
-        # To readers every record has the time of the append, whatever its producer had written.
+        # With LogAppendTime, consumers see the append time on every record, regardless of the producer's timestamps.
         body = _retimed(kept, header.max_timestamp - base_timestamp, 0)
         max_timestamp = header.max_timestamp
     else:
@@ -102,7 +102,7 @@ def rebuilt_batch(header: BatchHeader, kept: KeptRecords, delete_horizon_ms: i64
 
 
 def emptied_batch(header: BatchHeader) -> bytes:
-    """The batch without a record, which stands for its offsets and its producer's sequence (`DefaultRecordBatch.writeEmptyHeader`)."""
+    """An empty batch that preserves the offsets and the producer's sequence (`DefaultRecordBatch.writeEmptyHeader`)."""
     return assemble_batch(
         b"",
         base_offset=header.base_offset,
@@ -127,7 +127,7 @@ def _joined(kept: KeptRecords) -> bytes:
 
 
 def _retimed(kept: KeptRecords, shift: i64, factor: i64) -> bytes:
-    """The records with `factor` times their timestamps and `shift`; nothing else in them depends on the batch."""
+    """Re-encode the records with each timestamp delta set to `delta * factor + shift`. No other field depends on the batch."""
     body = kept.body
     out = BytesWriter()
     for begin, end in kept.runs():
@@ -153,7 +153,7 @@ def _varlong_size(value: i64) -> i64:
 
 
 def _write_varlong(out: BytesWriter, value: i64) -> None:
-    """Append a zigzag number: the sign, then six bits, then seven in each byte."""
+    """Append a zigzag varlong: the sign and six bits in the first byte, then seven bits per byte."""
     sign: i64 = 1 if value < 0 else 0
     left = ~value if value < 0 else value
     byte = ((left & 0x3F) << 1) | sign

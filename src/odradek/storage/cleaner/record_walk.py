@@ -1,4 +1,4 @@
-"""Going through the records of a batch for their offsets, keys and whether they have values. Compiled by mypyc; no step makes an object."""
+"""Iterates over a batch's records for their offsets, keys and tombstone status, without allocating. Compiled by mypyc."""
 
 from __future__ import annotations
 
@@ -17,10 +17,10 @@ INT64_MAX: Final[i64] = 0x7FFF_FFFF_FFFF_FFFF
 
 @final
 class RecordWalk:
-    """A walk through the `left` uncompressed records between `begin` and `end` of `body`.
+    """A cursor over the `left` uncompressed records in `body[begin:end]`.
 
-    After each step the record lies between `begin` and `end`. Behind its size and its attributes comes `timestamp_delta`, and from
-    `after_timestamp` on all that does not depend on the batch's base timestamp. The key begins at -1 if it is null.
+    After each step, `begin` and `end` delimit the current record. `timestamp_delta` follows its size and attributes. The bytes from
+    `after_timestamp` on do not depend on the batch's base timestamp. `key_begin` is -1 for a null key.
     """
 
     __slots__ = (
@@ -53,10 +53,10 @@ class RecordWalk:
         self.has_value = False
 
     def advance(self) -> bool:
-        """Go to the next record; False behind the last.
+        """Move to the next record. Return False after the last one.
 
         Raises:
-            CorruptRecords: a record does not end where it says, or there is something behind the last.
+            CorruptRecords: a record's size is wrong, or there are bytes after the last record.
         """
         begin = self.end
         if self.left <= 0:
@@ -71,7 +71,7 @@ class RecordWalk:
         if size < 1 or end > self._body_end:
             raise CorruptRecords("a batch ends inside a record")
         self.end = end
-        # The attributes of a record mean nothing so far.
+        # Record attributes are currently unused.
         self._position += 1
         self.timestamp_delta = self._varlong()
         self.after_timestamp = self._position
@@ -90,7 +90,7 @@ class RecordWalk:
         return True
 
     def _varint(self) -> i64:
-        """A zigzag number of 32 bits."""
+        """Read a 32-bit zigzag varint."""
         value: i64 = 0
         shift: i64 = 0
         position = self._position
@@ -112,7 +112,7 @@ class RecordWalk:
         return (value >> 1) ^ -(value & 1)
 
     def _varlong(self) -> i64:
-        """A zigzag number of 64 bits."""
+        """Read a 64-bit zigzag varlong."""
         byte: i64 = 0
         position = self._position
         if position < self._body_end:
@@ -123,7 +123,7 @@ class RecordWalk:
         return self._long_varlong()
 
     def _long_varlong(self) -> i64:
-        # The sign is the lowest bit; what is above is put together without it, so that no step leaves 63 bits.
+        # The lowest bit is the sign. The magnitude is assembled without it, so that no intermediate value exceeds 63 bits.
         position = self._position
         if position >= self._body_end:
             raise CorruptRecords("a batch ends inside a number")

@@ -1,4 +1,4 @@
-"""What a cleaning says of itself."""
+"""Compaction statistics."""
 
 from __future__ import annotations
 
@@ -7,13 +7,13 @@ from odradek.base.quick_dataclass import dataclass
 
 @dataclass(slots=True)
 class CleaningStatistics:
-    """What a cleaning has done so far."""
+    """The progress of one compaction."""
 
     read_bytes: int = 0
-    # Those of the segments that were written anew, before and after.
+    # The size of the rewritten segments before and after compaction.
     cleaned_bytes: int = 0
     written_bytes: int = 0
     read_records: int = 0
     kept_records: int = 0
-    # How full the table of keys was, from 0 to 1.
+    # The utilization of the offset map, from 0 to 1.
     keys_ratio: float = 0.0

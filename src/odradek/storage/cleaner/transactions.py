@@ -1,8 +1,8 @@
-"""Which transactions a cleaner meets on its way through a log, and whether a marker may go (`CleanedTransactionMetadata.java`).
+"""Tracks transactions during compaction and decides when a marker can be removed (`CleanedTransactionMetadata.java`).
 
-Nothing behind the last stable offset is cleaned, so every transaction is decided, and the index of the aborted ones says at its first
-record how it ended. Aborted records go at once. A marker is needed as long as records of its transaction lie before it: readers of
-committed records take an aborted producer for one until they have seen its marker.
+The cleaner stops at the last stable offset, so every transaction is complete and the transaction index gives its outcome at its first
+record. Aborted records are discarded immediately. A marker is needed as long as records of its transaction precede it, because
+read_committed consumers treat a producer's records as aborted until they see its marker.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ NO_OFFSET: Final[i64] = 0x7FFF_FFFF_FFFF_FFFF
 
 @final
 class _Aborted:
-    """An aborted transaction under way; `has_records` once one of its batches was met."""
+    """An aborted transaction whose marker has not been reached. `has_records` is set once one of its batches has been seen."""
 
     __slots__ = ("has_records", "transaction")
 
@@ -31,22 +31,22 @@ class _Aborted:
 
 @final
 class CleanedTransactions:
-    """The transactions of one pass. `take_kept` gives the aborted ones whose markers stay, for the index of the cleaned segment."""
+    """The transactions of one pass. `take_kept` returns the entries for the transaction index of the cleaned segment."""
 
     __slots__ = ("_aborted", "_committed", "_kept", "_next", "_next_offset", "_ongoing")
 
     def __init__(self, aborted: Sequence[AbortedTransaction]) -> None:
-        """`aborted` are all that touch the range of the pass."""
+        """`aborted` lists all aborted transactions that overlap the range of the pass."""
         self._aborted = sorted(aborted, key=lambda transaction: transaction.first_offset)
         self._next = 0
         self._next_offset: i64 = self._aborted[0].first_offset if self._aborted else NO_OFFSET
         self._ongoing: dict[int, _Aborted] = {}
-        # Producers of whose committed transaction a batch was met.
+        # The producers for which a batch of a committed transaction has been seen.
         self._committed: set[int] = set()
         self._kept: list[AbortedTransaction] = []
 
     def is_aborted(self, producer_id: int, last_offset: i64) -> bool:
-        """Whether the transactional batch that ends with `last_offset` was aborted. Every one has to be asked for, in order."""
+        """Whether the transactional batch that ends at `last_offset` was aborted. Call this for every such batch, in order."""
         self._begin_until(last_offset)
         aborted = self._ongoing.get(producer_id)
         if aborted is None:
@@ -56,7 +56,7 @@ class CleanedTransactions:
         return True
 
     def is_marker_needless(self, producer_id: int, offset: i64, control_type: ControlType) -> bool:
-        """Whether no batch of the transaction lies before its marker at `offset` any more."""
+        """Whether no batch of the transaction remains before its marker at `offset`."""
         self._begin_until(offset)
         if control_type is ControlType.ABORT:
             aborted = self._ongoing.pop(producer_id, None)

@@ -1,8 +1,7 @@
-"""Writing a checkpoint of every log directory without stopping the loop: the waiting half, to be run in a pool.
+"""Writes the checkpoint files of all log directories without blocking the event loop.
 
-Begun on the loop (`Checkpoints.begin`), which looks at the logs; run anywhere; ended on the loop (`Checkpoints.end`), which takes a
-directory offline whose disk refused. Works may overtake each other in the pool: each has a number, and what is older than what was written
-last is not written any more.
+`Checkpoints.begin` collects the offsets on the loop, `CheckpointWork.run` writes them in any thread, and `Checkpoints.end` takes failed
+directories offline on the loop. Writes can be reordered in the pool, so each has a sequence number and an outdated one is skipped.
 """
 
 from __future__ import annotations
@@ -27,7 +26,7 @@ from odradek.storage.log.log import Log
 
 
 class Checkpoint(Enum):
-    """Which checkpoint; the value is the name of its file."""
+    """The kinds of checkpoint. Each value is a file name."""
 
     RECOVERY_POINTS = RECOVERY_POINT_CHECKPOINT
     LOG_STARTS = LOG_START_OFFSET_CHECKPOINT
@@ -36,7 +35,7 @@ class Checkpoint(Enum):
 
 
 def offsets_for(checkpoint: Checkpoint, logs: Iterable[Log]) -> dict[TopicPartition, int]:
-    """What the checkpoint says now of the logs of one directory."""
+    """The current checkpoint entries for the logs of one directory."""
     match checkpoint:
         case Checkpoint.RECOVERY_POINTS:
             return {held.topic_partition: _recovery_point_of(held) for held in logs}
@@ -57,17 +56,17 @@ def _recovery_point_of(held: Log) -> int:
 
 @dataclass(slots=True, kw_only=True)
 class CheckpointWork:
-    """What one checkpoint said of each directory at the moment `number`. `failures` has the directories whose disk refused."""
+    """One checkpoint's offsets for each directory, with sequence number `number`. `failures` lists the directories that failed."""
 
     checkpoint: Checkpoint
     number: int
     offsets: list[tuple[LogDirectory, Mapping[TopicPartition, int]]]
-    # Logs that are gone, and in no checkpoint any more once this one is written.
+    # Removed logs that the checkpoint no longer lists once this write completes.
     gone: frozenset[TopicPartition]
     failures: list[tuple[LogDirectory, OSError]] = field(default_factory=list)
 
     def run(self) -> None:
-        """Wait for the disks. Never raises: a disk that refuses is in `failures`."""
+        """Write the files, blocking on the disks. Disk errors are added to `failures` instead of being raised."""
         for directory, offsets in self.offsets:
             try:
                 directory.write_checkpoint(self.checkpoint.value, self.number, offsets)
@@ -77,7 +76,7 @@ class CheckpointWork:
 
 @final
 class Checkpoints:
-    """The checkpoints of all directories, and which of them still name logs that are gone."""
+    """Manages the checkpoints of all directories, and tracks which of them still list removed logs."""
 
     __slots__ = ("_directories", "_fail", "_gone", "_logs_in", "_works_count")
 
@@ -87,7 +86,7 @@ class Checkpoints:
         logs_in: Callable[[LogDirectory], list[Log]],
         fail: Callable[[LogDirectory, OSError], None],
     ) -> None:
-        """`fail` takes a directory offline whose disk refused."""
+        """`fail` takes a directory offline after a disk error."""
         self._directories = directories
         self._logs_in = logs_in
         self._fail = fail
@@ -95,7 +94,7 @@ class Checkpoints:
         self._gone: dict[Checkpoint, set[TopicPartition]] = {checkpoint: set() for checkpoint in Checkpoint}
 
     def begin(self, checkpoint: Checkpoint) -> CheckpointWork:
-        """What the checkpoint says now. Then `run`, in a pool if one likes, then `end`."""
+        """Collect the current offsets. Then call `run` on the result, optionally in a pool, and pass it to `end`."""
         self._works_count += 1
         return CheckpointWork(
             checkpoint=checkpoint,
@@ -105,7 +104,7 @@ class Checkpoints:
         )
 
     def end(self, work: CheckpointWork) -> None:
-        """The work has run: a directory that could not be written is offline, or waits for the next time if there was no room."""
+        """Handle the result of `run`. A directory with a write error goes offline; after a shortage, the next checkpoint retries."""
         is_written = True
         for directory, error in work.failures:
             if is_shortage(error):
@@ -117,7 +116,7 @@ class Checkpoints:
             self._gone[work.checkpoint] -= work.gone
 
     def write(self, checkpoint: Checkpoint) -> None:
-        """Write it, waiting for the disks."""
+        """Write the checkpoint synchronously."""
         work = self.begin(checkpoint)
         work.run()
         self.end(work)
@@ -136,25 +135,25 @@ class Checkpoints:
             target.write_checkpoint(checkpoint.value, self._works_count, offsets_for(checkpoint, logs))
 
     def note_gone(self, partition: TopicPartition) -> None:
-        """The log is gone; the files name it until they are written anew."""
+        """Record that a log was removed. The checkpoint files list it until they are rewritten."""
         for gone in self._gone.values():
             gone.add(partition)
 
     def note_found(self, checkpoint: Checkpoint, named: Iterable[TopicPartition], found: set[TopicPartition]) -> None:
-        """What a directory's file names and the directory does not hold is gone: a crash can come between a deletion and the checkpoint."""
+        """Treat listed partitions that have no log as removed. A crash can occur between a deletion and the next checkpoint."""
         self._gone[checkpoint].update(set(named) - found)
 
     def names_gone_logs(self, checkpoint: Checkpoint) -> bool:
-        """Whether the checkpoint still names logs that are gone; a new log of such a name has to wait until it is written anew."""
+        """Whether the checkpoint still lists removed logs. A new log with the same name must wait until it is rewritten."""
         return bool(self._gone[checkpoint])
 
     def forget_former(self, partition: TopicPartition) -> None:
-        """Make sure that no file names a former log of this partition: a crash would take what it says for the new one's.
+        """Remove an earlier log of this partition from all checkpoints, so that recovery cannot apply its offsets to the new log.
 
-        Its records would lie below the log start, and what a crash has torn before the recovery point.
+        Otherwise the new records could be below the log start offset, and torn writes could be before the recovery point.
 
         Raises:
-            NoRoom: there is no room to write the files anew.
+            NoRoom: there is no disk space to rewrite the files.
         """
         for checkpoint, gone in self._gone.items():
             if partition in gone:

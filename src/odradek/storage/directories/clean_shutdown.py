@@ -1,6 +1,6 @@
-"""`.kafka_cleanshutdown`: there only while the node is stopped, and only if it stopped in good order (`CleanShutdownFileHandler.java`).
+"""The `.kafka_cleanshutdown` marker, which exists only while a node is stopped after a clean shutdown (`CleanShutdownFileHandler.java`).
 
-It spares the scan at the next start, and carries the broker's epoch, so that the controller knows that nothing was lost.
+It lets the next start skip log recovery. It also stores the broker epoch, from which the controller knows that no data was lost.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ def has_clean_shutdown(filesystem: FileSystem, directory: str) -> bool:
 
 
 def read_broker_epoch(filesystem: FileSystem, directory: str) -> int:
-    """The broker epoch of the last clean stop, -1 if there was none or it is not known."""
+    """The broker epoch of the last clean shutdown, or -1 if there was none or the epoch is unknown."""
     try:
         content = json.loads(filesystem.read_bytes(f"{directory}/{CLEAN_SHUTDOWN_FILE}"))
         epoch = content["brokerEpoch"]
@@ -29,13 +29,13 @@ def read_broker_epoch(filesystem: FileSystem, directory: str) -> int:
 
 
 def write_clean_shutdown(filesystem: FileSystem, directory: str, broker_epoch: int) -> None:
-    """Say durably that everything in `directory` is as it should be."""
+    """Durably mark `directory` as cleanly shut down."""
     content = json.dumps({"version": FILE_VERSION, "brokerEpoch": broker_epoch}, separators=(",", ":"))
     filesystem.write_bytes(f"{directory}/{CLEAN_SHUTDOWN_FILE}", content.encode(), sync=True)
     filesystem.fsync_directory(directory)
 
 
 def remove_clean_shutdown(filesystem: FileSystem, directory: str) -> None:
-    """The directory is in use again: from now on a crash has to be noticed."""
+    """Durably remove the marker, so that the next start detects a crash."""
     filesystem.unlink(f"{directory}/{CLEAN_SHUTDOWN_FILE}")
     filesystem.fsync_directory(directory)

@@ -1,4 +1,4 @@
-"""The log directories of a node as a set: which of them work, have room, and may get a new log."""
+"""Tracks which of a node's log directories are online, have disk space, and can accept new logs."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from odradek.storage.files.descriptors import DESCRIPTORS_MAX_DEFAULT, Descripto
 
 @final
 class DirectorySet:
-    """Iterates over the log directories. That of the metadata log may lie apart, and holds no other log then."""
+    """Iterates over the log directories. The metadata log may be in a separate directory, which holds no other logs."""
 
     __slots__ = ("_clock", "_directories", "_has_unreadable", "_metadata_apart", "cordoned_paths", "descriptor_shortage")
 
@@ -38,15 +38,14 @@ class DirectorySet:
         return self._directories[index]
 
     def online(self) -> list[LogDirectory]:
-        """The log directories that work."""
         return [directory for directory in self._directories if directory.is_online]
 
     def online_with_metadata(self) -> list[LogDirectory]:
-        """The directories that work, that of the metadata log among them."""
+        """The online directories, including the metadata log directory."""
         return [directory for directory in self._with_metadata() if directory.is_online]
 
     def online_at(self, path: str) -> LogDirectory | None:
-        """The directory at `path` if it works, be it that of the metadata log."""
+        """The online directory at `path`, which may be the metadata log directory."""
         return next((directory for directory in self.online_with_metadata() if directory.path == path), None)
 
     def _with_metadata(self) -> list[LogDirectory]:
@@ -54,34 +53,34 @@ class DirectorySet:
 
     @property
     def previous_broker_epoch(self) -> int:
-        """The broker epoch of the last stop if every directory was left clean and in the same one, else -1."""
+        """The broker epoch of the last shutdown if all directories were shut down cleanly with the same epoch, otherwise -1."""
         epochs = {directory.previous_broker_epoch if directory.was_clean else NO_BROKER_EPOCH for directory in self._directories}
         return epochs.pop() if len(epochs) == 1 else NO_BROKER_EPOCH
 
     def was_clean(self, path: str) -> bool:
-        """Whether the log directory at `path` was left in good order; the quorum's log lies in one, too, or apart.
+        """Whether the log directory at `path` was shut down cleanly.
 
-        Apart it has no such mark: Apache Kafka neither writes nor removes one there, so it could be older than a crash.
+        A separate metadata log directory never counts as clean. Apache Kafka neither writes nor removes the marker there, so a marker could
+        predate a crash.
         """
         return any(directory.was_clean for directory in self._directories if directory.path == path)
 
     def leave_unclean(self, path: str) -> None:
-        """Something in the directory, the quorum's log for example, could not be closed: the next start has to look at it."""
+        """Force recovery at the next start, because something in the directory, such as the metadata log, could not be closed."""
         for directory in self._directories:
             if directory.path == path:
                 directory.is_in_order = False
 
     def is_online(self, directory_id: Uuid) -> bool:
-        """Whether the directory with this id is one of the node's and works."""
+        """Whether the directory with this id belongs to this node and is online."""
         return any(directory.directory_id == directory_id for directory in self.online())
 
     @property
     def has_failed(self) -> bool:
-        """Whether logs of this node may lie where it cannot look."""
+        """Whether any log directory is offline or unreadable, so that the node may have logs that it cannot see."""
         return self._has_unreadable or any(not directory.is_online for directory in self._directories)
 
     def online_ids(self) -> list[Uuid]:
-        """The ids of the directories that can be used."""
         return [directory.directory_id for directory in self.online() if directory.directory_id is not None]
 
     def cordoned_ids(self) -> list[Uuid]:
@@ -90,29 +89,29 @@ class DirectorySet:
         return [directory.directory_id for directory in cordoned if directory.directory_id is not None]
 
     def candidates(self, directory_id: Uuid | None) -> list[LogDirectory]:
-        """Where a new log may go, in the order of preference: where the controller wants it, or where the fewest are."""
+        """The directories for a new log, in order of preference: the one the controller assigned, otherwise those with the fewest logs."""
         online = self.online()
         wanted = [directory for directory in online if directory.directory_id == directory_id]
         if wanted:
             return wanted
-        # A partition may have been given to this node just before everything was cordoned; then it has to go somewhere.
+        # A partition that was assigned just before all directories were cordoned still needs a directory.
         candidates = [directory for directory in online if directory.path not in self.cordoned_paths] or online[:1]
         return sorted(candidates, key=lambda directory: directory.logs_count)
 
     def note_shortage(self, directory: LogDirectory, error: OSError) -> None:
-        """Something did not fit into the directory, or a file of it could not be opened."""
+        """Record that the directory ran out of disk space, or that the process ran out of file descriptors."""
         if is_descriptor_shortage(error):
             self.descriptor_shortage.note(error, self._clock.monotonic_ms())
         else:
             directory.note_shortage(error, self._clock.monotonic_ms())
 
     def without_room(self) -> list[LogDirectory]:
-        """Where something did not fit lately."""
+        """The online directories that recently ran out of disk space."""
         now_ms = self._clock.monotonic_ms()
         self.descriptor_shortage.look(now_ms)
         return [directory for directory in self.online() if not directory.has_room(now_ms)]
 
     def release(self) -> None:
-        """Let other processes have the directories."""
+        """Release the directory locks."""
         for directory in self._with_metadata():
             directory.release()

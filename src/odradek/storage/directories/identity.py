@@ -1,4 +1,4 @@
-"""Whether the log directories of a node belong together and to it (`MetaPropertiesEnsemble.verify`)."""
+"""Verifies that all log directories belong to the same cluster and to this node (`MetaPropertiesEnsemble.verify`)."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from odradek.storage.directories.log_directory import LogDirectory
 
 
 def check_identities(directories: Sequence[LogDirectory], *, node_id: int, cluster_id: str | None) -> str:
-    """The cluster id that all directories have; `cluster_id` is the expected one where there is any.
+    """Return the cluster id that all directories share. `cluster_id` is the expected id, if there is one.
 
     Raises:
         StartRefused: a directory belongs to another cluster or node, or two have the same id.

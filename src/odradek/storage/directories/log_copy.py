@@ -1,8 +1,7 @@
-"""A log's files once more, in another log directory: the way of a replica that moves between disks (KIP-113).
+"""Copies a log's files to another log directory, to move a replica between disks (KIP-113).
 
-Copied in rounds while the log is in use, each shorter than the last. What a round may take of a segment is said by the loop, which knows
-how much of it is final; indexes and the files beside them are copied whole whenever they have changed. Everything is on the disk when a
-round ends.
+The copy proceeds in successively shorter rounds while the log is in use. The event loop supplies the size up to which each segment is final
+and may be copied. Indexes and other files are copied in full whenever they have changed. The copy is durable after each round.
 """
 
 from __future__ import annotations
@@ -29,16 +28,16 @@ class LogCopy:
         self._source = source
         self.target = target
         self._size_by_segment: dict[str, int] = {}
-        # Size and time of the last change of every other file, as it was copied.
+        # The size and modification time of each non-segment file when it was copied.
         self._stamp_by_file: dict[str, tuple[int, int]] = {}
 
     @property
     def size(self) -> int:
-        """Bytes of batches that are copied."""
+        """The number of segment bytes copied so far."""
         return sum(self._size_by_segment.values())
 
     def catch_up(self, size_by_segment: Mapping[str, int]) -> None:
-        """Copy what the last round did not; `size_by_segment` says how much there is of each segment's file. In any thread.
+        """Copy what has changed since the last round, up to the sizes in `size_by_segment`. May be called in any thread.
 
         Raises:
             OSError: one of the two disks failed.
@@ -52,7 +51,7 @@ class LogCopy:
             self._stamp_by_file.pop(gone, None)
             filesystem.unlink(f"{self.target}/{gone}")
         for name in sorted(names):
-            # Retention may take a segment away meanwhile; the next round sees that.
+            # Retention may delete a segment concurrently; the next round detects that.
             with suppress(FileNotFoundError):
                 if name.endswith(LOG_SUFFIX):
                     self._copy_batches(name, size_by_segment.get(name, 0))
@@ -85,5 +84,5 @@ class LogCopy:
         self._stamp_by_file[name] = stamp
 
     def discard(self) -> None:
-        """Remove the copy, unless it has got the name of a log."""
+        """Remove the copy, unless it has already been renamed to the log's directory."""
         self._filesystem.remove_tree(self.target)

@@ -1,9 +1,8 @@
-"""All logs of one node, over all of its log directories (`LogManager.scala`).
+"""Manages all logs of one node across its log directories (`LogManager.scala`).
 
-New logs go to the directory with the fewest. A directory whose disk fails goes offline with all its logs; the others serve on. One whose
-disk is full stays: what needs room is refused or tried again later, everything else goes on, and that is said once. The cadence of
-checkpoints, flushes and removals is the driver's: it calls `checkpoints.begin`, `logs_to_flush` and `deletions.remove_due` when their time
-has come.
+New logs go to the directory with the fewest logs. When a disk fails, its directory and logs go offline and the others keep serving. A full
+directory stays online: operations that need space fail or are retried later, and the condition is logged once. The caller schedules
+checkpoints, flushes and deletions by calling `checkpoints.begin`, `logs_to_flush` and `deletions.remove_due`.
 
 Invariants: a partition has at most one live log; a directory is marked clean only after every log in it has been closed and made durable.
 """
@@ -91,7 +90,7 @@ class LogDirectories:
         self._logs: dict[TopicPartition, Log] = {}
         self._directory_of: dict[TopicPartition, LogDirectory] = {}
         self._is_in_use = False
-        # Lines for the next start, by directory.
+        # The closed-log entries for the next start, by directory.
         self._closed: dict[str, list[bytes]] = {}
         self._unopened = UnopenedLogs()
         self.cluster_id = opened.cluster_id
@@ -100,20 +99,19 @@ class LogDirectories:
         self.checkpoints = Checkpoints(self.directories, self.logs_in, self._fail)
         self.deletions = DelayedDeletions(filesystem)
         self.producer_id_expiration_ms = PRODUCER_ID_EXPIRATION_MS_DEFAULT
-        # The id of the topic that has a name now, None if none has; asked when logs are opened.
+        # Returns the current id of a topic name, or None. Called when logs are opened.
         self.topic_id_of: Callable[[str], Uuid | None] = _no_topic
-        # Whether the cluster has a partition here. The log of another one is not opened, which could cut off what looks damaged.
+        # Whether a partition is assigned to this node. Other logs are not opened, because recovery could truncate them.
         self.is_wanted: Callable[[TopicPartition], bool] = _everything
-        # Whether the metadata log has deleted the topic with an id: only then its logs may be removed.
+        # Whether the metadata log records the deletion of this topic id. Only then may its logs be removed.
         self.was_topic_deleted: Callable[[Uuid], bool] = _nothing_deleted
-        # Hears when a directory goes offline, its logs already being so.
+        # Called after a directory and its logs have gone offline.
         self.on_directory_failure: Callable[[LogDirectory], None] = _ignore
-        # Hears of every write that did not fit (`DiskListener.on_shortage`).
+        # Called for every write that ran out of disk space (`DiskListener.on_shortage`).
         self.on_shortage: Callable[[Callable[[], None]], bool] = _never_refuse
 
     @property
     def filesystem(self) -> FileSystem:
-        """The disks on which the directories lie."""
         return self._filesystem
 
     @classmethod
@@ -129,32 +127,32 @@ class LogDirectories:
         open_files_max: int = OPEN_FILES_MAX,
         metadata_path: str | None = None,
     ) -> LogDirectories:
-        """Lock the directories and make sure that they are this node's. No log is opened yet.
+        """Lock the directories and verify that they belong to this node. No log is opened yet.
 
-        `metadata_path` is the directory of the node's metadata log, which may be one of `paths` or lie apart.
+        `metadata_path` is the metadata log directory, which may be one of `paths` or a separate directory.
 
         Raises:
-            StartRefused: one is not formatted, belongs to another cluster or node, is in use, or none can be read; or the metadata log
-                lies elsewhere.
+            StartRefused: a directory is unformatted, belongs to another cluster or node, or is in use; no directory is readable;
+                or the metadata log is in another directory.
         """
         opened = open_directories(filesystem, paths, clock, rng, node_id=node_id, cluster_id=cluster_id, metadata_path=metadata_path)
         return cls(filesystem, opened, clock, rng, open_files_max=open_files_max)
 
     def take_into_use(self) -> None:
-        """Before any log is opened, the quorum's too: from now on a stop without `close` is a crash."""
+        """Remove the clean shutdown markers. Call this before opening any log, including the metadata log."""
         if not self._is_in_use:
             self._is_in_use = True
             for directory in self.directories.online_with_metadata():
                 try:
                     directory.take_into_use()
                 except OSError as error:
-                    # Full or broken: with the mark of a clean stop still in it, the next start would not look for what a crash has torn.
+                    # This includes a full disk: if the marker remains, the next start would skip recovery after a crash.
                     self._fail(directory, error)
 
     def open_existing(self, configuration_of: Callable[[str], LogConfiguration]) -> None:
-        """Open every log that is there, with the settings of its topic; what waits for its removal goes on waiting.
+        """Open every existing log with its topic's configuration. Logs that are pending deletion stay pending.
 
-        Waits until all is done. A node opens them in threads (`broker.logs.opener`), in the same pieces.
+        This blocks until all logs are open. A node runs the same steps in threads (`broker.logs.opener`).
 
         Raises:
             StartRefused: two directories hold the same partition.
@@ -171,7 +169,7 @@ class LogDirectories:
             self.take_in(opening, opening.logs)
 
     def begin_opening(self, configuration_of: Callable[[str], LogConfiguration]) -> list[DirectoryOpening]:
-        """What is to be opened, by directory; what waits for its removal goes on waiting. `take_in` is due for what was opened then.
+        """List the logs to open, by directory. Logs that are pending deletion stay pending. Pass the opened logs to `take_in`.
 
         Raises:
             StartRefused: two directories hold the same partition.
@@ -202,9 +200,9 @@ class LogDirectories:
         copy.opening.logs.remove(copy.found)
 
     def take_in(self, opening: DirectoryOpening, logs: Sequence[LogToOpen]) -> int:
-        """Whichever of these logs of the opening are open belong to the node now; how many have been dealt with.
+        """Register those of `logs` that have been opened, and return how many of `logs` have been handled.
 
-        One that could not be opened is remembered, so that none is made in its place.
+        A log that could not be opened is remembered, so that no new log replaces it.
         """
         directory = opening.directory
         settled_count = 0
@@ -232,10 +230,10 @@ class LogDirectories:
             held.go_offline()
 
     def open_again(self, partition: TopicPartition) -> Log | None:
-        """The log that is there but could not be opened when the node started: try again. None if there is no such log.
+        """Retry opening a log that could not be opened at startup. Return None if there is no such log.
 
         Raises:
-            StorageFailure: it still cannot be opened; for want of room or descriptors (`NoRoom`), or for good.
+            StorageFailure: the log still cannot be opened, for lack of disk space or descriptors (`NoRoom`) or permanently.
         """
         if partition not in self._unopened:
             return None
@@ -255,7 +253,7 @@ class LogDirectories:
         return held
 
     def opening_failed(self, opening: DirectoryOpening, error: OSError) -> None:
-        """The disk failed while a log of the opening was opened."""
+        """Take the directory offline after a disk error while opening one of its logs."""
         self._fail(opening.directory, error)
 
     def get(self, partition: TopicPartition) -> Log | None:
@@ -274,21 +272,21 @@ class LogDirectories:
         return [self._logs[partition] for partition, holder in self._directory_of.items() if holder is directory]
 
     def is_online(self, directory_id: Uuid) -> bool:
-        """Whether the directory with this id is one of the node's and works."""
+        """Whether the directory with this id belongs to this node and is online."""
         return self.directories.is_online(directory_id)
 
     @property
     def has_failed_directory(self) -> bool:
-        """Whether logs of this node may lie where it cannot look."""
+        """Whether any log directory is offline or unreadable, so that the node may have logs that it cannot see."""
         return self.directories.has_failed
 
     def create(self, partition: TopicPartition, topic_id: Uuid, configuration: LogConfiguration, directory_id: Uuid | None = None) -> Log:
-        """A new, empty log: in the directory with this id if it works, else in the one with the fewest that is not cordoned.
+        """Create an empty log in the directory with this id if it is online, otherwise in the uncordoned one with the fewest logs.
 
         Raises:
-            StorageFailure: no directory is left, or the disk refused.
-            NameTaken: the log of another topic lies under that name wherever it may go.
-            NoRoom: there is no room for it in any directory; it can be tried again.
+            StorageFailure: no directory is online, or the disk failed.
+            NameTaken: another topic's log has this name in every candidate directory.
+            NoRoom: no directory has space for the log; the call can be retried.
         """
         assert not self.holds(partition), f"there is a log of {partition} already"
         self.take_into_use()
@@ -318,34 +316,34 @@ class LogDirectories:
             raise StorageFailure(f"the log of {partition} could not be made in {directory.path}: {error}") from error
 
     def delete_async(self, partition: TopicPartition) -> None:
-        """Take a log away; its directory gets another name now and is removed after `file.delete.delay.ms`.
+        """Delete a log. Its directory is renamed now and removed after `file.delete.delay.ms`.
 
         Raises:
-            StorageFailure: the disk refused.
+            StorageFailure: the rename failed.
         """
         self._dismiss(partition, DELETE_DIRECTORY_SUFFIX)
 
     def set_aside(self, partition: TopicPartition) -> None:
-        """Take away a log that the metadata do not name: its directory is renamed and kept, unless they have deleted its topic.
+        """Remove a stray log from service. Its directory is renamed, and kept unless the metadata log has deleted the topic.
 
         Raises:
-            StorageFailure: the disk refused.
+            StorageFailure: the rename failed.
         """
         self._dismiss(partition, self._suffix_for(self._logs[partition].topic_id))
 
     def copy_to(self, directory: LogDirectory, partition: TopicPartition) -> LogCopy:
-        """A copy of the log in another directory of the node, with nothing in it yet."""
+        """Start an empty copy of the log in another log directory."""
         name = leaving_directory_name(partition, FUTURE_DIRECTORY_SUFFIX, self._rng)
         return LogCopy(self._filesystem, self._logs[partition].directory, f"{directory.path}/{name}")
 
     def go_on_in(self, directory: LogDirectory, partition: TopicPartition, copy: LogCopy) -> None:
-        """Let the log live in another directory of the node from now on, where `copy` has nearly all of it; waits for the disks.
+        """Finish the nearly complete `copy` and switch the log to it. This blocks on the disks.
 
-        A crash between the two new names leaves two logs of the partition; the next start refuses and names both, as with Apache Kafka.
+        A crash between the two renames leaves two logs for the partition. As in Apache Kafka, the next start then fails and reports both.
 
         Raises:
-            StorageFailure: the log takes nothing now, and stays where it is.
-            OSError: a disk refused, and the log stays where it is.
+            StorageFailure: the log is not accepting writes, and is not moved.
+            OSError: a disk failed, and the log is not moved.
         """
         held, former = self._logs[partition], self._directory_of[partition]
         flush = held.begin_flush()
@@ -373,7 +371,7 @@ class LogDirectories:
         self._delete_later(leaving, held.configuration)
 
     def _suffix_for(self, topic_id: Uuid | None) -> str:
-        """How the name of a stray log's directory ends from now on."""
+        """The suffix for a stray log's directory."""
         is_deleted = topic_id is not None and self.was_topic_deleted(topic_id)
         return DELETE_DIRECTORY_SUFFIX if is_deleted else STRAY_DIRECTORY_SUFFIX
 
@@ -391,30 +389,30 @@ class LogDirectories:
 
     def remove_expired_producers(self, now_ms: int) -> None:
         for held in self._logs.values():
-            # It may have changed since the log was opened.
+            # The setting may have changed since the log was opened.
             held.producers.expiration_ms = self.producer_id_expiration_ms
             held.producers.remove_expired(now_ms)
 
     def close(self, broker_epoch: int = NO_BROKER_EPOCH) -> None:
-        """Flush and close every log, write the checkpoints, mark the directories clean and let go of them.
+        """Flush and close every log, write the checkpoints, mark the directories clean and release their locks.
 
-        A directory that was never taken into use stays as it was found. One with an error stays unmarked.
+        A directory that was never taken into use is left unchanged. A directory with an error is not marked clean.
         """
         for directory, held in self.begin_closing():
             self.close_some(directory, held)
         self.end_closing(broker_epoch)
 
     def begin_closing(self) -> list[tuple[LogDirectory, list[Log]]]:
-        """What `close` closes. It may be closed in portions, and several of them at once in threads (`close_some`); then `end_closing`."""
+        """Return the logs to close. Pass them to `close_some`, optionally in chunks on several threads, then call `end_closing`."""
         if not self._is_in_use:
             return []
-        # Nobody serves any more who would have to hear of it.
+        # The node has stopped serving, so there are no listeners to notify.
         self.on_directory_failure = _ignore
         self.on_shortage = _never_refuse
         return [(directory, self.logs_in(directory)) for directory in self.directories.online()]
 
     def close_some(self, directory: LogDirectory, logs: Sequence[Log]) -> None:
-        """Close some of the logs in `directory`, until one cannot be closed; then the next start has to look at all of them."""
+        """Close these logs of `directory`. Stop at the first failure, which makes the next start recover the whole directory."""
         for held in logs:
             if not directory.is_in_order or not directory.is_online:
                 return
@@ -428,7 +426,7 @@ class LogDirectories:
                 log.error("log could not be closed", extra={"partition": str(held.topic_partition), "reason": str(error)})
 
     def end_closing(self, broker_epoch: int) -> None:
-        """All that could be closed is closed: write the checkpoints, mark what is in order, and let go of the directories."""
+        """Write the checkpoints, mark the directories that closed without errors as clean, and release the locks."""
         if self._is_in_use:
             for checkpoint in Checkpoint:
                 self.checkpoints.write(checkpoint)
@@ -443,7 +441,7 @@ class LogDirectories:
         self.release()
 
     def release(self) -> None:
-        """Let others have the directories."""
+        """Release the directory locks."""
         self.directories.release()
 
     def _find_logs_in(self, opening: DirectoryOpening, configuration_of: Callable[[str], LogConfiguration]) -> None:
@@ -494,7 +492,7 @@ class LogDirectories:
         held = self._logs[partition]
         directory = self._directory_of[partition]
         if not directory.is_online:
-            # It cannot be touched now; when the directory comes back, the log in it is a stray.
+            # An offline directory cannot be modified. The log becomes a stray when the directory comes back.
             self._forget(partition)
             return
         try:
@@ -513,7 +511,7 @@ class LogDirectories:
         self._delete_later(held.directory, held.configuration)
 
     def holds(self, partition: TopicPartition) -> bool:
-        """Whether there is a log of it, be it one that cannot be opened."""
+        """Whether the partition has a log, including one that could not be opened."""
         return partition in self._logs or partition in self._unopened
 
     def _forget(self, partition: TopicPartition) -> None:
@@ -541,7 +539,7 @@ class LogDirectories:
         self.checkpoints.write(Checkpoint.FIRST_DIRTY_OFFSETS)
 
     def _fail(self, directory: LogDirectory, error: OSError) -> None:
-        """An error of the disk: the directory and all its logs are offline."""
+        """Take the directory and all its logs offline after a disk error."""
         if directory.failure is not None:
             return
         directory.failure = error

@@ -1,8 +1,10 @@
-"""One entry of `log.dirs`: its identity, its lock, whether it was left in good order, and the checkpoints of the logs in it.
+"""One entry of `log.dirs`: its identity, lock, clean shutdown marker and checkpoints.
 
-Opening a directory only looks: the lock is taken and the identity read. `take_into_use` removes the mark of a clean stop; from then on
-a crash makes the next start scan. A checkpoint that cannot be read counts as empty, as with Kafka: a lost recovery point costs a scan,
-a lost log start shows records again that were deleted, a lost high watermark is found anew, a lost first dirty offset costs a cleaning.
+Opening a directory only takes the lock and reads the identity. `take_into_use` removes the clean shutdown marker, after which a crash
+triggers recovery at the next start.
+
+As in Kafka, an unreadable checkpoint is treated as empty. A lost recovery point costs a scan, a lost log start offset exposes deleted
+records again, a lost high watermark is recomputed, and a lost first dirty offset costs a compaction.
 """
 
 from __future__ import annotations
@@ -32,14 +34,14 @@ from odradek.storage.files.names import parse_log_directory_name
 LOCK_FILE = ".lock"
 # Earlier releases left this marker to skip checksums during recovery. It is ignored and removed.
 OBSOLETE_BOOT_MARKER = "odradek-checked-boot"
-# A disk that has taken writes for so long without refusing one is not full any more. While it is, small writes fit and large ones do not.
+# A disk is no longer full after accepting writes for this long without a failure. A full disk can still accept small writes.
 SHORTAGE_OVER_AFTER_MS = 5_000
 
 log = logging.getLogger("odradek.storage.log_directory")
 
 
 class LogDirectory:
-    """One directory of logs. `failure` is the error of the disk that took it offline."""
+    """One log directory. `failure` is the disk error that took it offline."""
 
     __slots__ = (
         "_filesystem",
@@ -66,11 +68,11 @@ class LogDirectory:
         self.path = path
         self.meta = meta
         self.failure: OSError | None = None
-        # Why something did not fit, when for the last time, and whether anything has since.
+        # The out-of-space error, the time of its latest occurrence, and whether a write has succeeded since.
         self._shortage: OSError | None = None
         self._shortage_ms = 0
         self._has_written_since = False
-        # Whether nothing is known that keeps the directory from being marked clean when the node stops.
+        # False once something prevents the directory from being marked clean at shutdown.
         self.is_in_order = True
         self.logs_count = 0
         self.was_clean = has_clean_shutdown(filesystem, path)
@@ -78,10 +80,10 @@ class LogDirectory:
 
     @classmethod
     def open(cls, filesystem: FileSystem, path: str) -> LogDirectory:
-        """Lock a formatted directory and read who it is.
+        """Lock a formatted directory and read its identity.
 
         Raises:
-            StartRefused: it is not formatted, its identity cannot be read, or another node has it.
+            StartRefused: the directory is not formatted, its identity cannot be read, or another node holds the lock.
             OSError: the disk failed.
         """
         try:
@@ -97,7 +99,7 @@ class LogDirectory:
         return cls(filesystem, path, lock, meta)
 
     def note_shortage(self, error: OSError, now_ms: int) -> None:
-        """Something did not fit; said once until there is room again."""
+        """Record an out-of-space error. It is logged once per shortage."""
         self._shortage_ms = now_ms
         self._has_written_since = False
         if self._shortage is None:
@@ -108,11 +110,11 @@ class LogDirectory:
             )
 
     def note_write(self) -> None:
-        """Something did fit, for the first time since something did not."""
+        """Record the first successful write after an out-of-space error."""
         self._has_written_since = True
 
     def has_room(self, now_ms: int) -> bool:
-        """Whether everything has fitted lately."""
+        """Whether no write has run out of disk space recently."""
         if self._shortage is not None and self._has_written_since and now_ms - self._shortage_ms >= SHORTAGE_OVER_AFTER_MS:
             self._shortage = None
             log.info("log directory has room again", extra={"directory": self.path})
@@ -127,17 +129,16 @@ class LogDirectory:
         return self.meta.directory_id
 
     def take_into_use(self) -> None:
-        """From now on a stop without `close` is a crash."""
+        """Remove the clean shutdown marker, so that stopping without `close` counts as a crash."""
         remove_clean_shutdown(self._filesystem, self.path)
         marker = f"{self.path}/{OBSOLETE_BOOT_MARKER}"
         if self._filesystem.exists(marker):
             self._filesystem.unlink(marker)
 
     def note_use(self) -> None:
-        """Leave a checkpoint where there is none yet, as Apache Kafka does.
+        """Create the recovery point checkpoint if it is missing, as Apache Kafka does.
 
-        It tells every later start that there is a metadata log that its logs are compared with (`metadata_location`), so that has to be on
-        the disk already.
+        Later starts treat it as evidence that a metadata log exists (`metadata_location`), so the metadata log must already be on disk.
         """
         path = f"{self.path}/{RECOVERY_POINT_CHECKPOINT}"
         if not self._filesystem.exists(path):
@@ -145,15 +146,15 @@ class LogDirectory:
                 self._filesystem.open(path, create=True)
 
     def release(self) -> None:
-        """Let others have the directory."""
+        """Release the directory lock."""
         self._lock.release()
 
     def mark_clean(self, broker_epoch: int) -> None:
-        """Everything in the directory is closed and durable."""
+        """Write the clean shutdown marker. Everything in the directory must be closed and durable."""
         write_clean_shutdown(self._filesystem, self.path, broker_epoch)
 
     def log_names(self) -> list[tuple[str, TopicPartition]]:
-        """The directories that hold live logs, the quorum's own aside, in order of topic and partition."""
+        """The directories of live logs, except the metadata log, sorted by topic and partition."""
         found = []
         for name in self._filesystem.list_directories(self.path):
             partition = parse_log_directory_name(name)
@@ -162,7 +163,7 @@ class LogDirectory:
         return sorted(found, key=itemgetter(1))
 
     def deleted_names(self) -> list[tuple[str, str]]:
-        """The directories of logs that wait for their removal, with what is left of the topic's name."""
+        """The directories of logs that are pending deletion, each with its possibly truncated topic name."""
         names = self._filesystem.list_directories(self.path)
         return [(name, topic) for name in names if (topic := deleted_topic_in(name)) is not None]
 
@@ -184,7 +185,7 @@ class LogDirectory:
         Raises:
             OSError: the disk failed.
         """
-        # The one lock of the room: pool and loop write the same file under the same temporary name, and the later look has to win.
+        # The only lock in this package. The pool and the loop write the same temporary file, and the newer offsets must win.
         with self._writing:
             if number > self._written_numbers.get(name, 0):
                 write_offset_checkpoint(self._filesystem, f"{self.path}/{name}", offsets)

@@ -1,7 +1,7 @@
-"""`meta.properties`: which cluster, node and directory this is (`MetaProperties.java`).
+"""`meta.properties`, which identifies the cluster, the node and the directory (`MetaProperties.java`).
 
-Written by formatting, read at every start, and compared: a directory of another cluster or node is refused before anything is
-touched. Version 1 has `cluster.id`, `node.id` and `directory.id`; version 0, of the ZooKeeper era, calls the node `broker.id`.
+Formatting writes the file. Every start verifies it, and rejects a directory of another cluster or node before modifying anything. Version 1
+has `cluster.id`, `node.id` and `directory.id`. Version 0, from the ZooKeeper era, has `broker.id` instead of `node.id`.
 """
 
 from __future__ import annotations

@@ -1,10 +1,10 @@
-"""In which directory the metadata log of a node may lie (`KafkaRaftServer#initializeLogDirs`).
+"""Verifies the location of a node's metadata log (`KafkaRaftServer#initializeLogDirs`).
 
-Every other log is compared with the metadata log: one that it does not name belongs to nobody. So the node must never believe an empty one
-while the real one lies elsewhere, which happens as soon as `log.dirs` is in another order or `metadata.log.dir` is left out. Apache Kafka
-refuses the start when a directory other than the configured one holds a metadata log. Here an empty metadata log is also refused beside
-whatever a node has left in its directories, and where a directory cannot be read that may hold the real one: a new cluster begins only
-where nothing was.
+Any log that the metadata log does not list is a stray. A node must therefore never trust an empty metadata log while the real one is in
+another directory, which happens when `log.dirs` is reordered or `metadata.log.dir` is omitted.
+
+Apache Kafka fails to start if a directory other than the configured one holds a metadata log. Odradek also rejects an empty metadata log if
+any directory shows earlier use, or if an unreadable directory may hold the real one. A new cluster starts only in unused directories.
 """
 
 from __future__ import annotations
@@ -21,18 +21,18 @@ from odradek.storage.log.summary import account_of
 METADATA_LOG = f"{METADATA_TOPIC_NAME}-0"
 CHECKPOINTS = (RECOVERY_POINT_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT, REPLICATION_OFFSET_CHECKPOINT)
 _SNAPSHOT_SUFFIX = ".checkpoint"
-# The snapshot that formatting writes: it names voters, and nothing that a cluster has ever decided.
+# The snapshot that formatting writes. It lists the voters but contains no cluster history.
 _SNAPSHOT_OF_FORMATTING = f"{0:020d}-{0:010d}{_SNAPSHOT_SUFFIX}"
 _ADVICE = "set metadata.log.dir to the directory that holds this node's metadata log, or name it first in log.dirs"
 
 
 def check_metadata_location(filesystem: FileSystem, configured: str, directories: Sequence[str], unreadable: Sequence[str]) -> None:
-    """Make sure that the metadata log in the directory `configured` is the one that the logs in `directories` belong to.
+    """Verify that the logs in `directories` belong to the metadata log in `configured`.
 
-    `unreadable` are directories of the node whose disks have failed.
+    `unreadable` lists the node's directories whose disks have failed.
 
     Raises:
-        StartRefused: it lies in another directory, or may.
+        StartRefused: the metadata log is, or may be, in another directory.
         OSError: a disk failed.
     """
     others = [path for path in directories if path != configured and _is_begun(filesystem, f"{path}/{METADATA_LOG}")]
@@ -55,7 +55,7 @@ def check_metadata_location(filesystem: FileSystem, configured: str, directories
 
 
 def _is_begun(filesystem: FileSystem, directory: str) -> bool:
-    """Whether there is a metadata log that has more than formatting gives it."""
+    """Whether `directory` holds a metadata log with more content than formatting writes."""
     if not filesystem.is_directory(directory):
         return False
     for name in filesystem.list_names(directory):
@@ -67,7 +67,7 @@ def _is_begun(filesystem: FileSystem, directory: str) -> bool:
 
 
 def _trace_of_use(filesystem: FileSystem, path: str) -> str | None:
-    """Something in a log directory that only a node leaves there which had a metadata log; None if there is nothing."""
+    """The name of an entry that only a node with a metadata log would have created in `path`, or None."""
     for name in sorted(filesystem.list_directories(path)):
         partition = parse_log_directory_name(name)
         if partition is None or partition.topic == METADATA_TOPIC_NAME:

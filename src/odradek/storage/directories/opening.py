@@ -1,7 +1,7 @@
-"""The directories of a node at its start: locked, known to be its own, and checked against the right metadata log. No log is opened yet.
+"""Locks a node's directories at startup and verifies their identity and the metadata log's location. No log is opened yet.
 
-A directory whose disk has failed is left out, and the node starts with the others. The metadata log may lie in a directory that holds no
-other logs (`metadata.log.dir`): it is locked and marked like the others, and gets no partitions.
+A directory whose disk has failed is skipped, and the node starts with the others. A dedicated `metadata.log.dir` is locked and marked like
+the others, but is assigned no partitions.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ log = logging.getLogger("odradek.storage.opened_directories")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OpenedDirectories:
-    """`metadata_apart` is the directory of the metadata log where that holds nothing else. The `unreadable` log directories have failed."""
+    """`metadata_apart` is the dedicated metadata log directory, if any. `unreadable` lists the log directories that have failed."""
 
     cluster_id: str
     directories: Sequence[LogDirectory]
@@ -44,11 +44,11 @@ def open_directories(
     cluster_id: str | None,
     metadata_path: str | None,
 ) -> OpenedDirectories:
-    """Lock the log directories `paths` and the one of the metadata log, which may be one of them; None: nobody asks for it.
+    """Lock the log directories `paths` and the optional metadata log directory, which may be one of them.
 
     Raises:
-        StartRefused: one is not formatted, belongs to another cluster or node, is in use, or none can be read; or the metadata log lies
-            elsewhere.
+        StartRefused: a directory is unformatted, belongs to another cluster or node, or is in use; no directory is readable;
+            or the metadata log is in another directory.
     """
     opened: list[LogDirectory] = []
     reason_by_path: dict[str, str] = {}

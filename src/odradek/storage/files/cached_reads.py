@@ -8,16 +8,16 @@ from odradek.storage.files.page_cache import ColdPages
 
 
 def read_part(file: File, size: int, position: int, never_waits: bool) -> bytes:
-    """As `file.pread`.
+    """Read like `file.pread`.
 
     Raises:
-        NotInMemory: only with `never_waits`, where the disk would have to be waited for.
+        NotInMemory: `never_waits` is set and the data is not in the page cache.
     """
     if not never_waits:
         return file.pread(size, position)
     data = file.pread_cached(size, position)
     while data is not None and len(data) < size:
-        # The file ends here, or what is in memory of it.
+        # A short read means either the end of the file or the end of the cached pages.
         more = file.pread_cached(size - len(data), position + len(data))
         if more == b"":
             return data

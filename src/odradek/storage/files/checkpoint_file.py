@@ -1,7 +1,7 @@
-"""Kafka's text checkpoints: a version, a count, and one entry a line (`CheckpointFile.java`).
+"""Kafka's text checkpoint format: a version, a count, and one entry per line (`CheckpointFile.java`).
 
-A file is replaced whole, so a reader finds the old or the new one. An absent file is an empty one; what cannot be read is an error,
-and who reads decides whether it may be forgotten (a lost recovery point only costs a longer scan).
+Files are replaced atomically. A missing file is treated as empty. An unreadable file raises an error, and the caller decides whether to
+ignore it (a lost recovery point only costs a longer scan).
 """
 
 from __future__ import annotations
@@ -60,10 +60,10 @@ def read_epoch_checkpoint(filesystem: FileSystem, path: str) -> list[EpochStart]
 
 
 def parse_epoch_checkpoint(data: bytes, path: str) -> list[EpochStart]:
-    """The entries of a `leader-epoch-checkpoint` with the content `data`, which has come from `path`.
+    """Parse the content of a `leader-epoch-checkpoint` that was read from `path`.
 
     Raises:
-        CorruptCheckpoint: it is not of this form.
+        CorruptCheckpoint: the content is malformed.
     """
     return [EpochStart(_number(epoch, path), _number(start_offset, path)) for epoch, start_offset in _entries(data, path, fields_count=2)]
 
@@ -91,7 +91,7 @@ def _entries(data: bytes, path: str, *, fields_count: int) -> list[list[str]]:
     except UnicodeDecodeError:
         raise CorruptCheckpoint(f"{path} is not text") from None
     if not text:
-        # Kafka makes its checkpoints empty and writes them when there is something to say.
+        # Kafka creates checkpoint files empty and writes them later.
         return []
     lines = text.split("\n")
     if len(lines) < 3 or lines[-1] or _number(lines[0], path) != CHECKPOINT_VERSION:

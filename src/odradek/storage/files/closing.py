@@ -1,7 +1,7 @@
-"""Closing large files in a thread, so that whoever drops the last reference to one does not wait for the disk.
+"""Closes large files in a background thread, so that dropping the last reference to one does not block on the disk.
 
-The last close of a file that was removed gives its room back, and the kernel makes a close wait while it brings that file to the disk.
-Either took up to a second for a log of some hundred megabytes.
+The last close of an unlinked file frees its blocks, and a close also waits while the kernel flushes that file. Either took up to a second
+for a log of a few hundred megabytes.
 """
 
 from __future__ import annotations
@@ -19,12 +19,12 @@ CLOSED_AT_ONCE_BYTES_MAX: Final = 1 << 20
 
 @final
 class LargeFileCloser:
-    """The thread of one process, which begins here: `close` may be called from a destructor, where none should."""
+    """The closing thread of a process. It starts eagerly, because `close` may run in a destructor, which should not start threads."""
 
     __slots__ = ("_given",)
 
     def __init__(self) -> None:
-        """Raises StartRefused: the system gives no thread."""
+        """Raises StartRefused if the thread cannot be started."""
         # Its `put` may be called from a destructor, unlike that of other queues.
         self._given: SimpleQueue[int] = SimpleQueue()
         try:
@@ -33,7 +33,7 @@ class LargeFileCloser:
             raise StartRefused(f"the system gives this node no thread to close files: {error}") from error
 
     def close(self, descriptor: int) -> None:
-        """Close it now, or soon if it is large."""
+        """Close a small file immediately and a large one in the background."""
         if os.fstat(descriptor).st_size <= CLOSED_AT_ONCE_BYTES_MAX:
             os.close(descriptor)
         else:
@@ -42,5 +42,5 @@ class LargeFileCloser:
     def _close_given(self) -> None:
         while True:
             descriptor = self._given.get()
-            with suppress(OSError):  # the descriptor is gone all the same, and what was written is a matter of fsync
+            with suppress(OSError):  # the descriptor is released anyway, and durability depends on fsync
                 os.close(descriptor)

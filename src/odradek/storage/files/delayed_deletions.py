@@ -1,8 +1,8 @@
-"""Files and directories that have been renamed away and are removed for good a little later (`file.delete.delay.ms`).
+"""Removes renamed files and directories after `file.delete.delay.ms`.
 
-Times are those of the monotonic clock. The delay lets readers that have just found a segment finish with it. What is still waiting when the
-node stops carries its suffix (`.deleted`, `-delete`) and is found and removed at the next start. On a full disk nothing waits: a reader of
-this node has open what it reads, so nobody but the disk can tell that a file went early.
+Times are from the monotonic clock. The delay lets readers that have just looked up a segment finish with it. Paths that are still pending
+at shutdown keep their suffix (`.deleted`, `-delete`) and are removed at the next start. A full disk skips the delay, which is safe because
+this node's readers hold their files open.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ log = logging.getLogger("odradek.storage.delayed_deletions")
 
 
 class DelayedDeletions:
-    """Paths with the time at which they may go."""
+    """A queue of paths ordered by deletion time."""
 
     __slots__ = ("_due", "_filesystem")
 
@@ -35,22 +35,22 @@ class DelayedDeletions:
         heappush(self._due, (due_ms, path, False))
 
     def add_directory(self, path: str, due_ms: int) -> None:
-        """Have the log of a deleted topic removed; its name says that it is one (`log_removal`)."""
+        """Schedule the removal of a deleted log's directory, which must have a `-delete` name (`log_removal`)."""
         assert deleted_topic_in(path.rpartition("/")[2]) is not None, f"{path} does not bear the name of a deleted log"
         heappush(self._due, (due_ms, path, True))
 
     def take_over(self, other: DelayedDeletions) -> None:
-        """Wait for what `other` waits for."""
+        """Move all pending deletions from `other` to this queue."""
         for due in other._due:
             heappush(self._due, due)
         other._due.clear()
 
     def deadline_ms(self) -> int | None:
-        """When `remove_due` next has something to do."""
+        """The time of the next deletion, if any."""
         return self._due[0][0] if self._due else None
 
     def take_due(self, now_ms: int) -> list[tuple[str, bool]]:
-        """The (path, is a directory) whose time has come, which the caller removes (`remove`), in a pool if it likes."""
+        """Dequeue the due (path, is_directory) pairs. The caller passes them to `remove`, optionally in a pool."""
         due = []
         while self._due and self._due[0][0] <= now_ms:
             _, path, is_directory = heappop(self._due)
@@ -58,7 +58,7 @@ class DelayedDeletions:
         return due
 
     def hasten(self, directory: str, now_ms: int) -> int:
-        """Let everything in `directory` go now; how many paths that were."""
+        """Make every pending deletion in `directory` due now, and return how many were rescheduled."""
         inside = directory + "/"
         hastened = [(due_ms, path, is_directory) for due_ms, path, is_directory in self._due if due_ms > now_ms and path.startswith(inside)]
         if hastened:
@@ -69,15 +69,15 @@ class DelayedDeletions:
         return len(hastened)
 
     def add_again(self, path: str, due_ms: int, *, is_directory: bool) -> None:
-        """It could not be removed; try again at `due_ms`."""
+        """Retry a failed deletion at `due_ms`."""
         heappush(self._due, (due_ms, path, is_directory))
 
     def remove(self, path: str, *, is_directory: bool) -> None:
-        """Remove for good what was renamed away; no error when it is gone.
+        """Permanently remove a renamed path. A missing path is not an error.
 
-        A directory's new name has to be on the disk before its files go: a power cut that took the name back, and `partition.metadata`
-        away, would leave a log that nobody could tell from that of a new topic of the same name. And a segment that came back without its
-        index of aborted transactions would look as if it had none.
+        The rename must be durable before any file is removed. Otherwise a power loss could restore a directory's old name without its
+        `partition.metadata`, making it indistinguishable from the log of a new topic with the same name. Likewise, a segment restored
+        without its transaction index would appear to have no aborted transactions.
         """
         if is_directory or path.endswith(TRANSACTION_INDEX_SUFFIX + DELETED_SUFFIX):
             # The directory is gone if the log was deleted or moved after the segment was.
@@ -91,7 +91,7 @@ class DelayedDeletions:
             self._filesystem.unlink(path)
 
     def remove_due(self, now_ms: int) -> int:
-        """Remove everything whose time has come; how many paths that were."""
+        """Remove all due paths and return their number."""
         due = self.take_due(now_ms)
         for path, is_directory in due:
             self.remove(path, is_directory=is_directory)

@@ -1,8 +1,7 @@
-"""File descriptors of this process: how many it may have, how many go to files of logs, and some in reserve.
+"""Manages the process's file descriptors: the limit, the share for log files, and a reserve.
 
-Files and sockets draw on one number, so clients can take all there are. A shell gives 1,024 (macOS 256) and lets every process have more
-when it asks, as Java does at its start. What a node cannot put off, such as an fsync by name, is done with descriptors that are kept open
-for nothing else.
+Files and sockets share one limit, so clients can exhaust it. A shell's soft limit is 1,024 (256 on macOS), which a process may raise, as
+Java does at startup. Operations that cannot be deferred, such as an fsync by path, fall back on reserved descriptors.
 """
 
 from __future__ import annotations
@@ -17,30 +16,30 @@ from typing import TypeVar
 
 Outcome = TypeVar("Outcome")
 
-# macOS names no limit as the hard one and refuses to set it so; this is what it means (OPEN_MAX).
+# macOS reports an unlimited hard limit but rejects it as a soft limit. This is the effective maximum (OPEN_MAX).
 DARWIN_DESCRIPTORS_MAX = 10_240
-# Files beyond this number are opened again when they are touched, which costs microseconds; descriptors cost memory of the kernel.
+# Files beyond this number are reopened on access, which takes microseconds. Open descriptors cost kernel memory.
 KEPT_OPEN_MAX = 16_384
 KEPT_OPEN_MIN = 64
-# The limit where nobody has asked the system for it.
+# The assumed limit if the system has not been queried.
 DESCRIPTORS_MAX_DEFAULT = 2_048
-# A shortage is over when nobody has met it for so long.
+# A shortage ends when it has not recurred for this long.
 OVER_AFTER_MS = 5_000
-# As many threads as wait for disks at the same time, and as many again, since a client may take what was just let go.
+# Twice the number of concurrent disk threads, because a new connection may take a descriptor that was just released.
 RESERVE_SIZE = 8
-# The process, or the machine, has as many files and sockets open as it may. Only opening fails so, never reading, writing or an fsync.
+# The process or the system has reached its limit of open files. Only opening fails this way, never a read, write or fsync.
 DESCRIPTOR_ERRNOS = frozenset({errno.EMFILE, errno.ENFILE})
 
 log = logging.getLogger("odradek.storage.descriptors")
 
 
 def is_descriptor_shortage(error: OSError) -> bool:
-    """Whether a file could not be opened because too many are open. Nothing was asked of the disk."""
+    """Whether an open failed because too many files are open. This is not a disk error."""
     return error.errno in DESCRIPTOR_ERRNOS
 
 
 def raise_descriptor_limit() -> int:
-    """Let this process have as many descriptors as it may; how many that are."""
+    """Raise the soft descriptor limit as far as allowed, and return the resulting limit."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     wanted = wanted_limit(soft, hard, sys.platform)
     if wanted == soft:
@@ -54,7 +53,7 @@ def raise_descriptor_limit() -> int:
 
 
 def wanted_limit(soft: int, hard: int, platform: str) -> int:
-    """To what the limit in force, `soft`, should be changed where it may be raised to `hard`."""
+    """The soft limit to set, given the current `soft` and `hard` limits."""
     if platform == "darwin":
         hard = DARWIN_DESCRIPTORS_MAX if hard == resource.RLIM_INFINITY else min(hard, DARWIN_DESCRIPTORS_MAX)
     is_enough = soft == resource.RLIM_INFINITY or (hard != resource.RLIM_INFINITY and soft >= hard)
@@ -62,14 +61,14 @@ def wanted_limit(soft: int, hard: int, platform: str) -> int:
 
 
 def open_files_for(limit: int) -> int:
-    """How many files of logs to keep open where the process may have `limit` descriptors: half of them, for clients need the others."""
+    """The number of log files to keep open: half of the descriptor limit, because client connections need the rest."""
     if limit == resource.RLIM_INFINITY:
         return KEPT_OPEN_MAX
     return max(KEPT_OPEN_MIN, min(limit // 2, KEPT_OPEN_MAX))
 
 
 class DescriptorShortage:
-    """Says once that there are no descriptors left, and once that there are again. `limit` is how many the process may have."""
+    """Logs the start and the end of a descriptor shortage once each. `limit` is the process's descriptor limit."""
 
     __slots__ = ("_noted_ms", "limit")
 
@@ -78,7 +77,7 @@ class DescriptorShortage:
         self._noted_ms: int | None = None
 
     def note(self, error: OSError, now_ms: int) -> None:
-        """A file could not be opened."""
+        """Record a failed open."""
         if self._noted_ms is None:
             log.error(
                 "too many files and connections are open: what needs another one is refused until some are closed. "
@@ -88,14 +87,14 @@ class DescriptorShortage:
         self._noted_ms = now_ms
 
     def look(self, now_ms: int) -> None:
-        """Some time has passed."""
+        """End the shortage if it has not recurred recently. Called periodically."""
         if self._noted_ms is not None and now_ms - self._noted_ms >= OVER_AFTER_MS:
             self._noted_ms = None
             log.info("files can be opened again")
 
 
 class DescriptorReserve:
-    """Descriptors that are let go when a file has to be opened for a moment and there is no other. May be used in any thread."""
+    """Spare descriptors that are released when a short-lived open would otherwise fail. May be used in any thread."""
 
     __slots__ = ("_size", "_spare")
 
@@ -105,7 +104,7 @@ class DescriptorReserve:
         self._fill()
 
     def lend(self, work: Callable[[], Outcome]) -> Outcome:
-        """The outcome of `work`, which opens something, closes it, and can be done again where nothing could be opened."""
+        """Return the result of `work`, which must close what it opens and be safe to retry after a failed open."""
         if len(self._spare) < self._size:
             self._fill()
         while True:

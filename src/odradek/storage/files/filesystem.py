@@ -1,12 +1,13 @@
-"""Every touch of a disk, behind two protocols: `FileSystem` for names and `File` for bytes.
+"""The interfaces for all disk access: `FileSystem` for paths and `File` for content.
 
-`RealFileSystem` is the operating system, `memory_filesystem.MemoryFileSystem` a dictionary, and `tests.simulator.machine.disk` a disk that
-fails and forgets as real ones do; the same tests run on all. Nothing here knows of logs. Files are opened with their whole path (a `str`,
-because path objects cost more than the calls they lead to), are only ever written at their end or cut, and close themselves when the last
-reference to them goes: whoever keeps a `File` for a `sendfile` under way can be sure that it stays open, whatever the cache of open files
-decides meanwhile.
+`RealFileSystem` uses the operating system, `memory_filesystem.MemoryFileSystem` a dictionary, and `tests.simulator.machine.disk` simulates
+disk failures and lost writes. The same tests run on all three. This module is independent of logs.
 
-`OSError` passes through; who owns a log directory turns it into `StorageFailure`.
+Files are opened by full path, as a `str` because path objects cost more than the system calls. They are only appended to or truncated, and
+they close when the last reference is dropped. A `File` that is held for a `sendfile` therefore stays open even if the open file cache
+evicts it.
+
+`OSError` propagates; the owner of the log directory converts it to `StorageFailure`.
 """
 
 from __future__ import annotations
@@ -27,13 +28,13 @@ Outcome = TypeVar("Outcome")
 GATHER_PARTS_MAX: Final = 1024
 READ_WITHOUT_WAITING: Final[int] = getattr(os, "RWF_NOWAIT", 0)
 TEMPORARY_SUFFIX = ".tmp"
-# What is shorter is read in one go: what is in a log's directory beside segments and indexes nearly always is.
+# Smaller files are read with one call. This covers nearly all of a log's files other than segments and indexes.
 SMALL_FILE_BYTES_MAX = 4096
 LARGE_READ_BYTES = 1 << 20
 
 
 class File(Protocol):
-    """One open file: read anywhere, written at the end. The descriptor is closed when the object goes."""
+    """An open file that supports random reads and appends. The descriptor is closed when the object is destroyed."""
 
     def fileno(self) -> int | None:
         """The descriptor for `sendfile`, None where there is none."""
@@ -54,7 +55,7 @@ class File(Protocol):
         ...
 
     def append_gathered(self, parts: Sequence[bytes | memoryview]) -> None:
-        """Write all parts, one behind the other, at the end."""
+        """Append all parts in order."""
         ...
 
     def truncate(self, size: int) -> None: ...
@@ -63,20 +64,20 @@ class File(Protocol):
 
 
 class FileLock(Protocol):
-    """A lock on a directory that other processes respect, until released or until this process ends."""
+    """An inter-process lock on a directory, held until it is released or the process exits."""
 
     def release(self) -> None: ...
 
 
 class FileSystem(Protocol):
-    """Names and what lies behind them. Paths are absolute or relative to wherever the node was started."""
+    """Operations on paths, which are absolute or relative to the node's working directory."""
 
     def open(self, path: str, *, create: bool = False) -> File:
-        """The file at `path` for reading and appending; FileNotFoundError unless it exists or `create` says to make it."""
+        """Open a file for reading and appending. Raises FileNotFoundError if it is missing, unless `create` is set."""
         ...
 
     def exists(self, path: str) -> bool:
-        """Whether there is something; a disk that cannot tell is an error, for an absent vote or mark means something."""
+        """Whether `path` exists. Disk errors are raised, because a missing vote or marker file is significant."""
         ...
 
     def is_directory(self, path: str) -> bool: ...
@@ -88,7 +89,7 @@ class FileSystem(Protocol):
         ...
 
     def stamp(self, path: str) -> tuple[int, int]:
-        """Two numbers, of which one is another when the file has changed, or what names the directory has."""
+        """Two numbers, at least one of which changes when the file or the directory's entries change."""
         ...
 
     def list_names(self, path: str) -> list[str]:
@@ -100,7 +101,7 @@ class FileSystem(Protocol):
         ...
 
     def make_directories(self, path: str) -> None:
-        """Make a directory and those above it; no error when they are there."""
+        """Create a directory and its parents, unless they exist."""
         ...
 
     def read_bytes(self, path: str) -> bytes: ...
@@ -110,7 +111,7 @@ class FileSystem(Protocol):
         ...
 
     def replace(self, path: str, data: bytes, *, sync: bool) -> None:
-        """Write a whole file so that a reader finds the old or the new content; with `sync`, also after a power cut."""
+        """Replace a file atomically. With `sync`, this also holds after a power loss."""
         ...
 
     def rename(self, source: str, target: str) -> None:
@@ -138,24 +139,24 @@ class FileSystem(Protocol):
         ...
 
     def usable_bytes(self, path: str) -> int:
-        """Free space for us where `path` lies."""
+        """The space available to this process on the file system of `path`."""
         ...
 
     def total_bytes(self, path: str) -> int: ...
 
 
 def sync_to_medium(descriptor: int, full_sync: int | None, control: Callable[[int, int], object]) -> None:
-    """Have everything of a file on the medium.
+    """Flush a file to stable storage.
 
-    On macOS an fsync ends when the drive has the data in its cache. Only the command `full_sync` flushes that too;
-    `control` (`fcntl`) gives it to the descriptor.
+    On macOS, fsync returns once the data is in the drive's cache. Only the `full_sync` command, issued through `control` (`fcntl`), flushes
+    that cache too.
     """
     if full_sync is not None:
         try:
             control(descriptor, full_sync)
             return
         except OSError as error:
-            # Directories, and file systems that are mounted from elsewhere, do not know it.
+            # Directories and network file systems do not support the command.
             if error.errno not in (errno.ENOTSUP, errno.EINVAL, errno.ENOTTY):
                 raise
     os.fsync(descriptor)
@@ -170,9 +171,9 @@ def _sync(descriptor: int) -> None:
 
 @final
 class SystemCalls:
-    """What this operating system can do with an open file. The defaults are the truth; a test gives others to have the portable ways run.
+    """The file operations that the operating system supports. Tests override the detected defaults to exercise the portable fallbacks.
 
-    Linux can read "only from the page cache", and most systems can write several buffers at once.
+    Linux can read from the page cache only, and most systems support gathered writes.
     """
 
     __slots__ = ("can_read_without_waiting", "can_write_gathered", "close", "sync")
@@ -230,7 +231,7 @@ class RealFile:
         except BlockingIOError:
             return None
         except OSError as error:
-            # Some file systems (overlay, network) do not know the flag: then nothing is ever known to be cold.
+            # Some file systems (overlay, network) do not support the flag. All their data is then treated as cached.
             if error.errno not in (errno.EOPNOTSUPP, errno.EINVAL):
                 raise
             self._can_read_without_waiting = False
@@ -285,7 +286,7 @@ class RealLock:
 
 
 def _status(path: str) -> os.stat_result | None:
-    """What lies at `path`, None if there is nothing. Unlike `os.path.exists` it does not take an error of the disk for nothing."""
+    """Stat `path`, or return None if it does not exist. Unlike `os.path.exists`, this raises on a disk error."""
     try:
         return os.stat(path)
     except (FileNotFoundError, NotADirectoryError):
@@ -298,7 +299,7 @@ def _list_directories(path: str) -> list[str]:
 
 
 def _read_bytes(path: str) -> bytes:
-    # Plain calls: the file object of `open` costs more than the reading, and a start reads two small files for each partition.
+    # Use raw system calls: creating a file object costs more than the read, and startup reads two small files per partition.
     descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     try:
         data = os.read(descriptor, SMALL_FILE_BYTES_MAX)
@@ -329,7 +330,7 @@ def _fsync(path: str, sync: Callable[[int], None]) -> None:
 
 
 class RealFileSystem:
-    """The operating system's files. What opens one only for a moment falls back on the `reserve` when there is no descriptor left."""
+    """The operating system's file system. Short-lived opens fall back on `reserve` when descriptors run out."""
 
     __slots__ = ("_calls", "_reserve")
 
@@ -405,8 +406,8 @@ class RealFileSystem:
         self.fsync(path or ".")
 
     def lock(self, path: str) -> FileLock | None:
-        # Both kinds of lock are taken: flock keeps out a second node of ours, even in this process, and the POSIX lock, which is
-        # what Java takes, keeps Apache Kafka out and us out of its directories.
+        # Take both kinds of lock. flock excludes another Odradek node, even in this process. The POSIX lock, which Java uses, keeps Odradek
+        # and Apache Kafka out of each other's directories.
         descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)

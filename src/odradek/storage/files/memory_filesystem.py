@@ -1,8 +1,7 @@
-"""A file system in memory, for tests and for the simulator: `filesystem.FileSystem` over two dictionaries.
+"""An in-memory `filesystem.FileSystem` for tests and the simulator.
 
-It behaves as a POSIX one does where the log depends on it: a renamed or removed file lives on for who has it open, appending is
-atomic, a lock is exclusive. What it does not model (lost unsynced writes, torn writes, failing calls) comes with the fault-injecting
-file system around it.
+It follows POSIX where the log depends on it: an open file survives a rename or unlink, appends are atomic, and locks are exclusive. The
+fault-injecting file system that wraps it adds lost unsynced writes, torn writes and failing calls.
 """
 
 from __future__ import annotations
@@ -17,7 +16,7 @@ USABLE_BYTES = 1 << 40
 
 
 class MemoryFile:
-    """The content of one file; every opener of a path has the same one."""
+    """The content of one file, shared by all opens of its path."""
 
     __slots__ = ("_now_ms", "content", "modified_ms")
 
@@ -72,7 +71,7 @@ def _no_time() -> int:
 
 
 class MemoryFileSystem:
-    """Directories and files by their whole path. `now_ms` dates the files."""
+    """Directories and files keyed by full path. `now_ms` supplies modification times."""
 
     __slots__ = ("_directories", "_files", "_locked", "_now_ms", "usable")
 
@@ -105,7 +104,7 @@ class MemoryFileSystem:
         return self._file(path).modified_ms
 
     def stamp(self, path: str) -> tuple[int, int]:
-        # By the contents: its clock may stand still.
+        # The stamp is based on the content, because the clock may not advance.
         if path not in self._directories:
             content = self._file(path).content
             return len(content), crc32(content)

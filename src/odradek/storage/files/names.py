@@ -1,4 +1,4 @@
-"""The names of the files and directories of a log, as Kafka gives them (`LogFileUtils.java`, `LocalLog.java`)."""
+"""The file and directory names of a log, which match Kafka's (`LogFileUtils.java`, `LocalLog.java`)."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ PRODUCER_SNAPSHOT_SUFFIX = ".snapshot"
 DELETED_SUFFIX = ".deleted"
 CLEANED_SUFFIX = ".cleaned"
 SWAP_SUFFIX = ".swap"
-# Our own (`recovery.repairs`).
+# Specific to Odradek (`recovery.repairs`).
 REPAIR_SUFFIX = ".repair" + DELETED_SUFFIX
 
 LEADER_EPOCH_CHECKPOINT = "leader-epoch-checkpoint"
@@ -39,7 +39,7 @@ def offset_name(offset: int) -> str:
 
 
 def offset_of(name: str) -> int | None:
-    """The offset that a file's name begins with, None if it is not the name of a log's file."""
+    """The offset at the start of a file name, or None if the name has none."""
     digits, point, _ = name.partition(".")
     return int(digits) if point and len(digits) >= OFFSET_DIGITS and digits.isdecimal() else None
 
@@ -49,13 +49,13 @@ def log_directory_name(partition: TopicPartition) -> str:
 
 
 def leaving_directory_name(partition: TopicPartition, suffix: str, rng: random.Random) -> str:
-    """A name under which a log's directory waits for its removal; the topic is cut where 255 bytes are not enough."""
+    """The new name for a log directory that is leaving service. The topic is truncated to keep the name within 255 bytes."""
     tail = f"-{partition.partition}.{rng.getrandbits(128):032x}{suffix}"
     return partition.topic[: DIRECTORY_NAME_SIZE_MAX - len(tail)] + tail
 
 
 def parse_log_directory_name(name: str) -> TopicPartition | None:
-    """The partition whose live log a directory of this name holds, None if it is no such name."""
+    """The partition for the directory name of a live log, or None for any other name."""
     topic, dash, index = name.rpartition("-")
     if not dash or not topic or not index.isascii() or not index.isdecimal():
         return None

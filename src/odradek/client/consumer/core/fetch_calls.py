@@ -1,4 +1,4 @@
-"""Requests that read records from the leaders of partitions, and what their responses hold: batches, and which ones readers leave out."""
+"""Fetch requests to partition leaders, and their results: record batches and the aborted transactions among them."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from odradek.records.header import CURRENT_MAGIC, MAGIC_POSITION, batch_size_at,
 from odradek.records.legacy import legacy_header
 from odradek.records.visibility import AbortedProducer
 
-# `max.partition.fetch.bytes`: large enough that the way to the broker and back does not count.
+# `max.partition.fetch.bytes`: large enough to make the round-trip time negligible.
 PARTITION_BYTES_MAX: Final = 8 << 20
 # `fetch.max.bytes` of Kafka's consumer.
 RESPONSE_BYTES_MAX: Final = 50 << 20
@@ -29,7 +29,7 @@ WAIT_MS_MAX: Final = 500
 
 
 class IsolationLevel(IntEnum):
-    """Whose records are read (`isolation.level`)."""
+    """The values of `isolation.level`."""
 
     READ_UNCOMMITTED = 0
     READ_COMMITTED = 1
@@ -38,7 +38,7 @@ class IsolationLevel(IntEnum):
 @final
 @dataclass(frozen=True, slots=True)
 class FetchedBatches:
-    """Whole batches of one partition; the first can begin before the offset that was asked for. The next ones begin at `next_offset`."""
+    """Complete batches of one partition. The first may start before the requested offset. The next fetch starts at `next_offset`."""
 
     batches: bytes
     aborted: tuple[AbortedProducer, ...]
@@ -47,14 +47,14 @@ class FetchedBatches:
 
 @final
 class RememberedLeaders:
-    """The leaders of partitions over many fetches: one that has failed is looked up again."""
+    """Caches partition leaders across fetches. A leader is looked up again after a failed fetch."""
 
     def __init__(self) -> None:
         self._lookup = LeaderLookup()
         self._node_by_partition: dict[TopicPartition, int] = {}
 
     def fixed(self, key: TopicPartition) -> int | None:
-        # It is taken out, so that the same leader is only tried again if it has responded meanwhile.
+        # The entry is removed, so the same leader is reused only if it has responded in the meantime.
         return self._node_by_partition.pop(key, None)
 
     def asks(self, keys: Collection[TopicPartition]) -> Iterator[Ask[TopicPartition]]:
@@ -64,13 +64,13 @@ class RememberedLeaders:
         return self._lookup.read(ask, response)
 
     def responded(self, key: TopicPartition, node_id: int) -> None:
-        """The leader of a partition has sent records of it."""
+        """Cache the leader that returned records for a partition."""
         self._node_by_partition[key] = node_id
 
 
 @final
 class FetchBatches:
-    """The batches from an offset of each partition on. A partition that has none there is asked about again."""
+    """Fetches batches from a given offset of each partition. A partition that returns no batch is fetched again."""
 
     def __init__(
         self,
@@ -123,7 +123,7 @@ class FetchBatches:
 
 
 def offset_behind(batches: bytes) -> int | None:
-    """The offset behind the last whole batch; None where there is no whole one."""
+    """The offset after the last complete batch, or None if no batch is complete."""
     last, position, end = -1, 0, len(batches)
     while (size := batch_size_at(batches, position, end)) > 0:
         last, position = position, position + size

@@ -19,7 +19,7 @@ from odradek.protocol.messages.fetch import FetchPartition, FetchRequest, FetchR
 
 NO_SESSION: Final = 0
 FIRST_EPOCH: Final = 0
-# Asks for no session, or ends the one that there is.
+# Requests a sessionless fetch, or closes the existing session.
 FINAL_EPOCH: Final = -1
 _EPOCH_MAX: Final = (1 << 31) - 1
 _SESSION_ERRORS: Final = frozenset(

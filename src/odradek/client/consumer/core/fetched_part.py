@@ -1,6 +1,7 @@
-"""Batches of one partition that have come, and are decoded when somebody takes their records: a whole batch at once.
+"""The fetched batches of one partition. They are decoded lazily, one whole batch at a time.
 
-Compiled by mypyc; it also runs as it stands. What is not plain is left to `odradek.records.batch`, which also says what is wrong.
+This module is compiled by mypyc and also runs interpreted. Batches that the fast path cannot decode fall back to `odradek.records.batch`,
+which also reports what is wrong with them.
 """
 
 from __future__ import annotations
@@ -19,21 +20,21 @@ from odradek.records.key_values import NotPlain, RecordCursor
 from odradek.records.record import Header
 from odradek.records.visibility import AbortedProducer, Visibility
 
-# Beyond this a timestamp is no time, and a difference of two could leave 64 bits.
+# Larger timestamps are not real times, and the difference of two could overflow 64 bits.
 TIMESTAMP_MAX: Final[i64] = 1 << 61
 HEADER_SIZE_MIN: Final[i64] = 2
-# A batch from this size on is copied on its own.
+# Batches of at least this size are copied individually.
 LARGE_BYTES: Final[i64] = 4 << 10
-# More is not handed out at once, however many records a user asks for; it is more than a usual fetch brings.
+# The limit on the bytes delivered by one call, however many records it requests. It exceeds the size of a typical fetch.
 TAKEN_BYTES_MAX: Final[i64] = 8 << 20
 _NO_HEADERS: Final[tuple[Header, ...]] = ()
 
 
-# A consumer makes millions: without the garbage collector, which has nothing to find in bytes and numbers, each costs half.
+# A consumer creates millions of records. Bytes and numbers cannot form cycles, and skipping GC tracking halves the cost per record.
 @final
 @mypyc_attr(acyclic=True)
 class ConsumerRecord:
-    """A record, and where it lies. A record without a value is a tombstone. Key and value are bytes, or what deserializers return."""
+    """A record with its topic, partition and offset. Key and value are bytes or deserialized objects. A tombstone has no value."""
 
     __slots__ = ("headers", "key", "offset", "partition", "timestamp_ms", "topic", "value")
 
@@ -69,9 +70,10 @@ class ConsumerRecord:
 
 @final
 class FetchedPart:
-    """What one fetch has brought of a partition. `next_offset` follows the records that were taken, `end_offset` all that is here.
+    """The data that one fetch returned for one partition.
 
-    `leader_epoch` and `end_epoch` are those of the leaders that wrote the batches before these offsets; -1 where none was opened, or told.
+    `next_offset` is the offset after the records taken so far, and `end_offset` is the offset after all of the data. `leader_epoch` and
+    `end_epoch` are the leader epochs of the batches before these offsets, or -1 if no batch was opened or the epoch is unknown.
     """
 
     __slots__ = (
@@ -100,11 +102,12 @@ class FetchedPart:
         *,
         is_checked: bool,
     ) -> None:
-        """A view is that of a buffer which nobody changes as long as it is there. Large batches are copied out of it one by one, when they
-        are opened: what is worked on is near the processor then.
+        """If `data` is a view, its buffer must not change while the view exists.
+
+        Large batches are copied out of a view one at a time as they are opened, so that they are in the CPU cache for decoding.
 
         Raises:
-            CorruptRecords: the batches cannot be told from each other.
+            CorruptRecords: the batch boundaries cannot be determined.
         """
         self.partition = partition
         batches = None if isinstance(data, bytes) else large_batches(data)
@@ -128,7 +131,7 @@ class FetchedPart:
 
     @property
     def batch_count(self) -> int:
-        """How many batches were not opened yet."""
+        """The number of unopened batches."""
         return len(self._batches)
 
     @property
@@ -136,10 +139,10 @@ class FetchedPart:
         return self._taken == len(self._records) and not self._batches
 
     def left(self) -> tuple[bytes | memoryview, Iterable[BatchAt]]:
-        """The data, and the batches in it with records that were not taken; in the first there may be some that were."""
+        """The data, and the batches in it that have untaken records. The first batch may also contain records that were taken."""
         if self._taken == len(self._records):
             return self.data, self._batches
-        # One that is open is not among the others any more.
+        # An open batch is no longer in `_batches`.
         data = bytes(self.data)
         return data, iterate_batches(data)
 
@@ -179,10 +182,10 @@ class FetchedPart:
             self.next_offset = self._records[self._taken - 1].offset + 1
 
     def take_values(self) -> list[bytes | None]:
-        """The values of all records that are left, without an object for a record.
+        """Take the values of all remaining records without creating record objects.
 
         Raises:
-            CorruptRecords: the next batch fails its checksum or cannot be read. It stays where it is.
+            CorruptRecords: the next batch fails its checksum or cannot be decoded. It stays in place.
         """
         found = self._values_of_open_batch()
         while self._batches:
@@ -190,18 +193,18 @@ class FetchedPart:
                 found += self._values_of_next_batch()
             except CorruptRecords:
                 if found:
-                    # Those before it count; the next call says what is wrong.
+                    # Return the values before the damaged batch; the next call raises.
                     return found
                 raise
         return found
 
     def take_lines(self, pieces: list[bytes]) -> int:
-        """Append the same to `pieces`, each value with a line end behind it, and empty for a tombstone; how many values.
+        """Append the remaining values to `pieces` as lines, and return their count. A tombstone is an empty line.
 
-        A piece is made of a batch at once: what was just copied is still near the processor.
+        Each batch becomes one piece immediately, while its values are still in the CPU cache.
 
         Raises:
-            CorruptRecords: the next batch fails its checksum or cannot be read. It stays where it is.
+            CorruptRecords: the next batch fails its checksum or cannot be decoded. It stays in place.
         """
         count = 0
         values = self._values_of_open_batch()
@@ -244,7 +247,7 @@ class FetchedPart:
         self._done_with(header)
 
     def _next_batch(self) -> tuple[bytes, int, BatchHeader]:
-        """Some bytes, and where the next batch begins in them."""
+        """A buffer that contains the next batch, the batch's position in it, and its header."""
         position, header = self._batches[0]
         data = self.data
         return (data, position, header) if isinstance(data, bytes) else (bytes(data[position : position + header.size]), 0, header)
@@ -293,7 +296,7 @@ class FetchedPart:
 
 
 def large_batches(data: memoryview) -> deque[BatchAt] | None:
-    """The batches of `data`, if it pays to copy each on its own: all are of magic 2, and the first of them is large."""
+    """The batches of `data` if copying them individually is faster (all have magic 2 and the first is large), otherwise None."""
     found: deque[BatchAt] = deque()
     position: i64 = 0
     end: i64 = len(data)
@@ -315,10 +318,10 @@ def large_batches(data: memoryview) -> deque[BatchAt] | None:
 def plain_records(
     topic: str, partition: int, body: bytes, begin: i64, end: i64, header: BatchHeader, first_offset: i64
 ) -> list[ConsumerRecord]:
-    """The records from `first_offset` on of a batch whose uncompressed records lie between `begin` and `end` of `body`.
+    """Decode the records at or after `first_offset`. `body[begin:end]` holds the batch's uncompressed records.
 
     Raises:
-        NotPlain: a record is malformed, or its time no time.
+        NotPlain: a record is malformed or a timestamp is out of range.
     """
     base_timestamp: i64 = header.base_timestamp
     append_time_ms: i64 = header.max_timestamp if header.is_log_append_time() else -1
@@ -338,7 +341,7 @@ def plain_records(
 
 
 def plain_values(body: bytes, begin: i64, end: i64, header: BatchHeader, first_offset: i64) -> list[bytes | None]:
-    """The values alone of the same records; raises NotPlain when one is malformed."""
+    """Like `plain_records`, but return only the values. Raises NotPlain if a record is malformed."""
     cursor = RecordCursor(body, begin, end, header.record_count, header.base_offset)
     found: list[bytes | None] = []
     while cursor.advance_to_headers():
@@ -356,7 +359,7 @@ def plain_values(body: bytes, begin: i64, end: i64, header: BatchHeader, first_o
 
 
 def as_lines(values: list[bytes | None]) -> bytes:
-    """The values, which are used up, with a line end behind each."""
+    """Join the values, each followed by a newline. This modifies `values`."""
     for index in range(len(values)):
         if values[index] is None:
             values[index] = b""

@@ -1,7 +1,7 @@
-"""What is left to read of some partitions, each from one offset to before another: partition by partition, in the order of their numbers.
+"""Tracks the offset ranges that remain to be read. Partitions are read one at a time, in order.
 
-A reader of everything that is there needs an end that does not move on; it is settled before the first fetch. Records can be deleted while
-they are waited for: then the partition goes on where it begins now, and the plan knows what is missing.
+The end offsets are fixed before the first fetch, so that reading to the end terminates. If records are deleted before they are read, the
+partition resumes at its new log start offset and the plan records the missing range.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from odradek.base.identifiers import TopicPartition
 @final
 @dataclass(frozen=True, slots=True)
 class OffsetRange:
-    """The offsets from `first` to before `until`."""
+    """The offsets from `first` (inclusive) to `until` (exclusive)."""
 
     first: int
     until: int
@@ -28,7 +28,7 @@ class OffsetRange:
 @final
 @dataclass(frozen=True, slots=True)
 class DeletedMeanwhile:
-    """Records that were gone before they could be read."""
+    """Records that were deleted before they could be read."""
 
     partition: TopicPartition
     offsets: OffsetRange
@@ -36,18 +36,18 @@ class DeletedMeanwhile:
 
 @final
 class ReadingPlan:
-    """Ask `next_fetch`, then say with `took` or `begins_at` what came of it."""
+    """Call `next_fetch`, then report the outcome with `took` or `begins_at`."""
 
     def __init__(self, ranges: Mapping[TopicPartition, OffsetRange]) -> None:
         self._left = {partition: offsets for partition, offsets in sorted(ranges.items()) if len(offsets)}
         self.deleted: list[DeletedMeanwhile] = []
 
     def next_fetch(self) -> tuple[TopicPartition, OffsetRange] | None:
-        """The partition to read on, and what is wanted of it; None when everything was read."""
+        """The next partition and its remaining range, or None if everything has been read."""
         return next(iter(self._left.items()), None)
 
     def took(self, partition: TopicPartition, next_offset: int) -> None:
-        """The records before `next_offset` are here."""
+        """Mark the records before `next_offset` as received."""
         until = self._left[partition].until
         if next_offset >= until:
             del self._left[partition]
@@ -55,7 +55,7 @@ class ReadingPlan:
             self._left[partition] = OffsetRange(next_offset, until)
 
     def begins_at(self, partition: TopicPartition, log_start_offset: int) -> bool:
-        """The partition now begins here. False if it did not lose what was asked for."""
+        """Skip to the partition's new log start offset. Return False if no requested record was deleted."""
         wanted = self._left[partition]
         if log_start_offset <= wanted.first:
             return False

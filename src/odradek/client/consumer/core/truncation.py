@@ -1,8 +1,8 @@
-"""Whether a new leader has all that was read of its predecessors (KIP-320, `SubscriptionState.maybeCompleteValidation`).
+"""Detects log truncation after a leader change (KIP-320, `SubscriptionState.maybeCompleteValidation`).
 
-After an unclean election records can be gone that a consumer has seen, and others stand at their offsets. Every record has the epoch of the
-leader that wrote it. So the new leader is asked, before anything is fetched from it, where its records of that epoch end: a consumer that
-is behind that end has read what is lost.
+An unclean election can discard records that a consumer has read and reuse their offsets. Every record carries the epoch of the leader that
+wrote it. Before fetching from a new leader, the consumer requests the end offset of the last epoch it read. A position past that end offset
+means that the log was truncated.
 """
 
 from __future__ import annotations
@@ -22,14 +22,14 @@ from odradek.protocol.messages.offset_for_leader_epoch import (
     OffsetForLeaderTopic,
 )
 
-# Before that version only brokers were allowed to ask.
+# Earlier versions of OffsetForLeaderEpoch are restricted to brokers.
 ASKED_BY_CONSUMERS_SINCE: Final = 3
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class Doubt:
-    """Up to which offset a partition was fetched, who wrote the record before it, and the epoch of the leader that may lack it."""
+    """A position that needs validation: the fetch offset, the epoch of the preceding record, and the new leader's epoch."""
 
     fetch_offset: int
     fetch_epoch: int
@@ -37,7 +37,7 @@ class Doubt:
 
     @classmethod
     def about(cls, state: PartitionState, leader_epoch: int) -> Doubt | None:
-        """None where the leader has said that it has everything, or nothing was read that it could lack."""
+        """Return None if this leader has already validated the position, or if there is no fetched epoch to validate."""
         if state.fetch_epoch < 0 or leader_epoch <= state.checked_epoch:
             return None
         return cls(state.fetch_offset, state.fetch_epoch, leader_epoch)
@@ -46,14 +46,14 @@ class Doubt:
 @final
 @dataclass(frozen=True, slots=True)
 class Truncation:
-    """The leader has the records before `offset`, and not those that were handed out behind it; None where it knows none of them."""
+    """The leader's log diverges from the delivered records at `offset`, which is None if the leader knows none of their epochs."""
 
     offset: int | None
     leader_epoch: int
 
 
 def question(doubts: Mapping[TopicPartition, Doubt]) -> OffsetForLeaderEpochRequest:
-    """For the leader of these partitions."""
+    """Build the validation request for the leader of these partitions."""
     topics = [
         OffsetForLeaderTopic(
             topic=name,
@@ -70,27 +70,27 @@ def question(doubts: Mapping[TopicPartition, Doubt]) -> OffsetForLeaderEpochRequ
 
 
 def each_end(response: OffsetForLeaderEpochResponse) -> Iterator[tuple[TopicPartition, EpochEndOffset]]:
-    """What the leader says of each partition."""
+    """Iterate over the epoch end offset of each partition in the response."""
     return ((TopicPartition(topic.topic, end.partition), end) for topic in response.topics for end in topic.partitions)
 
 
 def settle(state: PartitionState, doubt: Doubt, end: EpochEndOffset) -> Truncation | None:
-    """Take in what the leader says. A truncation is for the caller to act on; what was only fetched is forgotten and comes again."""
+    """Apply the leader's response, and return a truncation for the caller to handle. Suspect undelivered records are refetched."""
     if (state.fetch_offset, state.fetch_epoch) != (doubt.fetch_offset, doubt.fetch_epoch):
-        # Reading goes on elsewhere, or records of an earlier leader came meanwhile: the next question is about those.
+        # The position moved, or records from an earlier leader arrived in the meantime. The next request validates the new position.
         return None
     if end.leader_epoch == doubt.fetch_epoch and end.end_offset >= doubt.fetch_offset:
         state.checked_epoch = doubt.leader_epoch
         return None
     if state.parts:
-        # Nobody has seen these records. The next question is about what was handed out.
+        # The application has not seen these records. The next request validates the delivered position.
         state.forget_fetched()
         return None
     if end.leader_epoch < 0 or end.end_offset < 0:
         return Truncation(None, end.leader_epoch)
     if end.end_offset < doubt.fetch_offset:
         return Truncation(end.end_offset, end.leader_epoch)
-    # Other records may stand at the offsets that were read, and nobody can say from where on.
+    # The offsets that were read may now hold other records, but the point of divergence is unknown.
     state.fetch_epoch = state.leader_epoch = end.leader_epoch
     state.checked_epoch = doubt.leader_epoch
     return None
