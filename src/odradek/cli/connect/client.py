@@ -38,7 +38,7 @@ class ConnectClient:
         self._address = urlsplit(self.url if "//" in self.url else f"http://{self.url}")
         if self._address.scheme not in ("http", "https") or not self._address.hostname:
             raise CommandFailed(
-                f"--url: {self.url} is no address of a worker", help_line=f"such as {URL_DEFAULT}", code=ExitCode.WRONG_USAGE
+                "--url is not the address of a worker", help_line=f"such as {URL_DEFAULT}", code=ExitCode.WRONG_USAGE
             )
 
     def ask(self, method: str, *path: str, query: str = "", body: object = None) -> Any:
