@@ -70,6 +70,12 @@ def test_invalid_base64_is_not_decoded_in_part():
     assert AvroFromJson("bytes").value({"base64": "YWJj-_-_"}) == {"base64": "YWJj-_-_"}
 
 
+def test_hand_written_union_values_are_kept():
+    assert AvroFromJson(["double", "long"], is_text=True).value(str(2**53 + 1)) == 2**53 + 1
+    optional_map = AvroFromJson(["null", {"type": "map", "values": "string"}])
+    assert optional_map.value({"map": "x"}) == optional_map.value({"map": {"map": "x"}}) == {"map": "x"}
+
+
 @dataclass
 class Row:
     road: str = ""
@@ -131,7 +137,13 @@ def test_a_transform_without_a_result_does_not_make_a_tombstone(registry):
 
 
 @pytest.mark.parametrize(
-    "url", [f"https://key:{SECRET}/x@127.0.0.1", f"htp://key:{SECRET}@127.0.0.1", f"http://key:[{SECRET}]@127.0.0.1:x"]
+    "url",
+    [
+        f"https://key:{SECRET}/x@127.0.0.1",
+        f"https://key:/{SECRET}@127.0.0.1",
+        f"htp://key:{SECRET}@127.0.0.1",
+        f"http://key:[{SECRET}]@127.0.0.1:x",
+    ],
 )
 def test_an_invalid_url_is_reported_without_its_password(url):
     with pytest.raises(Misuse) as caught:

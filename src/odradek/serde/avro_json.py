@@ -94,11 +94,18 @@ class AvroFromJson:
             for branch in branches:
                 if _name_of(branch) == name:
                     found, fits = self._converted(branch, inner)
+                    if not fits and self._converted(branch, data)[1]:
+                        break  # not a tag, but a key or field with the name of the branch
                     return ({**found, TYPE_HINT: name} if isinstance(found, dict) and name in self._named else found), fits
         found, last = None, data
         for branch in branches:
             found, fits = self._converted(branch, data)
             if fits:
+                # A double would round a large integer.
+                if isinstance(found, float) and "long" in branches:
+                    whole, is_whole = self._primitive("long", data)
+                    if is_whole and whole != found and abs(whole) < 2**63:
+                        return whole, True
                 return found, True
             last = last if branch == "null" else found
         return last, False

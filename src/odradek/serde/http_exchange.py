@@ -61,7 +61,8 @@ def parse_registry_address(text: str) -> RegistryAddress:
         host, port = parts.hostname, parts.port
     except ValueError:
         host = port = None
-    if not host or parts.scheme not in ("http", "https"):
+    # An unescaped "/" in a password would make the user name the host, and put the rest of the password into the path.
+    if not host or parts.scheme not in ("http", "https") or "@" in parts.path + parts.query + parts.fragment:
         shown = f"***@{text.rpartition('@')[2]}" if "@" in text else text
         hint = ", and percent-encode special characters in the credentials" if "@" in text else ""
         raise Misuse(f"{shown!r} is no address of a registry: write it as http://127.0.0.1:8081{hint}")
