@@ -1,11 +1,10 @@
-"""Which files are open: those touched lately, at most so many.
+"""A bounded cache of open files.
 
-Ten thousand partitions have fifty thousand files, and a process may have a few thousand descriptors. So a file is opened when it is
-first touched, and a second-chance queue decides which to let go: a handle that was touched since it was last looked at goes to the
-back once more, another loses its file. Letting go means forgetting the reference; a reader that still holds the `File` (a `sendfile`
-under way) keeps it open until it is done.
+Ten thousand partitions have fifty thousand files, while a process may be limited to a few thousand descriptors. Files are therefore opened
+on first access and evicted by a second-chance queue: a handle that was accessed since its last check is requeued, and any other loses its
+file. Eviction only drops the reference, so a reader that still holds the `File` (for a `sendfile` in progress) keeps it open.
 
-When the process has no descriptor left, because clients have taken the others, half of the files are let go for the one that is wanted.
+If client connections have used up the process's descriptors, half of the cached files are evicted so that the open can succeed.
 """
 
 from __future__ import annotations
@@ -34,10 +33,10 @@ class OpenFiles:
         return sum(handle.is_open for handle in self._handles)
 
     def open(self, path: str, *, create: bool) -> File:
-        """Open a file for a handle, at the cost of others if there is no other way.
+        """Open a file for a handle, evicting other files if descriptors run out.
 
         Raises:
-            OSError: the file is not there, the disk failed, or there is no descriptor although no file is left to let go.
+            OSError: the file does not exist, the disk failed, or no descriptor is available even after evicting every file.
         """
         while True:
             try:
@@ -47,7 +46,7 @@ class OpenFiles:
                     raise
 
     def _let_half_go(self) -> bool:
-        """Forget the half of the open files that was opened first, touched or not; False if none was open."""
+        """Evict the older half of the open files, regardless of recent use. Return False if no file was open."""
         doomed = (len(self) + 1) // 2
         if not doomed:
             return False
@@ -59,7 +58,7 @@ class OpenFiles:
         return True
 
     def opened(self, handle: FileHandle) -> None:
-        """Count `handle`, and let another go when there are too many."""
+        """Add `handle` to the queue, and evict another if the limit is exceeded."""
         self._handles.append(handle)
         while len(self._handles) > self._files_max:
             oldest = self._handles.popleft()
@@ -71,12 +70,12 @@ class OpenFiles:
 
 
 class FileHandle:
-    """A path whose file is opened when needed. Renaming and removing go through it, so that the name it knows is the right one."""
+    """A path whose file is opened on demand. Renames and deletions go through the handle, so that its path stays current."""
 
     __slots__ = ("_file", "_is_counted", "_open_files", "_stem", "_suffix", "is_touched")
 
     def __init__(self, open_files: OpenFiles, stem: str, suffix: str = "") -> None:
-        """The path is `stem` and `suffix`: the four files of a segment share the first, which is most of what they need of memory."""
+        """The path is `stem + suffix`. The four files of a segment share the stem, which accounts for most of a handle's memory."""
         self._open_files = open_files
         self._file: File | None = None
         self._is_counted = False
@@ -98,7 +97,7 @@ class FileHandle:
         return self._file is not None
 
     def file(self, *, create: bool = False) -> File:
-        """The open file; keep it no longer than the work at hand."""
+        """The open file. Do not keep the reference beyond the current operation."""
         self.is_touched = True
         file = self._file
         if file is None:
@@ -109,33 +108,33 @@ class FileHandle:
         return file
 
     def adopt(self, file: File) -> None:
-        """Read from `file`, which somebody else has opened, whatever the path says. It is never let go for others."""
+        """Use an already open `file` regardless of the path. It is never evicted."""
         self._file = file
 
     def size(self) -> int:
-        """How long the file is, without opening it; 0 where there is none."""
+        """The file's size without opening it, or 0 if it does not exist."""
         try:
             return self._open_files.filesystem.size(self.path)
         except FileNotFoundError:
             return 0
 
     def settle_in(self, open_files: OpenFiles) -> None:
-        """Be counted among these from now on. The file may not be open."""
+        """Move the handle to another cache. Its file must be closed."""
         assert self._file is None
         self._open_files = open_files
         self._is_counted = False
 
     def forget(self) -> None:
-        """Let the file go; it is opened again when touched. Called by the queue when the handle has left it."""
+        """Drop the file until the next access. The queue calls this after removing the handle."""
         self._file = None
         self._is_counted = False
 
     def close(self) -> None:
-        """Let the file go, for good or until touched; the handle may stay in the queue."""
+        """Drop the file until the next access. The handle may stay in the queue."""
         self._file = None
 
     def rename(self, target: str) -> None:
-        """Give the file another name; who has it open reads on."""
+        """Rename the file. Readers that have it open are unaffected."""
         self._open_files.filesystem.rename(self.path, target)
         self.path = target
 

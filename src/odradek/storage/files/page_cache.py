@@ -11,16 +11,16 @@ from typing import Final, final
 
 from odradek.storage.files.filesystem import File
 
-# What is copied at a time only to have it in the page cache, where the kernel cannot do without the copy.
+# The read size for populating the page cache where `sendfile` cannot be used.
 COPIED_BYTES_MAX: Final = 256 << 10
 HAS_SENDFILE: Final[bool] = hasattr(os, "sendfile")
-# What `sendfile` says of a target that is no socket, or of a file system that cannot give pages away.
+# The errors of `sendfile` for a target that is not a socket, or for a file system that does not support it.
 _REFUSALS: Final = frozenset({errno.EINVAL, errno.ENOSYS, errno.ENOTSOCK, errno.EOPNOTSUPP, errno.ENOTSUP})
 
 
 @final
 class ColdPages:
-    """`size` bytes of `file` from `position` on, of which some are on the disk only."""
+    """A byte range of `file` that is not entirely in the page cache."""
 
     __slots__ = ("file", "position", "size")
 
@@ -30,10 +30,10 @@ class ColdPages:
         self.size = size
 
     def bring_in(self) -> None:
-        """Wait until the disk has given them all.
+        """Block until the whole range is in the page cache.
 
-        Nobody looks at the bytes. Sent to where nothing arrives, they are not even copied: that would take eight times the processor time
-        from those who work meanwhile, and the interpreter is left alone until all are there.
+        The bytes are sent to /dev/null, which avoids copying them. Copying would take eight times as much CPU time from other threads.
+        `sendfile` also stays out of the interpreter until it is done.
 
         Raises:
             OSError: the disk failed.
@@ -47,7 +47,7 @@ class ColdPages:
 
 
 def _send_nowhere(descriptor: int, position: int, end: int) -> int:
-    """How far it came: to the `end`, or to that of the file, unless the system cannot do this."""
+    """Send the range to /dev/null and return the position reached, which is `end` unless `sendfile` is unsupported."""
     nowhere = os.open(os.devnull, os.O_WRONLY | os.O_CLOEXEC)
     try:
         while position < end:

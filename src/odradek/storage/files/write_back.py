@@ -1,4 +1,4 @@
-"""Whether the kernel is bringing what was written to a disk. Only then does it let a further write wait."""
+"""Detects whether the kernel is writing dirty pages back to disk. The kernel blocks new writes only during writeback."""
 
 from __future__ import annotations
 
@@ -10,19 +10,19 @@ from typing import Final, final
 
 STATISTICS: Final = "/proc/vmstat"
 _PAGES: Final = b"\nnr_writeback "
-# It is among the first counters.
+# `nr_writeback` is among the first counters.
 _READ_BYTES: Final = 4096
-# A journal always has a few on their way.
+# A file system journal always has a few pages under writeback.
 FEW_PAGES: Final = 64
-# Under a steady load the kernel pauses now and then, and goes on in the midst of a write.
+# Under a steady load, writeback pauses occasionally and can resume in the middle of a write.
 PAUSE_S: Final = 1.0
-# So long it is believed that the disk rests. The kernel needs longer than that to fall behind.
+# An idle reading is trusted for this long. The kernel takes longer than that to fall behind.
 REST_S: Final = 0.02
 
 
 @final
 class WriteBack:
-    """Looks into the statistics of Linux, which takes a tenth of the time of writing a megabyte."""
+    """Reads Linux's VM statistics, which takes a tenth as long as writing a megabyte."""
 
     __slots__ = ("_descriptor", "_now_s", "_rested_s", "_seen_s")
 
@@ -39,7 +39,7 @@ class WriteBack:
             os.close(self._descriptor)
 
     def is_under_way(self) -> bool:
-        """Whether it is, or was a moment ago. True also where nobody knows."""
+        """Whether writeback is in progress or was recently. Also True if that cannot be determined."""
         now_s = self._now_s()
         if self._descriptor is None or now_s < self._seen_s + PAUSE_S:
             return True

@@ -1,11 +1,11 @@
-"""What a partition remembers of one producer, and whether its next batch may follow (`ProducerStateEntry.java`, `ProducerAppendInfo.java`).
+"""One producer's state in a partition, and the validation of its next batch (`ProducerStateEntry.java`, `ProducerAppendInfo.java`).
 
-The last five batches are kept: a batch that equals one of them in epoch, first and last sequence number is a repetition and gets
-the offset of the first one; any other has to continue the sequence. Numbers go from 0 to 2^31-1 and begin anew; a new epoch begins at 0.
-Only the last batch is in the snapshot, so after a restart only that one is recognised. This is part of the compiled path.
+The last five batches are cached. A batch with the same epoch, first sequence and last sequence as one of them is a duplicate and gets the
+original's offset. Any other batch must continue the sequence. Sequence numbers wrap from 2^31-1 to 0, and a new epoch starts at 0. A
+snapshot holds only the last batch, so only its duplicate is detected after a restart. Compiled by mypyc.
 
-A batch is remembered when it is staged, and forgotten again (`take_back_from`) when it could not be written. So that the five before it are
-then there as if nothing had happened, they leave only once what follows them is in the file.
+A batch is cached when it is staged, and rolled back (`take_back_from`) if the write fails. So that a rollback restores the previous five, a
+batch is evicted only after its successors have been written.
 """
 
 from __future__ import annotations
@@ -17,20 +17,20 @@ from mypy_extensions import i64
 from odradek.base.error_numbers import INVALID_PRODUCER_EPOCH, INVALID_TXN_STATE, OUT_OF_ORDER_SEQUENCE_NUMBER
 from odradek.records.header import ACCEPTED
 
-# As many requests as an idempotent producer keeps in flight.
+# The maximum number of in-flight requests of an idempotent producer.
 CACHED_BATCHES_MAX: Final[i64] = 5
 SEQUENCE_MAX: Final[i64] = 0x7FFF_FFFF
 NO_SEQUENCE: Final[i64] = -1
 NO_PRODUCER_EPOCH: Final[i64] = -1
 EPOCH_MAX: Final[i64] = 0x7FFF
-# The transaction version that gives every transaction an epoch of its own (KIP-890).
+# The transaction version that bumps the epoch for every transaction (KIP-890).
 EPOCH_BUMP_VERSION: Final[i64] = 2
 OFFSET_MAX: Final[i64] = 0x7FFF_FFFF_FFFF_FFFF
 
 
 @final
 class CachedBatch:
-    """A batch that was appended: enough to know it again and to repeat its response."""
+    """The metadata needed to detect a duplicate of an appended batch and to repeat its response."""
 
     __slots__ = ("last_offset", "last_sequence", "offset_delta", "timestamp")
 
@@ -73,7 +73,7 @@ class ProducerEntry:
         return self.batches[-1].offset_delta if self.batches else 0
 
     def repeated(self, epoch: i64, first_sequence: i64, last_sequence: i64) -> CachedBatch | None:
-        """The kept batch that this one is again."""
+        """The cached batch that this batch duplicates, if any."""
         if epoch != self.epoch:
             return None
         batches = self.batches
@@ -85,7 +85,7 @@ class ProducerEntry:
         return None
 
     def refusal(self, epoch: i64, first_sequence: i64, is_transactional: bool) -> i64:
-        """The error code of a batch of data that is no repetition, 0 if it may follow."""
+        """The error code for a data batch that is not a duplicate, or 0 if it is valid."""
         if epoch < self.epoch:
             return INVALID_PRODUCER_EPOCH
         if epoch != self.epoch:
@@ -100,10 +100,10 @@ class ProducerEntry:
         return ACCEPTED
 
     def refusal_of_marker(self, epoch: i64, transaction_version: i64) -> i64:
-        """The error code of a marker that ends a transaction of this producer, 0 if it may follow (`ProducerAppendInfo`).
+        """The error code for a transaction marker of this producer, or 0 if it is valid (`ProducerAppendInfo`).
 
-        From `EPOCH_BUMP_VERSION` on the marker's epoch is above that of everything that was written in the transaction: one of the same
-        epoch is late, and would end the next transaction. Where none is open it is the marker that is there already, written again.
+        From `EPOCH_BUMP_VERSION` on, a marker's epoch is higher than that of the transaction's records. A marker with the current epoch is
+        therefore late and would end the next transaction. If no transaction is open, it is a retry of the marker that was already written.
         """
         if epoch > self.epoch:
             return ACCEPTED
@@ -114,7 +114,7 @@ class ProducerEntry:
     def add_batch(
         self, epoch: i64, last_sequence: i64, last_offset: i64, offset_delta: i64, timestamp: i64, written_end_offset: i64 = OFFSET_MAX
     ) -> None:
-        """Remember a batch that has been appended, or staged: then only what lies below `written_end_offset` is in the file."""
+        """Cache an appended or staged batch. For a staged batch, only offsets below `written_end_offset` have been written."""
         self.adopt_epoch(epoch)
         batches = self.batches
         while len(batches) > CACHED_BATCHES_MAX and batches[CACHED_BATCHES_MAX].last_offset < written_end_offset:
@@ -123,12 +123,12 @@ class ProducerEntry:
         self.last_timestamp = timestamp
 
     def can_take_back(self, epoch: i64) -> bool:
-        """Whether `take_back_from` alone would undo a batch of `epoch` that is added now; if not, a copy has to be kept."""
+        """Whether `take_back_from` alone could undo adding a batch of `epoch` now. If not, the caller must keep a copy."""
         batches = self.batches
         return epoch == self.epoch and len(batches) > 0 and batches[-1].timestamp == self.last_timestamp
 
     def take_back_from(self, written_end_offset: i64) -> None:
-        """Forget the batches that were staged at and behind `written_end_offset`."""
+        """Roll back the batches that were staged at or after `written_end_offset`."""
         batches = self.batches
         count: i64 = len(batches)
         while len(batches) > 0 and batches[-1].last_offset >= written_end_offset:
@@ -139,13 +139,13 @@ class ProducerEntry:
             self.transaction_first_offset = -1
 
     def copy(self) -> ProducerEntry:
-        """The same state in another object; what changes here later does not change there."""
+        """An independent copy of this entry."""
         other = ProducerEntry(self.producer_id, self.epoch, self.coordinator_epoch, self.last_timestamp, self.transaction_first_offset)
         other.batches = self.batches.copy()
         return other
 
     def adopt_epoch(self, epoch: i64) -> None:
-        """Forget the batches of another epoch: their sequence numbers mean nothing any more."""
+        """Switch to `epoch` and drop the batches of any other epoch, whose sequence numbers no longer apply."""
         if epoch != self.epoch:
             self.batches = []
             self.epoch = epoch

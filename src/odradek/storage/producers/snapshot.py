@@ -1,7 +1,7 @@
-"""`<offset>.snapshot`: the producers of a partition as they were at one offset (`ProducerSnapshot.json` version 1).
+"""`<offset>.snapshot`: the producer state of a partition at one offset (`ProducerSnapshot.json` version 1).
 
-`i16 version, u32 crc, i32 count`, then 46 bytes a producer. The checksum is CRC-32C of everything behind it. Only a producer's last
-batch is kept.
+The format is `i16 version, u32 crc, i32 count`, then 46 bytes per producer. The checksum is the CRC-32C of everything after it. Only each
+producer's last batch is stored.
 """
 
 from __future__ import annotations
@@ -40,10 +40,10 @@ def encode_snapshot(producers: Iterable[ProducerEntry]) -> bytes:
 
 
 def decode_snapshot(data: bytes) -> list[ProducerEntry]:
-    """The producers in the order of the file.
+    """The producers in file order.
 
     Raises:
-        CorruptSnapshot: unknown version, wrong checksum, or not as long as it says.
+        CorruptSnapshot: the version is unknown, or the checksum or length is wrong.
     """
     try:
         version, crc = _HEADER.unpack_from(data)

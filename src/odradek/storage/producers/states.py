@@ -1,12 +1,10 @@
-"""All producers of one partition, the transactions they have open, and the snapshots of both (`ProducerStateManager.java`).
+"""The producers of one partition, their open transactions, and their snapshots (`ProducerStateManager.java`).
 
-The entries are in a dictionary that the log's tail reads and changes while it appends. Here is what happens beside the append:
-where transactions begin and end (the last stable offset), when a silent producer is forgotten, when a snapshot is written, and how
-the state is brought back from the newest good snapshot after a restart or a truncation. What a snapshot does not cover, the log
-loader replays from the batches.
+The log's tail reads and updates the `entries` dictionary directly while appending. This module handles the rest: transaction boundaries
+(the last stable offset), the expiration of idle producers, writing snapshots, and restoring the latest valid snapshot after a restart or
+truncation. The log loader replays the batches after that snapshot.
 
-A snapshot's number is the offset up to which it holds: every batch below has been counted, none above. mypyc compiles this module; it also
-runs as it stands.
+A snapshot covers exactly the batches below the offset in its name. This module is compiled by mypyc and also runs interpreted.
 """
 
 from __future__ import annotations
@@ -43,14 +41,14 @@ class CompletedTransaction:
 
 @final
 class _Transactions:
-    """Those of a partition that hold its last stable offset back, by their first offsets."""
+    """The transactions that hold back a partition's last stable offset, keyed by first offset."""
 
     __slots__ = ("ongoing", "unreplicated")
 
     def __init__(self) -> None:
-        # The producer id, in the order of the offsets: transactions begin one behind the other.
+        # Maps to the producer id. Insertion order is offset order, because transactions begin sequentially.
         self.ongoing: dict[int, int] = {}
-        # The offset of the marker, until the high watermark has passed the marker.
+        # Maps to the marker's offset, until the high watermark passes it.
         self.unreplicated: dict[int, int] = {}
 
 
@@ -97,7 +95,7 @@ class ProducerStates:
         return first_unreplicated if first_undecided is None else min(first_undecided, first_unreplicated)
 
     def begin_transaction(self, producer_id: int, first_offset: int) -> None:
-        """The entry's `transaction_first_offset` has just been set."""
+        """Register a transaction whose entry's `transaction_first_offset` has just been set."""
         self._unstable().ongoing[first_offset] = producer_id
 
     def _unstable(self) -> _Transactions:
@@ -106,7 +104,7 @@ class ProducerStates:
         return self._transactions
 
     def end_transaction(self, header: BatchHeader, marker: EndMarker, offset: int) -> CompletedTransaction | None:
-        """Apply a marker at `offset`; the transaction it ends, None if the producer had none open."""
+        """Apply a marker at `offset`. Return the transaction that it ends, or None if the producer had none open."""
         producer_id = int(header.producer_id)
         entry = self.entries.get(producer_id)
         if entry is None:
@@ -123,17 +121,17 @@ class ProducerStates:
         )
 
     def _last_stable_offset_of(self, completed: CompletedTransaction) -> int:
-        """The last stable offset once `completed` is done: the first offset open elsewhere, or that behind the marker."""
+        """The last stable offset after `completed`: the first offset of another open transaction, or the offset after the marker."""
         for first_offset, producer_id in self._unstable().ongoing.items():
             if producer_id != completed.producer_id:
-                # One that began behind the marker, but was written together with it, does not count: a recovery would not know of it yet.
+                # Ignore a transaction that began after the marker in the same write, because recovery would not know of it at this point.
                 return min(first_offset, completed.last_offset + 1)
         return completed.last_offset + 1
 
     def complete(self, completed: CompletedTransaction) -> AbortedTransaction | None:
-        """The transaction is decided; it stays unstable until `forget_replicated` passes its marker.
+        """Complete the transaction. It stays unstable until `forget_replicated` passes its marker.
 
-        What has to stand in its segment's index then: nothing of one that was committed.
+        Return the entry for the segment's transaction index, or None if the transaction was committed.
         """
         transactions = self._unstable()
         transactions.ongoing.pop(completed.first_offset, None)
@@ -148,15 +146,15 @@ class ProducerStates:
         )
 
     def forget_replicated(self, high_watermark: int) -> None:
-        """The high watermark, or the log start, has moved."""
+        """Drop the completed transactions whose markers are below the new high watermark or log start offset."""
         transactions = self._transactions
         if transactions is not None and transactions.unreplicated:
             transactions.unreplicated = {first: last for first, last in transactions.unreplicated.items() if last >= high_watermark}
 
     def take_back(self, before: Mapping[int, ProducerEntry | None], written_end_offset: int) -> None:
-        """Forget what was staged at and behind `written_end_offset`.
+        """Roll back everything that was staged at or after `written_end_offset`.
 
-        `before` has those producers whose own entry does not tell what was before, None for new ones.
+        `before` has the previous entries of the producers that cannot roll themselves back, and None for new producers.
         """
         for producer_id, entry in before.items():
             if entry is None:
@@ -170,7 +168,7 @@ class ProducerStates:
             del ongoing[first_offset]
 
     def replay_data(self, header: BatchHeader) -> None:
-        """Count a batch that another leader, or an earlier run, has accepted: nothing is refused."""
+        """Apply a batch that another leader or an earlier run accepted, without validating it."""
         producer_id = int(header.producer_id)
         entry = self.entries.get(producer_id)
         if entry is None:
@@ -181,15 +179,15 @@ class ProducerStates:
             self.begin_transaction(producer_id, int(header.base_offset))
 
     def remove_expired(self, now_ms: int) -> None:
-        """Forget producers that have been silent for `producer.id.expiration.ms`; those with an open transaction stay."""
+        """Remove producers that have been idle for `producer.id.expiration.ms`, unless they have an open transaction."""
         for producer_id in [entry.producer_id for entry in self.entries.values() if self._is_expired(entry, now_ms)]:
             del self.entries[producer_id]
 
     def take_snapshot(self, *, sync: bool) -> str | None:
-        """Write a snapshot at `end_offset`; its path, None if nothing has been appended since the last one.
+        """Write a snapshot at `end_offset` and return its path, or None if nothing has been appended since the last one.
 
         Raises:
-            OSError: there is no snapshot; a later call tries again.
+            OSError: no snapshot was written; a later call retries.
         """
         if self.end_offset <= self._last_snapshot_offset:
             return None
@@ -197,7 +195,7 @@ class ProducerStates:
         try:
             self._filesystem.write_bytes(path, encode_snapshot(self.entries.values()), sync=sync)
         except OSError:
-            # What was begun would be taken for a snapshot by the next start, until it has looked.
+            # The next start would treat a partial file as a snapshot until it reads it.
             with suppress(OSError):
                 self._filesystem.unlink(path)
             if self.end_offset in self._snapshots:
@@ -209,28 +207,28 @@ class ProducerStates:
         return path
 
     def renew_snapshot(self) -> None:
-        """As `take_snapshot`, when the log is read again: a file that holds the same already is left alone."""
+        """Like `take_snapshot`, but for reloading a log: an identical existing file is not rewritten."""
         if self.has_snapshot_at(self.end_offset):
             with suppress(FileNotFoundError):
                 if self._filesystem.read_bytes(self._path(self.end_offset)) == encode_snapshot(self.entries.values()):
                     self._last_snapshot_offset = max(self._last_snapshot_offset, self.end_offset)
                     return
-        # Without it the next start after a crash reads from an older one on.
+        # Without this snapshot, recovery after a crash replays from an older one.
         with room_can_wait():
             self.take_snapshot(sync=False)
 
     def remove_snapshots_beyond(self, log_end_offset: int) -> None:
-        """Remove the snapshots of records that the log does not have."""
+        """Remove the snapshots after the log end offset."""
         for offset in [offset for offset in self._snapshots if offset > log_end_offset]:
             self._remove(offset)
 
     def return_to(self, first_offset: int, upper_bound: int, now_ms: int) -> None:
-        """Go back to the newest good snapshot from `first_offset`, where the files begin, to `upper_bound`; `end_offset` says up to where
-        it holds.
+        """Restore the latest valid snapshot between `first_offset`, where the segments start, and `upper_bound`, and set `end_offset` to
+        it.
 
-        Bad snapshots are removed, and then an older one serves. So are those below `first_offset`, but not the one that stands there: it
-        alone knows the producers of what retention has removed. Kafka drops it, and after a restart takes a repetition for something new.
-        What lies behind the bound stays.
+        A corrupt snapshot is removed, and an older one is used instead. Snapshots below `first_offset` are also removed, but the one at
+        `first_offset` is kept, because only it has the producers of the segments that retention deleted. Kafka drops that snapshot, and so
+        accepts a duplicate as a new batch after a restart. Snapshots after `upper_bound` are kept.
         """
         for offset in [offset for offset in self._snapshots if offset < first_offset]:
             self._remove(offset)
@@ -246,7 +244,7 @@ class ProducerStates:
         self.end_offset = self._last_snapshot_offset = first_offset
 
     def resume(self, producers: Iterable[ProducerEntry], offset: int, now_ms: int) -> None:
-        """Go on with these, who stand in the snapshot of `offset`; there are none yet."""
+        """Load the producers of the snapshot at `offset`. The current state must be empty."""
         for entry in producers:
             if not self._is_expired(entry, now_ms):
                 self.entries[int(entry.producer_id)] = entry
@@ -254,12 +252,12 @@ class ProducerStates:
         self.end_offset = self._last_snapshot_offset = offset
 
     def _newest_snapshot(self, upper_bound: int) -> int:
-        """The offset of the newest snapshot that is not above `upper_bound`, 0 if there is none: nobody takes one of nothing."""
+        """The offset of the latest snapshot at or below `upper_bound`, or 0 if there is none. No snapshot is taken at offset 0."""
         index = bisect_right(self._snapshots, upper_bound)
         return self._snapshots[index - 1] if index else 0
 
     def start_empty_at(self, offset: int) -> None:
-        """The log has been emptied and begins anew at `offset`."""
+        """Reset the state for a log that was emptied and restarts at `offset`."""
         self._clear()
         for snapshot in list(self._snapshots):
             self._remove(snapshot)
@@ -267,7 +265,7 @@ class ProducerStates:
         self.end_offset = offset
 
     def start_with(self, producers: Iterable[ProducerEntry], offset: int) -> None:
-        """The log has been emptied and begins anew at `offset`, behind records of these producers that lie elsewhere."""
+        """Reset the state for a log that was emptied and restarts at `offset`, with the producers of earlier records stored elsewhere."""
         self.start_empty_at(offset)
         for entry in producers:
             self.entries[int(entry.producer_id)] = entry
@@ -281,11 +279,11 @@ class ProducerStates:
     def log_start_moved(self, log_start_offset: int) -> None:
         self.forget_replicated(log_start_offset)
         self.end_offset = max(self.end_offset, log_start_offset)
-        # With no snapshot left the next one is due even if nothing is appended any more: the producers are not in the log.
+        # If no snapshot is left, the next one is due even without further appends, because the log no longer has the producers.
         self._last_snapshot_offset = self._snapshots[-1] if self._snapshots else 0
 
     def remove_stray_snapshots(self, segment_base_offsets: Iterable[int]) -> None:
-        """Keep the snapshots at the beginning of a segment, and the newest of all; after a crash there can be others."""
+        """Keep only the snapshots at segment base offsets and the latest one. A crash can leave others."""
         bases = set(segment_base_offsets)
         newest_base = max(bases, default=-1)
         strays = [offset for offset in self._snapshots if offset not in bases]
@@ -295,7 +293,7 @@ class ProducerStates:
             self._remove(strays[-1])
 
     def mark_snapshot_deleted(self, offset: int) -> str | None:
-        """Rename the snapshot of a segment that goes; the path under which it waits for its removal."""
+        """Rename the snapshot of a deleted segment, and return its new path for delayed deletion."""
         if offset not in self._snapshots:
             return None
         self._snapshots.remove(offset)
@@ -311,7 +309,7 @@ class ProducerStates:
         return index < len(self._snapshots) and self._snapshots[index] == offset
 
     def moved_to(self, directory: str) -> None:
-        """The log's directory has another name now."""
+        """Update the path after the log's directory was renamed."""
         self._directory = directory
 
     def _adopt_ongoing(self) -> None:
@@ -323,7 +321,7 @@ class ProducerStates:
         return entry.transaction_first_offset < 0 and now_ms - entry.last_timestamp >= self.expiration_ms
 
     def _clear(self) -> None:
-        # The dictionary stays the same: the log's tail holds it.
+        # Keep the same dictionary, because the log's tail holds a reference to it.
         self.entries.clear()
         self._transactions = None
 

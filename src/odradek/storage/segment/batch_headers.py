@@ -1,6 +1,6 @@
-"""Looking at the batches in a segment's file one by one, by their headers alone (`FileLogInputStream.java`).
+"""Iterates over the batch headers in a segment file (`FileLogInputStream.java`).
 
-Readers who only want a position use `batch_walk`, recovery, which checks every checksum, `segment_scan`.
+Lookups that need only a position use `batch_search`. Recovery, which verifies every checksum, uses `scan`.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from odradek.storage.segment.batch_search import HEADER_BLOCK_BYTES
 
 
 class BatchInFile(NamedTuple):
-    """A batch's header and where in the file it begins."""
+    """A batch header and its position in the file."""
 
     position: int
     header: BatchHeader
@@ -26,10 +26,10 @@ class BatchInFile(NamedTuple):
 
 
 def scan_headers(file: File, position: int, end: int) -> Iterator[BatchInFile]:
-    """The batches from `position`, which has to be the beginning of one, up to `end`; a batch that is not whole is left out.
+    """Yield the complete batches between `position`, which must be a batch boundary, and `end`.
 
     Raises:
-        CorruptRecords: what stands there cannot be a batch.
+        CorruptRecords: a batch header is invalid.
     """
     block, block_position = b"", position
     while position + HEADER_SIZE <= end:

@@ -1,6 +1,6 @@
-"""Going from batch to batch in a segment's file to find a position: the last steps of every search, which an index only begins.
+"""Scans batch headers in a segment file to find an exact position after an index lookup.
 
-A fetch takes two such walks, each over a few kilobytes of headers, so this is part of the compiled path and makes no objects.
+Each fetch does two such scans over a few kilobytes of headers, so this module is compiled and allocates no objects.
 """
 
 from __future__ import annotations
@@ -15,19 +15,19 @@ from odradek.records.header import CURRENT_MAGIC, HEADER_SIZE, LENGTH_END, MAGIC
 from odradek.storage.files.cached_reads import read_part
 from odradek.storage.files.filesystem import File
 
-# Read at a time: a little more than what lies between two entries of the index.
+# The read size, which is somewhat more than the distance between two index entries.
 HEADER_BLOCK_BYTES: Final[i64] = 8192
 LAST_OFFSET_DELTA_POSITION: Final[i64] = 23
-# What a step looks at: up to the last offset delta.
+# The number of header bytes that each step needs: through the last offset delta.
 _LOOKED_AT: Final[i64] = 27
 
 
 def position_of_offset(file: File, position: i64, end: i64, offset: i64, never_waits: bool = False) -> i64:
-    """Where the first batch from `position` on begins that ends at or behind `offset`, -1 if none does before `end`.
+    """The position of the first batch from `position` on whose last offset is at least `offset`, or -1 if there is none before `end`.
 
     Raises:
-        CorruptRecords: what stands there cannot be a batch.
-        NotInMemory: only with `never_waits`, where the disk would have to be waited for.
+        CorruptRecords: a batch header is invalid.
+        NotInMemory: `never_waits` is set and the data is not in the page cache.
     """
     block = b""
     block_position = position
@@ -48,23 +48,23 @@ def position_of_offset(file: File, position: i64, end: i64, offset: i64, never_w
 
 
 def boundary_at_most(file: File, position: i64, end: i64, limit: i64, never_waits: bool = False) -> tuple[i64, i64]:
-    """The last beginning of a batch, or the `end`, that is not above `limit`, and the offset there; `position` is such a beginning.
+    """The position and offset of the last batch boundary, possibly `end`, at or below `limit`. `position` must be a batch boundary.
 
-    The offset is -1 where `position` itself is the last and is not below `limit`.
+    The offset is -1 if `position` itself is that boundary and is not below `limit`.
 
     Raises:
-        CorruptRecords: what stands there cannot be a batch.
-        NotInMemory: only with `never_waits`, where the disk would have to be waited for.
+        CorruptRecords: a batch header is invalid.
+        NotInMemory: `never_waits` is set and the data is not in the page cache.
     """
     next_offset: i64 = -1
     block = b""
     block_position = position
-    # The index has nearly always led close to the limit. Where it has not, the batch between is larger than a block.
+    # The index lookup nearly always ends close to the limit. If it did not, the batch in between is larger than a block.
     size = limit - position
     while position < limit and position + HEADER_SIZE <= end:
         index = position - block_position
         if index + _LOOKED_AT > len(block):
-            # Of a large batch only the header is of use, and no batch behind the limit is looked at.
+            # Read only the header of a large batch, and no batch past the limit.
             wanted = _LOOKED_AT if size > HEADER_BLOCK_BYTES else min(HEADER_BLOCK_BYTES, limit - position + _LOOKED_AT)
             block = read_part(file, int(wanted), position, never_waits)
             block_position = position

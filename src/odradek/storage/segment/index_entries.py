@@ -1,12 +1,12 @@
-"""The entries of an index file: of fixed size, in growing order, the latest of them still in memory.
+"""The fixed-size, sorted entries of an index file. The latest entries are buffered in memory.
 
-Kafka maps ten mebibytes of every index of every active segment. Here an entry waits in a small array until its owner says
-`write_pending`: with the next flush, roll or close, or when a page of them has gathered. What a reader of the directory finds after a
-stop is the same. A crash loses what waited, as it may: recovery writes the indexes of every segment behind the recovery point anew,
-and the recovery point never moves before `write_pending` (`AbstractIndex.java`).
+Kafka memory-maps 10 MiB for each index of every active segment (`AbstractIndex.java`). Here, entries stay in a small buffer until the owner
+calls `write_pending`: on flush, roll or close, or when a page of them has accumulated. After a shutdown the files are the same as Kafka's.
+A crash loses the buffered entries, which is safe: recovery rebuilds the indexes of all segments after the recovery point, and the recovery
+point never advances before `write_pending`.
 
-Searching halves the file with single reads until one block is left, so that an index costs no memory but that block: the next search is
-nearly always near the last one, and then needs no read at all.
+A lookup bisects the file with single-entry reads down to one block. Only that block is cached. The next lookup is nearly always close to
+the previous one, and then needs no read.
 """
 
 from __future__ import annotations
@@ -21,25 +21,25 @@ from odradek.storage.files.cached_reads import read_part
 from odradek.storage.files.open_files import FileHandle
 from odradek.storage.files.page_cache import ColdPages
 
-# The last step of a search reads so many entries at once; as a rule that is one mebibyte of log.
+# The number of entries read in the last step of a lookup. They typically cover 1 MiB of log.
 SEARCH_BLOCK_ENTRIES: Final = 256
 WIDE_KEY_SIZE: Final = 8
-# Shared by all indexes in which nothing waits, which are most; never changed.
+# Shared by all indexes without pending entries, which is most of them. It is never modified.
 _NOTHING: Final = bytearray()
 
 
 class IndexEntries:
-    """Entries of `entry_size` bytes behind `handle`. A torn last entry counts as not there."""
+    """The `entry_size`-byte entries of the file at `handle`. A torn last entry is ignored."""
 
     __slots__ = ("_block", "_block_first", "_handle", "_is_rebuilt", "_pending", "_written_count", "entry_size")
 
     def __init__(self, handle: FileHandle, entry_size: int, *, is_new: bool) -> None:
         self._handle = handle
         self._pending = _NOTHING
-        # Entries from the file that the last search ended in, and the slot of the first of them.
+        # The block in which the last lookup ended, and the slot of its first entry.
         self._block = b""
         self._block_first = 0
-        # -1: nobody has looked at the file yet.
+        # -1 until the file's size has been read.
         self._written_count = 0 if is_new else -1
         # Whether the file still holds what was there before `rebuild`.
         self._is_rebuilt = False
@@ -68,10 +68,10 @@ class IndexEntries:
         return self.block(slot, slot + 1, never_waits)
 
     def block(self, first: int, end: int, never_waits: bool = False) -> bytes:
-        """The entries from `first` to before `end`, as they lie in the file.
+        """The raw entries from slot `first` up to, but excluding, `end`.
 
         Raises:
-            NotInMemory: only with `never_waits`, where the disk would have to be waited for.
+            NotInMemory: `never_waits` is set and the data is not in the page cache.
         """
         written = self._written()
         size = self.entry_size
@@ -81,16 +81,16 @@ class IndexEntries:
             try:
                 data = read_part(file, (min(end, written) - first) * size, first * size, never_waits)
             except NotInMemory:
-                # A search goes all over it.
+                # A binary search touches the whole file, so load all of it.
                 raise NotInMemory(ColdPages(file, 0, written * size)) from None
         if end > written:
             data += self._pending[max(0, first - written) * size : (end - written) * size]
         return data
 
     def last_slot_at_most(self, target: int, key: Struct, key_position: int, never_waits: bool = False) -> int:
-        """The last slot whose key is not above `target`, -1 if there is none; keys never go down from slot to slot.
+        """The last slot whose key is at most `target`, or -1 if there is none. Keys are non-decreasing.
 
-        `key` is a number of 4 or 8 bytes. The compiled loop reads it without `struct`, which would make an object for each key it looks at.
+        `key` is a 4-byte or 8-byte integer. The compiled loop reads it without `struct`, which would allocate an object per key.
         """
         size = self.entry_size
         is_wide = key.size == WIDE_KEY_SIZE
@@ -99,7 +99,7 @@ class IndexEntries:
         last = (end - 1 - first) * size + key_position
         if not (end - first > 1 and _key_at(block, key_position, is_wide) <= target < _key_at(block, last, is_wide)):
             written = self._written()
-            # Who is close behind the end of the log looks for what still waits.
+            # Readers near the log end look up entries that are still pending.
             if self._pending and _key_at(pending := bytes(self._pending), key_position, is_wide) <= target:
                 block, first, end = pending, written, self.count()
             else:
@@ -116,7 +116,7 @@ class IndexEntries:
         return low - 1
 
     def _narrowed(self, target: int, written: int, is_wide: bool, key_position: int, never_waits: bool) -> tuple[int, int]:
-        """A short range of the `written` slots, all before it not above `target` and all behind it above."""
+        """Bisect the `written` slots to a short range. All keys before it are at most `target`, and all keys after it are greater."""
         low, high = 0, written
         while high - low > SEARCH_BLOCK_ENTRIES:
             middle = (low + high) // 2
@@ -127,14 +127,14 @@ class IndexEntries:
         return low, high
 
     def take_back(self, count: int) -> None:
-        """Forget the last `count` entries, which have not been brought to the file."""
+        """Drop the last `count` entries, which must still be pending."""
         size = count * self.entry_size
         assert size <= len(self._pending), "an index entry reached its file before its batch"
         if size:
             del self._pending[-size:]
 
     def keep(self, count: int) -> None:
-        """Forget all but the first `count` entries, in the file too."""
+        """Truncate the index, including its file, to the first `count` entries."""
         self.write_pending()
         self._block = b""
         if count < self._written():
@@ -142,17 +142,17 @@ class IndexEntries:
             self._handle.file().truncate(count * self.entry_size)
 
     def rebuild(self) -> None:
-        """Begin anew, without entries. The file keeps what it has until the next `write_pending`."""
+        """Clear the index. The file is unchanged until the next `write_pending`."""
         self._pending = _NOTHING
         self._block = b""
         self._written_count = 0
         self._is_rebuilt = True
 
     def give_back_room(self) -> None:
-        """After a rebuild: no zeros may stay in the file behind its entries, which go on waiting.
+        """After a rebuild, trim trailing zeros from the file. Pending entries stay pending.
 
-        Kafka reserves ten mebibytes of zeros, and a kill keeps it from cutting them off. Its tools take them for entries, and find the
-        index corrupt. Anything else is left alone: the entry that a clean stop has added at the end is a true one.
+        Kafka preallocates 10 MiB of zeros and does not trim them if it is killed. Its tools read the zeros as entries and report a corrupt
+        index. Other trailing data is kept, because the final entry that a clean shutdown adds is valid.
         """
         size = self._handle.size()
         if size <= len(self._pending):
@@ -163,13 +163,13 @@ class IndexEntries:
             file.truncate(self._written_count * self.entry_size)
 
     def write_pending(self, held_back: int = 0) -> None:
-        """Bring what waits to the file, but for the last `held_back` entries; makes the file if there is none."""
+        """Write all but the last `held_back` pending entries, creating the file if necessary."""
         if self._is_rebuilt:
             self._keep_what_agrees()
         written = self._written()
         file = self._handle.file(create=True)
         if file.size() != written * self.entry_size:
-            # A torn entry, or zeros that Kafka had reserved and a crash kept it from cutting off.
+            # Remove a torn entry, or zeros that Kafka preallocated and did not trim before a crash.
             file.truncate(written * self.entry_size)
         due = self._pending[: len(self._pending) - held_back * self.entry_size]
         if due:
@@ -178,7 +178,7 @@ class IndexEntries:
             self._pending = self._pending[len(due) :] or _NOTHING
 
     def _keep_what_agrees(self) -> None:
-        """After a rebuild: count what the file holds as written, as far as it is the same. As a rule it is, and nothing need be written."""
+        """After a rebuild, count the file's entries as written if they match. They usually do, and then no write is needed."""
         file = self._handle.file(create=True)
         found = file.pread(min(file.size(), len(self._pending)), 0)
         agreed = len(found) // self.entry_size

@@ -1,4 +1,4 @@
-"""A range of a segment's file, as a reader gets it: whole batches, none of them read."""
+"""The result of a log read: a range of complete batches in a segment file, whose bytes have not been read yet."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ from typing import Final, final
 from odradek.base.errors import Misuse
 from odradek.storage.files.filesystem import File
 
-# Pages so far from each other are asked for: what lies between two that are in memory was read with them.
+# The interval at which the page cache is probed. The pages between two cached ones were read along with them.
 LOOKED_AT_EVERY_BYTES: Final = 256 << 10
 
 
 class EmptyFile:
-    """What an empty slice lies in, so that asking an idle partition opens no file."""
+    """The file of an empty slice, so that fetching from an idle partition opens no file."""
 
     __slots__ = ()
 
@@ -47,11 +47,9 @@ EMPTY_FILE = EmptyFile()
 
 @final
 class LogSlice:
-    """Whole batches in a file: `size` bytes from `position`, for `sendfile` (`file.fileno()`) or `read`.
+    """Complete batches in a file: `size` bytes from `position`, for `sendfile` (`file.fileno()`) or `read`.
 
-    The file stays open as long as this lives. An empty slice lies in `EMPTY_FILE`.
-
-    `next_offset` is where to read on.
+    The slice keeps the file open. An empty slice refers to `EMPTY_FILE`. `next_offset` is the offset for the next read.
     """
 
     __slots__ = ("file", "next_offset", "position", "size")
@@ -63,7 +61,7 @@ class LogSlice:
         self.next_offset = next_offset
 
     def is_cold(self) -> bool:
-        """Whether sending would wait for the disk: one of the pages that are looked at is not in the page cache."""
+        """Whether sending would block on the disk, because a probed page is not in the page cache."""
         file, last = self.file, self.position + self.size - 1
         position = self.position
         while position < last:
@@ -73,5 +71,5 @@ class LogSlice:
         return file.pread_cached(1, last) is None
 
     def read(self) -> bytes:
-        """The bytes themselves; may wait for the disk."""
+        """Read the bytes. This may block on the disk."""
         return self.file.pread(self.size, self.position) if self.size else b""

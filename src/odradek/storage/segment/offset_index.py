@@ -1,7 +1,7 @@
-"""`.index`: where in a segment's file a batch lies, one entry for every few kilobytes (`OffsetIndex.java`).
+"""`.index`: a sparse map from offsets to positions in a segment file, with one entry every few kilobytes (`OffsetIndex.java`).
 
-An entry is the last offset of a batch, relative to the segment's base, and the position at which that batch begins: i32, i32.
-Both grow from entry to entry. A search gives where to begin reading; the rest of the way goes from batch to batch.
+An entry is a batch's last offset relative to the base offset (i32) and the batch's position (i32). Both increase from entry to entry. A
+lookup returns the position from which to scan batch headers.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ class OffsetIndex:
         self.entries = IndexEntries(handle, ENTRY_SIZE, is_new=is_new)
 
     def append(self, last_offset: int, position: int) -> None:
-        """Note that the batch which ends with `last_offset` begins at `position`; both have grown since the last entry."""
+        """Add an entry for the batch at `position` that ends at `last_offset`. Both must exceed those of the last entry."""
         self.entries.append(_PACK(last_offset - self._base_offset, position))
 
     def last_entry(self) -> tuple[int, int]:
@@ -42,15 +42,15 @@ class OffsetIndex:
         return self._parsed(self.entries.entry(-1))
 
     def position_for(self, offset: int, never_waits: bool = False) -> int:
-        """The greatest known position that is not behind the batch with `offset`."""
+        """The greatest indexed position at or before the batch that contains `offset`."""
         return self._position_at(self.entries.last_slot_at_most(offset - self._base_offset, _KEY, 0, never_waits), never_waits)
 
     def position_at_most(self, position: int, never_waits: bool = False) -> int:
-        """The greatest known beginning of a batch that is not above `position`."""
+        """The greatest indexed position at or before `position`."""
         return self._position_at(self.entries.last_slot_at_most(position, _KEY, _POSITION_IN_ENTRY, never_waits), never_waits)
 
     def offset_at_or_behind(self, position: int) -> int | None:
-        """The last offset of the first known batch that begins at or behind `position`."""
+        """The last offset of the first indexed batch at or after `position`."""
         slot = self.entries.last_slot_at_most(position - 1, _KEY, _POSITION_IN_ENTRY) + 1
         return self._parsed(self.entries.entry(slot))[0] if slot < self.entries.count() else None
 
@@ -62,14 +62,14 @@ class OffsetIndex:
         ]
 
     def truncate_to(self, offset: int) -> None:
-        """Forget the entries at and above `offset`."""
+        """Remove the entries at or after `offset`."""
         self.entries.keep(self.entries.last_slot_at_most(offset - self._base_offset - 1, _KEY, 0) + 1)
 
     def check(self) -> None:
-        """Look at the last entry only, as Kafka does.
+        """Sanity-check the last entry only, as Kafka does.
 
         Raises:
-            CorruptIndex: it lies before the segment, or behind an entry that it should follow.
+            CorruptIndex: its offset is below the segment's base offset, or its position is negative.
         """
         last_offset, position = self.last_entry()
         if last_offset < self._base_offset or position < 0:
@@ -78,7 +78,7 @@ class OffsetIndex:
             )
 
     def _position_at(self, slot: int, never_waits: bool) -> int:
-        """The position in the entry at `slot`; that of the segment's beginning where there is no entry."""
+        """The position in the entry at `slot`, or 0 if `slot` is negative."""
         return 0 if slot < 0 else int(read_i32_be(self.entries.entry(slot, never_waits), _POSITION_IN_ENTRY))
 
     def _parsed(self, entry: bytes) -> tuple[int, int]:

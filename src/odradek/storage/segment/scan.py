@@ -1,12 +1,11 @@
-"""Going through all batches of a segment after a crash: which are good, and what follows from them.
+"""Validates and replays the batches of a segment during recovery.
 
-Recovery is bound by reading and checksums, so what happens per batch is compiled and makes objects only for batches of producers that carry
-more than data. The blocks come from `recovery.rebuild`, which knows files; here a block is bytes. What a batch means for the segment's end
-and indexes goes straight to `SegmentEnd`, what it means for an ordinary producer straight to its entry; the beginnings of leader epochs are
-gathered, and transactions are the owner's.
+Recovery is bound by reads and checksums, so the per-batch work is compiled and allocates only for batches that carry producer state.
+`recovery.rebuild` reads the files and passes blocks of bytes. The scan updates `SegmentEnd`, the indexes and the producer entries directly,
+collects leader epoch starts, and delegates transactions to its owner.
 
-A batch is good if its size, magic and checksum are right and its offsets go on where the last one's ended. The scan is over with the
-first that is not (`LogSegment.recover`).
+A batch is valid if its size, magic and checksum are correct and its offsets follow those of the previous batch. The scan ends at the first
+invalid batch (`LogSegment.recover`).
 """
 
 from __future__ import annotations
@@ -40,18 +39,18 @@ BASE_SEQUENCE_POSITION: Final[i64] = 53
 
 
 class ScanOwner(Protocol):
-    """What the scan leaves to recovery."""
+    """The callbacks through which recovery handles transactions."""
 
     def begin_transaction(self, producer_id: int, first_offset: int) -> None: ...
 
     def note_marker(self, block: bytes, start: int) -> None:
-        """A control batch of a producer begins at `start` of `block`."""
+        """Handle the producer's control batch at position `start` of `block`."""
         ...
 
 
 @final
 class SegmentScan:
-    """The scan of the segment that begins at `base_offset`. `producers` stand at its beginning, and follow."""
+    """Scans the segment at `base_offset`. `producers` is the state at the segment's start, and is updated in place."""
 
     __slots__ = ("base_offset", "end", "epoch_starts", "is_over", "latest_epoch", "next_offset", "owner", "producers")
 
@@ -62,14 +61,14 @@ class SegmentScan:
         self.producers = producers
         self.latest_epoch = latest_epoch
         self.next_offset = base_offset
-        # (leader epoch, first offset) of each epoch above those that were known.
+        # (leader epoch, start offset) of each newly found epoch.
         self.epoch_starts: list[tuple[int, int]] = []
         self.is_over = False
 
     def take(self, block: bytes) -> i64:
-        """Account for the good batches from the beginning of `block` on; how many bytes they have.
+        """Process the valid batches at the start of `block`, and return their total size.
 
-        What is left is the beginning of a batch, unless the scan is over.
+        Unless the scan is over, the remaining bytes are the start of an incomplete batch.
         """
         index: i64 = 0
         limit: i64 = len(block)
@@ -85,7 +84,7 @@ class SegmentScan:
             index += size
 
     def _note(self, block: bytes, index: i64, size: i64) -> bool:
-        """Account for the batch at `index`; False if its offsets do not go on where the last one's ended, which ends the scan."""
+        """Process the batch at `index`. If its offsets are out of order or out of range, end the scan and return False."""
         base_offset = read_i64_be(block, index)
         last_offset_delta = i64(read_i32_be(block, index + LAST_OFFSET_DELTA_POSITION))
         last_offset = base_offset + last_offset_delta
@@ -125,7 +124,7 @@ class SegmentScan:
 
 
 def size_announced(rest: bytes) -> i64:
-    """The size that the batch at the beginning of `rest` says it has, 0 where too little of it is there to know."""
+    """The declared size of the batch at the start of `rest`, or 0 if its length field is incomplete."""
     if len(rest) < LENGTH_END:
         return 0
     return i64(read_i32_be(rest, 8)) + LENGTH_END

@@ -1,12 +1,11 @@
-"""One segment: a file of batches, its indexes, and finding things in it (`LogSegment.java`).
+"""One log segment: a file of batches, its indexes, and lookups in them (`LogSegment.java`).
 
-A segment knows its name and size and nothing else until it is touched; then its files are opened, through the bounded set of open
-files, and its end is read. Appending happens in `log.tail`, on the segment's `end`; here is everything around it: finding the
-batch that holds an offset or a timestamp, cutting a slice for a reader, truncating, rebuilding the indexes from the batches, and
-leaving the stage.
+A segment holds only its name and size until first use. Its files are then opened through the open file cache, and its end state is loaded.
+`log.tail` appends through the segment's `end`. This module does the rest: offset and timestamp lookups, slicing for readers, truncation,
+index rebuilds, and closing and deletion.
 
-Positions that were found are remembered for a few offsets, because the next reader nearly always asks for the offset at which the
-last one stopped. Invariant: everything up to `end.written_size` consists of whole batches.
+The positions of a few offsets are cached, because the next read nearly always starts where the previous one ended. Invariant: everything up
+to `end.written_size` consists of complete batches.
 """
 
 from __future__ import annotations
@@ -38,15 +37,15 @@ from odradek.storage.segment.time_index import ENTRY_SIZE as TIME_ENTRY_SIZE
 from odradek.storage.segment.time_index import TimeIndex
 from odradek.storage.segment.transaction_index import TransactionIndex
 
-# What finding a time decodes of one batch at most, since the loop waits for it: a fraction of a second's worth.
+# A timestamp lookup blocks the event loop, so it decodes at most this much of one batch. That takes a fraction of a second.
 RECORDS_LOOKED_AT_MAX = 200_000
 BYTES_LOOKED_AT_MAX = 64 << 20
-# As many readers as read at different positions of one segment and still need no search.
+# This many readers can be at different positions of one segment without needing an index lookup.
 REMEMBERED_POSITIONS_MAX: Final = 32
 
 
 class TimestampAt(NamedTuple):
-    """A record found by its time; `leader_epoch` is -1 where it is not known."""
+    """The result of a timestamp lookup. `leader_epoch` is -1 if it is unknown."""
 
     timestamp: int
     offset: int
@@ -79,14 +78,14 @@ class Segment:
         self.base_offset = base_offset
         self._is_end_loaded = is_new
         self._remembered: dict[int, int] | None = None
-        # None while it rests; then it is what follows.
+        # None until first use. Until then, the following fields hold the segment's state.
         self._files: SegmentFiles | None = None
         self._directory = directory
         self._found_size = size
         self._created_ms = created_ms
         self._jitter_ms = jitter_ms
         self._has_no_transaction_index = False
-        # The last entry of the time index, once retention has asked for it.
+        # The last entry of the time index, cached once retention has requested it.
         self._resting_max_timestamp = NO_TIMESTAMP
         self._resting_offset = NO_OFFSET
         if is_new:
@@ -94,7 +93,7 @@ class Segment:
 
     @property
     def is_resting(self) -> bool:
-        """Whether nobody has read or written it since it was found."""
+        """Whether the segment has not been read or written since it was loaded."""
         return self._files is None
 
     @property
@@ -124,7 +123,7 @@ class Segment:
         return self._found_size if files is None else int(files.end.written_size)
 
     def note_no_transaction_index(self) -> None:
-        """The segment, which has just been found, has no index of aborted transactions: nobody need look for one."""
+        """Record that this newly loaded segment has no transaction index, which saves looking for the file."""
         assert self._files is None
         self._has_no_transaction_index = True
 
@@ -153,10 +152,10 @@ class Segment:
         return () if self._files is None else self._files.handles()
 
     def prepare_appends(self, configuration: LogConfiguration) -> None:
-        """Read what `end` has to know, if nobody has yet, and apply the settings."""
+        """Load the state of `end` if necessary, and apply the configuration."""
         end = self.end
-        # Read again after entries were taken back, although `end` is known: a batch that is being staged compares its time with it, and if
-        # the file could not be opened then, the batch would be staged by half, and the next one get its offset.
+        # Reload the last entry after a rollback even if `end` is loaded. Staging a batch compares its timestamp with this entry. If opening
+        # the file failed at that point, the batch would be half staged and the next batch would reuse its offset.
         max_timestamp, offset = self.time_index.last_entry()
         if not self._is_end_loaded:
             first = next(self._batches_from(0), None)
@@ -167,11 +166,11 @@ class Segment:
         self.apply_configuration(configuration)
 
     def apply_configuration(self, configuration: LogConfiguration) -> None:
-        """Let changed settings of the indexes act on what is appended from now on."""
+        """Apply the index settings to subsequent appends."""
         index_bytes = configuration.segment_index_bytes
         self.end.index_interval_bytes = configuration.index_interval_bytes
         self.end.offset_slots_left = index_bytes // OFFSET_ENTRY_SIZE - self.offset_index.entries.count()
-        # One slot stays free for the entry that is written when the segment is left.
+        # Reserve one slot for the final entry, which is written on roll or close.
         self.end.time_slots_left = index_bytes // TIME_ENTRY_SIZE - 1 - self.time_index.entries.count()
 
     def max_timestamp(self) -> TimestampAt:
@@ -181,7 +180,7 @@ class Segment:
         if self._files is not None:
             timestamp, offset = self._files.time_index.last_entry()
             return TimestampAt(timestamp, offset, -1)
-        # Retention asks this of every log, and would leave none at rest.
+        # Retention calls this for every log, which would otherwise load all their segments.
         if self._resting_offset == NO_OFFSET:
             handle = FileHandle(self.open_files, self._stem(), TIME_INDEX_SUFFIX)
             try:
@@ -196,12 +195,12 @@ class Segment:
     def read(
         self, offset: int, bytes_max: int, upper: tuple[int, int], *, at_least_one: bool, never_waits: bool = False
     ) -> LogSlice | None:
-        """Whole batches from the one that holds `offset`, below the position `upper[0]`, which is that of the offset `upper[1]`.
+        """Read complete batches, starting with the one that contains `offset`. `upper` is the exclusive (position, offset) limit.
 
-        None when the segment has no batch with an offset that high.
+        Return None if the segment has no batch at or after `offset`.
 
         Raises:
-            NotInMemory: only with `never_waits`, where the disk would have to be waited for; it names all that the slice can be.
+            NotInMemory: `never_waits` is set and the data is not in the page cache. The error covers the largest possible slice.
         """
         try:
             return self._slice(offset, bytes_max, upper, at_least_one, never_waits)
@@ -210,7 +209,7 @@ class Segment:
             if pages.file is not self.log.file():
                 raise
             begin = min(pages.position, (self._remembered or {}).get(offset, pages.position))
-            # The search for the end of the slice looks a little further.
+            # The search for the end of the slice reads slightly further.
             size = max(bytes_max + int(HEADER_BLOCK_BYTES), pages.position + pages.size - begin)
             raise NotInMemory(ColdPages(pages.file, begin, min(size, self.size - begin))) from None
 
@@ -226,7 +225,7 @@ class Segment:
         if available <= bytes_max:
             return LogSlice(file, start, available, upper_offset)
         limit = start + bytes_max
-        # From before the limit, so that the last batch of the slice is looked at, and nobody has to read behind it for the next offset.
+        # Start before the limit, so that the scan sees the slice's last batch and gets the next offset without reading past it.
         known = self.offset_index.position_at_most(limit - 1, never_waits)
         boundary = boundary_at_most(file, known if start < known < limit else start, upper_position, limit, never_waits)
         end, next_offset = int(boundary[0]), int(boundary[1])
@@ -240,7 +239,7 @@ class Segment:
         return LogSlice(file, start, end - start, next_offset)
 
     def position_of(self, offset: int, never_waits: bool = False) -> int | None:
-        """Where the first batch begins that ends at or behind `offset`, None if all end before."""
+        """The position of the first batch whose last offset is at least `offset`, or None if there is none."""
         remembered = None if self._remembered is None else self._remembered.get(offset)
         if remembered is not None:
             return remembered if remembered < self.size else None
@@ -254,10 +253,10 @@ class Segment:
         return position
 
     def last_boundary(self) -> tuple[int, int]:
-        """The offset and the position behind the last whole batch: the base offset and 0 in an empty segment.
+        """The offset and position after the last complete batch, or the base offset and 0 in an empty segment.
 
         Raises:
-            CorruptRecords: what stands there cannot be a batch.
+            CorruptRecords: a batch header is invalid.
         """
         if not self.size:
             return self.base_offset, 0
@@ -267,7 +266,7 @@ class Segment:
         return next_offset, position
 
     def find_timestamp(self, timestamp: int, first_offset: int) -> TimestampAt | None:
-        """The first record from `first_offset` on that is not earlier than `timestamp`."""
+        """The first record at or after `first_offset` whose timestamp is at least `timestamp`."""
         position = self._indexed_position(max(self.time_index.offset_for(timestamp), first_offset))
         for batch in self._batches_from(position):
             if batch.header.max_timestamp < timestamp or batch.header.last_offset() < first_offset:
@@ -278,7 +277,7 @@ class Segment:
         return None
 
     def find_max_timestamp(self) -> TimestampAt | None:
-        """The first record that bears the greatest timestamp of the segment."""
+        """The first record with the segment's greatest timestamp."""
         greatest = self.max_timestamp()
         for batch in self._batches_from(self._indexed_position(greatest.offset)):
             if batch.header.max_timestamp != greatest.timestamp:
@@ -289,7 +288,7 @@ class Segment:
         return None
 
     def batches(self, first_offset: int, upper_bound: int) -> Iterator[BatchInFile]:
-        """The batches that end at or behind `first_offset` and begin before `upper_bound`."""
+        """The batches that end at or after `first_offset` and start before `upper_bound`."""
         for batch in self._batches_from(self._indexed_position(first_offset)):
             if batch.header.base_offset >= upper_bound:
                 return
@@ -297,7 +296,7 @@ class Segment:
                 yield batch
 
     def truncate_to(self, offset: int, now_ms: int) -> None:
-        """Cut off the batch that holds `offset` and all behind it."""
+        """Remove the batch that contains `offset` and all later batches."""
         position = self.position_of(offset)
         self.offset_index.truncate_to(offset)
         self.time_index.truncate_to(offset)
@@ -306,11 +305,12 @@ class Segment:
         if position is not None:
             file = self.log.file()
             file.truncate(position)
-            # A power cut could bring back what was cut off, behind leader epochs that say it is another leader's.
+            # Without an fsync, a power loss could restore the truncated records, and the epoch cache would attribute them to another
+            # leader.
             try:
                 file.fsync()
             except OSError as error:
-                # Whatever it says, this is no shortage that passes: what was written before may be lost.
+                # A failed fsync is never a transient shortage, whatever its errno: earlier writes may be lost.
                 raise OSError(EIO, f"the cut of {self.log.path} is not on the disk: {error}") from error
             self.end.size = self.end.written_size = position
         if not self.size:
@@ -323,7 +323,7 @@ class Segment:
         self._is_end_loaded = True
 
     def cut_at(self, position: int) -> int:
-        """Shorten the log file to `position`; how many bytes went."""
+        """Truncate the log file to `position`, and return the number of bytes removed."""
         file = self.log.file()
         excess = file.size() - position
         if excess > 0:
@@ -332,7 +332,7 @@ class Segment:
         return excess
 
     def forget_end(self, size: int) -> SegmentEnd:
-        """Empty the indexes of offsets and times, and begin a new account of the segment, for `recovery.rebuild` to fill."""
+        """Clear the offset and time indexes, and return a new `SegmentEnd` for `recovery.rebuild` to fill."""
         self.offset_index.entries.rebuild()
         self.time_index.rebuild()
         self._remembered = None
@@ -342,19 +342,19 @@ class Segment:
         return files.end
 
     def give_back_room(self) -> None:
-        """After recovery: let the files of offsets and times hold nothing but entries. What is found anew waits in memory."""
+        """Trim preallocated space from the offset and time indexes after recovery. Rebuilt entries stay pending in memory."""
         self.offset_index.entries.give_back_room()
         self.time_index.entries.give_back_room()
 
     def write_indexes(self) -> None:
-        """Bring index entries that wait in memory to their files."""
+        """Write the pending index entries to their files."""
         self.end.write_indexes()
         self.transaction_index.write_waiting()
 
     def leave(self) -> bool:
-        """The segment gets no more batches for now: write the last entry of the time index, and both indexes to their true size.
+        """Finish appending for now: write the final time index entry, and write both indexes at their exact size.
 
-        Says whether there can have been anything to write.
+        Return whether there may have been anything to write.
         """
         if not self._is_end_loaded:
             return False
@@ -364,12 +364,12 @@ class Segment:
         return True
 
     def close(self) -> None:
-        """Let go of the files."""
+        """Close the files."""
         for handle in self._made_handles():
             handle.close()
 
     def settle_in(self, open_files: OpenFiles) -> None:
-        """Share these with other segments. No file may be open."""
+        """Move the segment to a shared open file cache. Its files must be closed."""
         self.open_files = open_files
         for handle in self._made_handles():
             handle.settle_in(open_files)
@@ -381,20 +381,20 @@ class Segment:
             file.fsync()
 
     def files_to_sync(self) -> list[File]:
-        """The files that `sync` waits for; the waiting index entries have to be written before."""
+        """The files that `sync` flushes. Pending index entries must be written first."""
         files = [self.log.file(), self.offset_index.entries.handle.file(), self.time_index.entries.handle.file()]
         if self.transaction_index.entries():
             files.append(self.transaction_index.handle.file())
         return files
 
     def paths(self) -> list[str]:
-        """The files of batches, offsets and times."""
+        """The paths of the log file, the offset index and the time index."""
         return [self.log.path, self.offset_index.entries.handle.path, self.time_index.entries.handle.path]
 
     def are_indexes_complete(self) -> bool:
-        """Whether the indexes say all that they said when the segment was left, as far as the batches behind their last entries tell.
+        """Whether the indexes are as complete as `leave` wrote them, judging by the batches after their last entries.
 
-        Reads a handful of headers. A time index without its last entry would let retention and searches take the segment for older than
+        This reads a few headers. If the time index lacks its final entry, retention and timestamp lookups treat the segment as older than
         it is.
         """
         try:
@@ -409,7 +409,7 @@ class Segment:
             return False
 
     def mark(self, suffix: str) -> list[str]:
-        """Rename all files of the segment with `suffix`; their new paths. After an error it can be done again."""
+        """Append `suffix` to the names of all the segment's files, and return the new paths. This can be retried after an error."""
         paths = []
         for handle in self.handles():
             if handle.path.endswith(suffix):
@@ -418,13 +418,13 @@ class Segment:
             try:
                 handle.rename(handle.path + suffix)
             except FileNotFoundError:
-                # An index whose entries all still waited in memory has no file, nor has a segment without aborted transactions.
+                # An index has no file if all its entries were still pending, or if it is a transaction index with no entries.
                 continue
             paths.append(handle.path)
         return paths
 
     def moved_to(self, directory: str) -> None:
-        """The log's directory has another name now; open files stay good."""
+        """Update the paths after the log's directory was renamed. Open files stay valid."""
         self._directory = directory
         for handle in self._made_handles():
             handle.path = f"{directory}/{handle.path.rpartition('/')[2]}"
@@ -438,15 +438,16 @@ class Segment:
         return scan_headers(self.log.file(), position, self.size)
 
     def _indexed_position(self, offset: int, never_waits: bool = False) -> int:
-        """Where to begin looking for `offset`. An index that points out of the file is of no use, and of no harm."""
+        """The position from which to scan for `offset`. An index entry that points outside the file is ignored."""
         position = self.offset_index.position_for(offset, never_waits)
         return position if 0 <= position < self.size else 0
 
     def _timed_records(self, batch: BatchInFile, first_offset: int) -> Sequence[Record]:
-        """The records of a batch, to look at their times.
+        """Decode the records of a batch for a timestamp lookup.
 
-        Bodies are not looked into when they come, so one can be unreadable, or so large that looking would stop everybody else. Such a
-        batch counts as one record with its greatest time, at its beginning or at `first_offset`: who begins to read there misses nothing.
+        Batch bodies are not inspected on append, so one may be unreadable, or so large that decoding it would stall the broker. Such a
+        batch is treated as one record with the batch's max timestamp, at its base offset or at `first_offset`. A consumer that starts there
+        misses nothing.
         """
         header = batch.header
         if header.record_count <= RECORDS_LOOKED_AT_MAX:
@@ -457,7 +458,7 @@ class Segment:
         return [Record(max(int(header.base_offset), first_offset), int(header.max_timestamp), None, None, ())]
 
     def _end_of_batch_at(self, position: int, never_waits: bool) -> tuple[int, int]:
-        """Where the batch ends that begins at `position`, and the offset behind it."""
+        """The position and offset after the batch at `position`."""
         block = read_part(self.log.file(), HEADER_SIZE, position, never_waits)
         if len(block) == HEADER_SIZE:
             header = parse_header(block, 0)
@@ -474,7 +475,7 @@ class Segment:
         remembered[offset] = position
 
     def _find_max_timestamp_of_end(self) -> None:
-        """The last entry of the time index, or a later batch behind it."""
+        """Recompute the max timestamp from the last time index entry and the batches after it."""
         end = self.end
         end.max_timestamp, end.offset_of_max_timestamp = self.time_index.last_entry()
         for batch in self._batches_from(self._indexed_position(int(end.offset_of_max_timestamp))):
@@ -482,10 +483,10 @@ class Segment:
                 end.max_timestamp, end.offset_of_max_timestamp = batch.header.max_timestamp, batch.header.last_offset()
 
     def check_indexes(self) -> None:
-        """Look at the ends of the indexes.
+        """Sanity-check the indexes.
 
         Raises:
-            CorruptIndex: one contradicts itself or the segment's size.
+            CorruptIndex: an index is inconsistent with itself or with the segment's size.
         """
         self.offset_index.check()
         self.time_index.check()

@@ -1,4 +1,4 @@
-"""What appending has to know of the segment it goes to: how full it is, and when its indexes get an entry. Compiled by mypyc."""
+"""The append state of a segment: its size, and when its indexes need a new entry. Compiled by mypyc."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ INT32_MAX: Final[i64] = 0x7FFF_FFFF
 
 @final
 class EndMark:
-    """A point in what a segment was given, for `SegmentEnd.mark_written_up_to`."""
+    """A snapshot of a segment's staged state, for `SegmentEnd.mark_written_up_to`."""
 
     __slots__ = (
         "bytes_since_index_entry",
@@ -32,14 +32,14 @@ class EndMark:
         self.first_timestamp = end.first_timestamp
         self.max_timestamp = end.max_timestamp
         self.offset_of_max_timestamp = end.offset_of_max_timestamp
-        # How many entries wait for their batches to be written, of each index.
+        # The number of entries in each index whose batches have not been written yet.
         self.offset_entries = end.staged_offset_entries
         self.time_entries = end.staged_time_entries
 
 
 @final
 class SegmentEnd:
-    """What appending has to know of the segment it goes to, and changes. Sizes count staged bytes; `written_size` does not."""
+    """The segment state that appends read and update. Sizes include staged bytes, except for `written_size`."""
 
     __slots__ = (
         "base_offset",
@@ -84,7 +84,7 @@ class SegmentEnd:
         self.first_timestamp: i64 = -1
         self.max_timestamp: i64 = -1
         self.offset_of_max_timestamp: i64 = base_offset
-        # What to go back to when a write fails.
+        # The state to roll back to if a write fails.
         self.staged_offset_entries: i64 = 0
         self.staged_time_entries: i64 = 0
         self.written_bytes_since_index_entry: i64 = 0
@@ -93,7 +93,7 @@ class SegmentEnd:
         self.written_offset_of_max_timestamp: i64 = base_offset
 
     def mark_written(self) -> None:
-        """Everything noted so far is in the file."""
+        """Mark everything staged so far as written."""
         self.written_size = self.size
         self.staged_offset_entries = 0
         self.staged_time_entries = 0
@@ -103,7 +103,7 @@ class SegmentEnd:
         self.written_offset_of_max_timestamp = self.offset_of_max_timestamp
 
     def mark_written_up_to(self, mark: EndMark) -> None:
-        """Everything noted before `mark` was made is in the file. It was made since the last of these calls."""
+        """Mark everything staged before `mark` as written. `mark` must have been taken after the previous such call."""
         self.written_size = mark.size
         self.staged_offset_entries -= mark.offset_entries
         self.staged_time_entries -= mark.time_entries
@@ -113,7 +113,7 @@ class SegmentEnd:
         self.written_offset_of_max_timestamp = mark.offset_of_max_timestamp
 
     def take_back_staged(self) -> None:
-        """Go back to what was marked as written last."""
+        """Roll back to the state that was last marked as written."""
         self.size = self.written_size
         self.bytes_since_index_entry = self.written_bytes_since_index_entry
         self.first_timestamp = self.written_first_timestamp
@@ -128,9 +128,9 @@ class SegmentEnd:
         self.staged_time_entries = 0
 
     def is_roll_due(self, last_offset: i64, max_timestamp: i64, batch_size: i64, segment_bytes: i64, segment_ms: i64, now_ms: i64) -> bool:
-        """Whether a batch has to begin a new segment (`LogSegment.shouldRoll`).
+        """Whether the segment must be rolled before this batch (`LogSegment.shouldRoll`).
 
-        Time is that of the records as long as the segment's first batch has one, else of the wall clock.
+        The segment's age is measured by record timestamps if its first batch has one, and otherwise by the wall clock.
         """
         if self.size > segment_bytes - batch_size or self.is_index_full() or last_offset - self.base_offset > INT32_MAX:
             return True
@@ -140,7 +140,7 @@ class SegmentEnd:
         return waited_ms > segment_ms - self.jitter_ms
 
     def has_room_for(self, size: i64, batches_count: i64, segment_bytes: i64) -> bool:
-        """Whether so many batches of `size` bytes together need no new segment, but for their age."""
+        """Whether `batches_count` batches totaling `size` bytes fit without a roll, ignoring the segment's age."""
         slots_left = min(self.offset_slots_left, self.time_slots_left)
         return self.size + size <= segment_bytes and slots_left > batches_count
 
@@ -148,7 +148,7 @@ class SegmentEnd:
         return self.offset_slots_left <= 0 or self.time_slots_left <= 0
 
     def note_batch(self, last_offset: i64, max_timestamp: i64, batch_size: i64) -> None:
-        """Account for a batch at the present end, and make index entries when one is due."""
+        """Account for a batch at the end of the segment, and add index entries if they are due."""
         if self.size == 0:
             self.first_timestamp = max_timestamp
         if max_timestamp > self.max_timestamp:
@@ -167,7 +167,7 @@ class SegmentEnd:
         self.bytes_since_index_entry += batch_size
 
     def write_indexes(self) -> None:
-        """Bring the waiting entries of both indexes to their files, but for those of batches that are not written yet."""
+        """Write the pending entries of both indexes, except those whose batches have not been written yet."""
         self.offset_index.entries.write_pending(self.staged_offset_entries)
         self.time_index.entries.write_pending(self.staged_time_entries)
         self.waiting_entries = self.staged_offset_entries

@@ -1,4 +1,4 @@
-"""The four files of one segment, and what appending has to know of them. Compiled by mypyc."""
+"""The four files of one segment and its append state. Compiled by mypyc."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from odradek.storage.segment.transaction_index import TransactionIndex
 
 @final
 class SegmentFiles:
-    """Those whose paths begin with `stem`. They take a kilobyte of memory, so a segment has them only once it is touched."""
+    """The files whose paths start with `stem`. These objects take a kilobyte of memory, so a segment creates them on first use."""
 
     __slots__ = ("end", "log", "offset_index", "time_index", "transaction_index")
 

@@ -10,7 +10,7 @@ from odradek.storage.segment.segment import Segment
 
 @final
 class Segments:
-    """Never empty once a log is open; the last one is the one that is appended to."""
+    """An open log always has at least one segment. The last one is the active segment."""
 
     __slots__ = ("_segments",)
 
@@ -36,7 +36,7 @@ class Segments:
         return [segment.base_offset for segment in self._segments]
 
     def add(self, segment: Segment) -> None:
-        """Take a segment in, in place of one that begins at the same offset."""
+        """Add a segment, replacing any with the same base offset."""
         self.remove(segment.base_offset)
         self._segments.insert(self._count_up_to(segment.base_offset), segment)
 
@@ -51,17 +51,17 @@ class Segments:
         return self._segments[index - 1] if index else None
 
     def higher(self, base_offset: int) -> Segment | None:
-        """The segment behind the one that begins at `base_offset`."""
+        """The first segment after `base_offset`."""
         index = self._count_up_to(base_offset)
         return self._segments[index] if index < len(self._segments) else None
 
     def between(self, first_offset: int, upper_bound: int) -> list[Segment]:
-        """The segments that can hold offsets from `first_offset` to before `upper_bound`."""
+        """The segments that may contain offsets from `first_offset` up to, but excluding, `upper_bound`."""
         first = max(0, self._count_up_to(first_offset) - 1)
         return self._segments[first : self._count_up_to(upper_bound - 1)]
 
     def end_offset_of(self, segment: Segment, log_end_offset: int) -> int:
-        """Where `segment` ends: the beginning of the next one, or the log end."""
+        """The base offset of the segment after `segment`, or the log end offset."""
         following = self.higher(segment.base_offset)
         return following.base_offset if following is not None else log_end_offset
 

@@ -1,8 +1,8 @@
-"""`.timeindex`: from which offset on a timestamp has been reached (`TimeIndex.java`).
+"""`.timeindex`: a sparse map from timestamps to offsets (`TimeIndex.java`).
 
-An entry is the greatest timestamp so far and the last offset of the batch that brought it, relative to the segment's base: i64, i32.
-It promises that no record up to that offset is later. One is written beside each entry of the offset index if time has moved,
-and a last one when the segment is rolled or closed.
+An entry is the greatest timestamp so far (i64) and the last offset of the batch that contains it, relative to the base offset (i32). No
+record up to that offset has a later timestamp. An entry is written with each offset index entry if the timestamp has increased, and a final
+one when the segment is rolled or closed.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ class TimeIndex:
         self.entries = IndexEntries(handle, ENTRY_SIZE, is_new=is_new)
 
     def append_if_later(self, timestamp: int, offset: int) -> bool:
-        """Note that `timestamp` was reached at `offset`; nothing happens unless it is later than the last entry."""
+        """Add an entry if `timestamp` is later than the last entry's, and return whether it was added."""
         if timestamp <= self.last_entry()[0]:
             return False
         self.entries.append(_PACK(timestamp, offset - self._base_offset))
@@ -42,7 +42,7 @@ class TimeIndex:
         return True
 
     def take_back(self, count: int) -> None:
-        """Forget the last `count` entries, which have not been brought to the file."""
+        """Drop the last `count` entries, which must still be pending."""
         self.entries.take_back(count)
         self._last = None
 
@@ -53,7 +53,7 @@ class TimeIndex:
         return self._last
 
     def offset_for(self, timestamp: int) -> int:
-        """An offset up to which every record is earlier than or at `timestamp`."""
+        """An offset up to which no record is later than `timestamp`."""
         slot = self.entries.last_slot_at_most(timestamp, _TIMESTAMP, 0)
         return self._base_offset if slot < 0 else self._parsed(self.entries.entry(slot))[1]
 
@@ -65,20 +65,20 @@ class TimeIndex:
         ]
 
     def truncate_to(self, offset: int) -> None:
-        """Forget the entries at and above `offset`."""
+        """Remove the entries at or after `offset`."""
         self.entries.keep(self.entries.last_slot_at_most(offset - self._base_offset - 1, _OFFSET, _OFFSET_IN_ENTRY) + 1)
         self._last = None
 
     def rebuild(self) -> None:
-        """Begin anew, without entries."""
+        """Clear the index."""
         self.entries.rebuild()
         self._last = None
 
     def check(self) -> None:
-        """Look at the first and the last entry, as Kafka does.
+        """Sanity-check the first and last entries, as Kafka does.
 
         Raises:
-            CorruptIndex: they cannot both be right, or do not belong to this segment.
+            CorruptIndex: the entries are out of order, or do not belong to this segment.
         """
         if not self.entries.count():
             return

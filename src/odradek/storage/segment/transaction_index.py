@@ -1,9 +1,9 @@
 """`.txnindex`: the transactions that were aborted in a segment (`TransactionIndex.java`, `AbortedTxn.java`).
 
-An entry is i16 version 0, then producer id, first offset, last offset (that of the marker) and the last stable offset when the marker
-was written, i64 each. Entries stand in the order of their markers. The file does not exist until a transaction is aborted.
+An entry is an i16 version (0) and four i64 values: the producer id, the first offset, the marker's offset, and the last stable offset when
+the marker was written. Entries are in marker order. The file is created when the first transaction is aborted.
 
-Entries go to the file at once, but where the disk has no room for them they wait in memory, from which they are read as well.
+Entries are written immediately. If the disk is full, they stay pending in memory, where readers also see them.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ _ENTRY = Struct(">hqqqq")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AbortedTransaction:
-    """What a consumer that reads committed records has to leave out: the producer's records from `first_offset` to the marker."""
+    """The records that a read_committed consumer must skip: those of this producer from `first_offset` to the marker."""
 
     producer_id: int
     first_offset: int
@@ -33,7 +33,7 @@ class AbortedTransaction:
 
 
 class TransactionIndex:
-    """The transaction index of one segment; read whole when asked for, because it is small or absent."""
+    """The transaction index of one segment. It is small or absent, so it is read in full on first use."""
 
     __slots__ = ("_aborted", "_base_offset", "_had_no_file", "_is_name_new", "_waiting_count", "handle")
 
@@ -42,26 +42,26 @@ class TransactionIndex:
         self._base_offset = base_offset
         # How many of the last entries are not in the file yet.
         self._waiting_count = 0
-        # None until somebody asks; they are read then, unless it is known that there is no file.
+        # None until first use. The entries are then read, unless the file is known not to exist.
         self._aborted: list[AbortedTransaction] | None = None
         self._had_no_file = is_new
         self._is_name_new = False
 
     def append(self, aborted: AbortedTransaction) -> None:
-        """Add an entry, whose marker is in the log already, and bring it to the file with all that wait.
+        """Add an entry whose marker is already in the log, and write all pending entries.
 
         Raises:
-            OSError: the entry is here, but not in the file; `write_waiting` tries again.
+            OSError: the entry was added in memory but not written; `write_waiting` retries.
         """
         self.entries().append(aborted)
         self._waiting_count += 1
         self.write_waiting()
 
     def write_waiting(self) -> None:
-        """Bring the entries that wait to the file.
+        """Write the pending entries.
 
         Raises:
-            OSError: they wait on.
+            OSError: the entries remain pending.
         """
         if not self._waiting_count:
             return
@@ -69,31 +69,31 @@ class TransactionIndex:
         written_size = (len(entries) - self._waiting_count) * ENTRY_SIZE
         file = self.handle.file(create=True)
         if file.size() > written_size:
-            # Part of an entry, left by a write that did not fit or by a crash.
+            # Remove a partial entry left by a full disk or a crash.
             file.truncate(written_size)
         file.append(_encoded(entries[-self._waiting_count :]))
         self._waiting_count = 0
         self._is_name_new = self._is_name_new or not written_size
 
     def take_new_name(self) -> bool:
-        """Whether the file may have been made since the last time this was asked, so that its name is to be waited for too."""
+        """Whether the file may have been created since the last call, in which case its directory must be synced too."""
         is_name_new, self._is_name_new = self._is_name_new, False
         return is_name_new
 
     def entries(self, *, never_waits: bool = False) -> list[AbortedTransaction]:
-        """All entries; the list belongs to the index.
+        """All entries. The index owns the returned list.
 
         Raises:
-            CorruptIndex: an entry has a version that does not exist, or ends before the segment begins.
+            CorruptIndex: an entry has an unknown version, or ends before the segment's base offset.
         """
         if self._aborted is None:
             self._aborted = [] if self._had_no_file else self._read(never_waits)
         return self._aborted
 
     def collect(self, first_offset: int, upper_bound: int, *, never_waits: bool = False) -> tuple[list[AbortedTransaction], bool]:
-        """The aborted transactions that touch the offsets from `first_offset` to before `upper_bound`.
+        """The aborted transactions that overlap the offsets from `first_offset` up to, but excluding, `upper_bound`.
 
-        The second value says that no later segment can hold another one.
+        The second value is True if no later segment can contain another one.
         """
         found = []
         for aborted in self.entries(never_waits=never_waits):
@@ -104,7 +104,7 @@ class TransactionIndex:
         return found, False
 
     def truncate_to(self, offset: int) -> None:
-        """Forget the transactions whose marker is at or above `offset`."""
+        """Remove the transactions whose marker is at or after `offset`."""
         entries = self.entries()
         kept = [aborted for aborted in entries if aborted.last_offset < offset]
         if len(kept) < len(entries):
@@ -115,11 +115,11 @@ class TransactionIndex:
             self._aborted = kept
 
     def begin_empty(self) -> None:
-        """There is no file, so nothing need be looked for."""
+        """Record that the file does not exist, which saves looking for it."""
         self._had_no_file = True
 
     def replace_all(self, aborted: list[AbortedTransaction]) -> None:
-        """Make these the only entries. A file that holds just them is left alone."""
+        """Replace all entries. A file with identical content is not rewritten."""
         if not aborted and (self._had_no_file if self._aborted is None else not self._aborted):
             return
         self._aborted, self._waiting_count = list(aborted), len(aborted)
@@ -155,7 +155,7 @@ class TransactionIndex:
 
 
 def _cut(file: File, entries_count: int) -> None:
-    """For good: no flush waits for an index without entries, and one that came back would hide what was committed in its place."""
+    """Truncate durably. Flushes skip an empty index, and an entry restored by a crash would hide committed records at its offsets."""
     file.truncate(entries_count * ENTRY_SIZE)
     file.fsync()
 
