@@ -29,20 +29,18 @@ from odradek.connect.plugin.settings import Password, setting
 class ClickHouseSettings(TlsSettings):
     """The implemented settings."""
 
-    hostname: str = setting("The server.")
-    port: int = setting("Its port for HTTP.", default=8443, minimum=1, maximum=65_535)
-    ssl: bool = setting("Whether it speaks TLS.", default=True)
+    hostname: str = setting("The host of the server.")
+    port: int = setting("The server's HTTP port.", default=8443, minimum=1, maximum=65_535)
+    ssl: bool = setting("Whether to connect with TLS.", default=True)
     database: str = setting("The database of the tables.", default="default")
     username: str = setting("The user.", default="default")
     password: Password | None = setting("The user's password.", default=None)
-    topic2TableMap: tuple[str, ...] = setting(
-        "Tables with other names than their topics, as topic=table.", name="topic2TableMap", default=()
-    )
+    topic2TableMap: tuple[str, ...] = setting("Overrides the table of a topic, as topic=table.", name="topic2TableMap", default=())
     clickhouseSettings: tuple[str, ...] = setting(
-        "Settings of ClickHouse for each insert, as name=value.", name="clickhouseSettings", default=()
+        "ClickHouse settings for each insert, as name=value.", name="clickhouseSettings", default=()
     )
-    timeoutSeconds: int = setting("How long a response may take.", name="timeoutSeconds", default=30, minimum=1)
-    retryCount: int = setting("How often a request is sent again.", name="retryCount", default=3, minimum=0)
+    timeoutSeconds: int = setting("How long to wait for a response.", name="timeoutSeconds", default=30, minimum=1)
+    retryCount: int = setting("How often to retry a request.", name="retryCount", default=3, minimum=0)
     exactlyOnce: bool = setting(
         "Record each insert in a state table, so that no row is repeated after a crash. The target tables must deduplicate inserts: "
         "they are replicated, or set non_replicated_deduplication_window. To replay records, delete their keys from the state table.",

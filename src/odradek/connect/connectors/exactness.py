@@ -15,7 +15,7 @@ class ExactSourceSettings:
     """The base class for the settings of such a source."""
 
     exactly_once_support: str = setting(
-        "REQUIRED refuses settings with which records could come twice.",
+        "REQUIRED rejects settings that could cause duplicate records.",
         default="requested",
         one_of=("REQUIRED", "REQUESTED"),
     )

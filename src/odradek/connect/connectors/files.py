@@ -37,7 +37,7 @@ _POSITION: Final = "position"
 class FileSourceSettings:
     file: str | None = setting("Source filename. If not specified, the standard input will be used", default=None)
     topic: str = setting("The topic to publish data to")
-    batch_size: int = setting("The maximum number of records that are read at once", default=2_000, minimum=1)
+    batch_size: int = setting("The maximum number of records per poll.", default=2_000, minimum=1)
 
 
 @final

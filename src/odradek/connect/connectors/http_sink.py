@@ -33,27 +33,27 @@ _FAILED: Final = BUSY | {408, 500}
 class HttpSinkSettings(TlsSettings):
     """The implemented settings."""
 
-    http_url: str = setting("Where to post.")
-    http_authorization_type: str = setting("How this client is known to the server.", default="none", one_of=("none", "static", "oauth2"))
-    http_headers_authorization: Password | None = setting("The whole header Authorization, for static.", default=None)
-    http_headers_content_type: str | None = setting("The header Content-Type; application/json if not given.", default=None)
-    http_headers_additional: tuple[str, ...] = setting("Further headers, as name:value.", default=())
-    http_timeout: int = setting("How many seconds a response may take.", default=30, minimum=1)
-    batching_enabled: bool = setting("Whether a request has many records.", default=False)
-    batch_max_size: int = setting("Records in one request at most.", default=500, minimum=1)
-    batch_prefix: str = setting("What stands before the first record of a request.", default="")
-    batch_separator: str = setting("What stands between two.", default="\n")
-    batch_suffix: str = setting("What stands behind the last.", default="\n")
-    max_retries: int = setting("How often a request is sent again.", default=1, minimum=0)
-    retry_backoff_ms: int = setting("The first pause before that; it doubles each time.", default=3_000, minimum=0)
-    oauth2_access_token_url: str | None = setting("Where tokens come from.", default=None)
-    oauth2_client_id: str | None = setting("This client.", default=None)
-    oauth2_client_secret: Password | None = setting("Its secret.", default=None)
+    http_url: str = setting("The URL to post to.")
+    http_authorization_type: str = setting("How to authenticate.", default="none", one_of=("none", "static", "oauth2"))
+    http_headers_authorization: Password | None = setting("The complete Authorization header, for static.", default=None)
+    http_headers_content_type: str | None = setting("The Content-Type header; application/json if unset.", default=None)
+    http_headers_additional: tuple[str, ...] = setting("Additional headers, as name:value.", default=())
+    http_timeout: int = setting("How long to wait for a response, in seconds.", default=30, minimum=1)
+    batching_enabled: bool = setting("Whether to send several records per request.", default=False)
+    batch_max_size: int = setting("The maximum number of records per request.", default=500, minimum=1)
+    batch_prefix: str = setting("The text before the first record of a batch.", default="")
+    batch_separator: str = setting("The text between records.", default="\n")
+    batch_suffix: str = setting("The text after the last record of a batch.", default="\n")
+    max_retries: int = setting("How often to retry a request.", default=1, minimum=0)
+    retry_backoff_ms: int = setting("The delay before the first retry; it doubles each time.", default=3_000, minimum=0)
+    oauth2_access_token_url: str | None = setting("The token endpoint, for oauth2.", default=None)
+    oauth2_client_id: str | None = setting("The client ID.", default=None)
+    oauth2_client_secret: Password | None = setting("The client secret.", default=None)
     oauth2_client_authorization_mode: str = setting(
-        "Whether client and secret go as a header or in the form.", default="HEADER", one_of=("HEADER", "URL"), importance=LOW
+        "Send the client credentials in a header or in the form.", default="HEADER", one_of=("HEADER", "URL"), importance=LOW
     )
-    oauth2_client_scope: str | None = setting("What the token shall be for.", default=None, importance=LOW)
-    oauth2_response_token_property: str = setting("Where the token stands in the response.", default="access_token", importance=LOW)
+    oauth2_client_scope: str | None = setting("The scope to request.", default=None, importance=LOW)
+    oauth2_response_token_property: str = setting("The field of the response that has the token.", default="access_token", importance=LOW)
     stores: Mapping[str, str] = tls_stores("http.")
 
 

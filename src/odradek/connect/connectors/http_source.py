@@ -56,23 +56,23 @@ _NO_FILTER: Final = "PassthroughRecordFilterFactory"
 class HttpSourceSettings(ExactSourceSettings, TlsSettings):
     """The pointer settings are JSON Pointers (RFC 6901), such as `/items/0`."""
 
-    http_request_url: str = setting("What to ask for.")
-    kafka_topic: str = setting("The topic that gets the records.")
-    http_request_method: str = setting("How to ask.", default="GET", one_of=("GET", "POST", "PUT"))
+    http_request_url: str = setting("The URL to poll.")
+    kafka_topic: str = setting("The topic to write to.")
+    http_request_method: str = setting("The HTTP method.", default="GET", one_of=("GET", "POST", "PUT"))
     http_request_headers: tuple[str, ...] = setting("Headers, as name:value.", default=())
-    http_request_params: str = setting("What stands behind the ? of the address.", default="")
+    http_request_params: str = setting("The query string, without the leading question mark.", default="")
     http_request_body: str = setting("The body of the request.", default="")
-    http_auth_type: str = setting("How this client is known to the server.", default="None", one_of=("None", "Basic"))
+    http_auth_type: str = setting("How to authenticate.", default="None", one_of=("None", "Basic"))
     http_auth_user: str | None = setting("The user.", default=None)
     http_auth_password: Password | None = setting("The user's password.", default=None)
     http_offset_initial: tuple[str, ...] = setting("The offset of the first request, as name=value.", default=())
-    http_response_list_pointer: str = setting("Where the records stand in a response.", default="")
-    http_response_record_pointer: str = setting("Where the value stands in a record.", default="")
-    http_response_record_key_pointer: str | None = setting("Where the key stands in a record.", default=None)
+    http_response_list_pointer: str = setting("The JSON Pointer to the list of records in a response.", default="")
+    http_response_record_pointer: str = setting("The JSON Pointer to the value in a record.", default="")
+    http_response_record_key_pointer: str | None = setting("The JSON Pointer to the key in a record.", default=None)
     http_response_record_offset_pointer: tuple[str, ...] = setting(
-        "Where the parts of the offset stand in a record, as name=/pointer.", default=()
+        "The JSON Pointers to the offset's fields in a record, as name=/pointer.", default=()
     )
-    http_timer_interval_millis: int = setting("How often to ask.", default=60_000, minimum=0)
+    http_timer_interval_millis: int = setting("How often to poll.", default=60_000, minimum=0)
     http_timer_catchup_interval_millis: int = setting(
         "The delay after a response that has advanced the offset in the request. The Java connector defaults to 30 s.", default=0, minimum=0
     )
@@ -85,7 +85,7 @@ class HttpSourceSettings(ExactSourceSettings, TlsSettings):
         default=_OFFSET_FILTER,
     )
     stores: Mapping[str, str] = tls_stores("http.")
-    http_client_read_timeout_millis: int = setting("How long a response may take.", default=30_000, minimum=1)
+    http_client_read_timeout_millis: int = setting("How long to wait for a response.", default=30_000, minimum=1)
 
 
 @final

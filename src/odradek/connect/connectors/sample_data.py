@@ -109,16 +109,16 @@ _KINDS: Final[Mapping[str, tuple[Callable[[random.Random, int, int], dict[str, A
 class SampleSettings:
     """The quickstarts have the same fields as the original connector's, but different values."""
 
-    kafka_topic: str = setting("The topic that gets the records.")
-    quickstart: str = setting("What they are about.", default="orders", one_of=tuple(_KINDS))
+    kafka_topic: str = setting("The topic to write to.")
+    quickstart: str = setting("The built-in data set to generate.", default="orders", one_of=tuple(_KINDS))
     schema_string: str = setting(
         "An Avro record schema with the `arg.properties` of Avro Random Generator, instead of quickstart.", default=""
     )
     schema_filename: str = setting("A file on the worker with such a schema.", default="")
     random_seed: int = setting("Selects another sequence of records.", default=0, type_=SettingType.LONG)
-    schema_keyfield: str | None = setting("The field that is the key.", default=None)
-    max_interval: int = setting("The longest pause between two records, in milliseconds; 0 for none.", default=500, minimum=0)
-    iterations: int = setting("How many to make; -1 for ever.", default=-1, minimum=-1)
+    schema_keyfield: str | None = setting("The field to use as the record key.", default=None)
+    max_interval: int = setting("The maximum delay between two records, in milliseconds; 0 for none.", default=500, minimum=0)
+    iterations: int = setting("The number of records to generate; -1 is unlimited.", default=-1, minimum=-1)
 
 
 @final

@@ -32,11 +32,13 @@ NOT_ENVELOPED: Final = (
 class JsonSettings:
     """The settings of `org.apache.kafka.connect.json.JsonConverter`."""
 
-    schemas_enable: bool = setting("Whether each record has its schema around it.", default=True)
-    schemas_cache_size: int = setting("How many schemas are remembered.", default=1_000, minimum=1)
+    schemas_enable: bool = setting("Whether each record is an envelope with its schema and its payload.", default=True)
+    schemas_cache_size: int = setting("The maximum number of cached schemas.", default=1_000, minimum=1)
     decimal_format: str = setting("How decimals are written.", default="BASE64", one_of=("BASE64", "NUMERIC"))
-    replace_null_with_default: bool = setting("Whether null is written and read as the default of its field.", default=True)
-    schema_content: str = setting("A schema for all records, written as an envelope has it, which then come without one.", default="")
+    replace_null_with_default: bool = setting("Whether to replace null with the field's default value.", default=True)
+    schema_content: str = setting(
+        "A schema for all records, in the envelope's format. Records are then read without an envelope.", default=""
+    )
 
 
 @final

@@ -51,24 +51,26 @@ class ConnectorSettings:
     name: str = setting("Globally unique name to use for this connector.", validator=NonEmptyText(), group=COMMON)
     connector_class: str = setting("Name or alias of the class for this connector.", group=COMMON)
     tasks_max: int = setting("Maximum number of tasks to use for this connector.", default=1, minimum=1, importance=HIGH, group=COMMON)
-    tasks_max_enforce: bool = setting("Refuse more tasks than tasks.max.", default=True, importance=LOW, group=COMMON)
+    tasks_max_enforce: bool = setting(
+        "Fail if the connector generates more tasks than tasks.max.", default=True, importance=LOW, group=COMMON
+    )
     # This setting and the next are Odradek extensions. Kafka runs all tasks as threads of the worker process.
     tasks_isolation: str | None = setting(
-        "Whether each task has a thread or a process; if neither this nor the worker says it, others' connectors have processes.",
+        "Run each task in a thread or a process. If the worker does not set it either, only third-party connectors get processes.",
         default=None, one_of=ISOLATIONS, importance=LOW, group=COMMON,
     )  # fmt: skip
     tasks_memory_max_bytes: int = setting(
-        "How much memory a task with a process of its own can have.", default=1 << 30, minimum=64 << 20, type_=SettingType.LONG,
+        "The memory limit of a task that runs in a separate process.", default=1 << 30, minimum=64 << 20, type_=SettingType.LONG,
         importance=LOW, group=COMMON,
     )  # fmt: skip
     key_converter: str | None = setting(
-        "How keys are read and written; the worker's, if not given.", default=None, importance=LOW, type_=SettingType.CLASS, group=COMMON
+        "The converter for record keys; the worker's if unset.", default=None, importance=LOW, type_=SettingType.CLASS, group=COMMON
     )
     value_converter: str | None = setting(
-        "How values are read and written; the worker's, if not given.", default=None, importance=LOW, type_=SettingType.CLASS, group=COMMON
+        "The converter for record values; the worker's if unset.", default=None, importance=LOW, type_=SettingType.CLASS, group=COMMON
     )
     header_converter: str | None = setting(
-        "How headers are read and written; the worker's, if not given.", default=None, importance=LOW, type_=SettingType.CLASS, group=COMMON
+        "The converter for header values; the worker's if unset.", default=None, importance=LOW, type_=SettingType.CLASS, group=COMMON
     )
     transforms: tuple[str, ...] = setting(
         "Aliases for the transformations to be applied to records.", default=(), importance=LOW, group=TRANSFORMS
@@ -80,27 +82,29 @@ class ConnectorSettings:
         "What to do when an external secret changes.", default="restart", one_of=("none", "restart"), importance=LOW, group=COMMON
     )
     errors_retry_timeout: int = setting(
-        "For how many milliseconds a failed operation is tried again; 0 for never, -1 for ever.",
+        "How long to retry a failed operation, in milliseconds; 0 disables retries, and -1 retries forever.",
         default=0, type_=SettingType.LONG, group=ERRORS,
     )  # fmt: skip
     errors_retry_delay_max_ms: int = setting(
-        "The longest pause between attempts, in milliseconds.", default=60_000, type_=SettingType.LONG, group=ERRORS
+        "The maximum delay between retries, in milliseconds.", default=60_000, type_=SettingType.LONG, group=ERRORS
     )
     errors_tolerance: str = setting(
-        "Whether a record that cannot be moved fails the task (none) or is left out (all).",
+        "Whether a failed record fails the task (none) or is skipped (all).",
         default="none",
         one_of=("none", "all"),
         group=ERRORS,
     )
-    errors_log_enable: bool = setting("Log every failed operation, also those that are tolerated.", default=False, group=ERRORS)
-    errors_log_include_messages: bool = setting("Name the record in the log.", default=False, group=ERRORS)
+    errors_log_enable: bool = setting("Log every failed operation, including tolerated ones.", default=False, group=ERRORS)
+    errors_log_include_messages: bool = setting(
+        "Include the failed record's topic, partition and offset in the log.", default=False, group=ERRORS
+    )
     # An Odradek extension. Kafka leaves a failed task stopped until a user restarts it.
     restart_delay_ms: int = setting(
-        "After how many milliseconds a failed task is started again, twice as long each time; 0 leaves it failed.",
+        "The delay before a failed task restarts, in milliseconds; it doubles each time. 0 disables automatic restarts.",
         default=1_000, minimum=0, type_=SettingType.LONG, importance=LOW, group=ERRORS,
     )  # fmt: skip
     restart_delay_max_ms: int = setting(
-        "The longest time after which a failed task is started again.", default=300_000, minimum=0, type_=SettingType.LONG, importance=LOW,
+        "The maximum delay before a failed task restarts.", default=300_000, minimum=0, type_=SettingType.LONG, importance=LOW,
         group=ERRORS,
     )  # fmt: skip
 
@@ -112,21 +116,24 @@ class SinkSettings(ConnectorSettings):
 
     topics: tuple[str, ...] = setting("List of topics to consume, separated by commas.", default=(), importance=HIGH, group=COMMON)
     topics_regex: str = setting(
-        "Regular expression giving topics to consume; whole names match.",
+        "A regular expression for the topics to consume. It must match the whole name.",
         default="",
         importance=HIGH,
         validator=_RegularExpression(),
         group=COMMON,
     )
     letters_topic: str = setting(
-        "The topic that gets records which cannot be moved; none, if empty.", name=LETTERS_TOPIC, default="", group=ERRORS
+        "The dead letter queue (DLQ) topic for failed records; none if empty.", name=LETTERS_TOPIC, default="", group=ERRORS
     )
     letters_replicas: int = setting(
-        "Replicas of that topic when it is created.", name="errors.deadletterqueue.topic.replication.factor", default=3,
+        "The replication factor of the DLQ topic, if it is created.", name="errors.deadletterqueue.topic.replication.factor", default=3,
         type_=SettingType.SHORT, group=ERRORS,
     )  # fmt: skip
     letters_have_context: bool = setting(
-        "Add headers that say what went wrong.", name="errors.deadletterqueue.context.headers.enable", default=False, group=ERRORS
+        "Add headers with the error context to DLQ records.",
+        name="errors.deadletterqueue.context.headers.enable",
+        default=False,
+        group=ERRORS,
     )
 
 
@@ -136,20 +143,20 @@ class SourceSettings(ConnectorSettings):
     """The settings common to all sources."""
 
     topic_creation_groups: tuple[str, ...] = setting(
-        "Groups of topics that are created alike.", default=(), importance=LOW, group=TOPIC_CREATION
+        "The names of groups of topics that share creation settings.", default=(), importance=LOW, group=TOPIC_CREATION
     )
     exactly_once_support: str = setting(
-        "Whether this connector must be able to write every record once.", default="requested", one_of=("REQUIRED", "REQUESTED"),
+        "Whether the connector must support exactly-once delivery.", default="requested", one_of=("REQUIRED", "REQUESTED"),
         group=EXACTLY_ONCE,
     )  # fmt: skip
     transaction_boundary: str = setting(
-        "When transactions end.", default="poll", one_of=("INTERVAL", "POLL", "CONNECTOR"), group=EXACTLY_ONCE
+        "When to commit transactions.", default="poll", one_of=("INTERVAL", "POLL", "CONNECTOR"), group=EXACTLY_ONCE
     )
     transaction_boundary_interval_ms: int | None = setting(
-        "How long transactions last where they end by time.", default=None, type_=SettingType.LONG, importance=LOW, group=EXACTLY_ONCE
+        "The commit interval for transaction.boundary=interval.", default=None, type_=SettingType.LONG, importance=LOW, group=EXACTLY_ONCE
     )
     offsets_storage_topic: str | None = setting(
-        "A topic of its own for this connector's offsets.", default=None, importance=LOW, group=OFFSETS
+        "A dedicated topic for this connector's offsets.", default=None, importance=LOW, group=OFFSETS
     )
 
 

@@ -28,8 +28,8 @@ from odradek.connect.transforms.part import BySchema, Part, PartChange, fields_i
 class CastSettings:
     """Either one type for the whole value, or one type per field."""
 
-    spec: tuple[str, ...] = setting("`int32` for the whole, or `a:int32,b:string` for fields.")
-    replace_null_with_default: bool = setting("Whether null is taken for the default of its field.", default=True)
+    spec: tuple[str, ...] = setting("One type for the whole value, such as `int32`, or one per field, such as `a:int32,b:string`.")
+    replace_null_with_default: bool = setting("Whether to replace null with the field's default value.", default=True)
 
 
 def _integer(bits: int) -> Callable[[Any], int]:

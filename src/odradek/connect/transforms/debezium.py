@@ -27,17 +27,19 @@ class NewStateSettings:
     """An added field may be given as a path, such as `source.ts_ms`."""
 
     delete_tombstone_handling_mode: str = setting(
-        "What becomes of a deletion: a tombstone, nothing, or the old row with __deleted=true.",
+        "Whether a delete event becomes a tombstone, is dropped, or becomes the old row with __deleted=true.",
         name="delete.tombstone.handling.mode", default="tombstone",
         one_of=("drop", "tombstone", "rewrite", "rewrite-with-tombstone", "delete-to-tombstone"),
     )  # fmt: skip
-    delete_handling_mode: str | None = setting("Its name before Debezium 2.5.", default=None, one_of=("none", "drop", "rewrite"))
-    drop_tombstones: bool | None = setting("Whether tombstones are left out; of before Debezium 2.5.", default=None)
-    add_fields: tuple[str, ...] = setting("Parts of the envelope that become fields, as op,table,source.ts_ms.", default=())
-    add_fields_prefix: str = setting("What stands before their names.", default="__")
-    add_headers: tuple[str, ...] = setting("Parts of the envelope that become headers.", default=())
-    add_headers_prefix: str = setting("What stands before their names.", default="__")
-    route_by_field: str = setting("The field with the topic of the record.", default="")
+    delete_handling_mode: str | None = setting(
+        "The equivalent setting before Debezium 2.5.", default=None, one_of=("none", "drop", "rewrite")
+    )
+    drop_tombstones: bool | None = setting("Whether to drop tombstones; used before Debezium 2.5.", default=None)
+    add_fields: tuple[str, ...] = setting("Envelope fields to add to the row, such as op,table,source.ts_ms.", default=())
+    add_fields_prefix: str = setting("The prefix of the added fields' names.", default="__")
+    add_headers: tuple[str, ...] = setting("Envelope fields to add as headers.", default=())
+    add_headers_prefix: str = setting("The prefix of the added headers' names.", default="__")
+    route_by_field: str = setting("The field that holds the destination topic.", default="")
 
 
 @final
@@ -122,10 +124,10 @@ def _part_schema(schema: Schema, path: str) -> Schema:
 class LogicalTableSettings:
     """An additional key field identifies the physical table."""
 
-    topic_regex: str = setting("The expression that whole names of topics have to match.")
-    topic_replacement: str = setting("Their new names; $1 is the first group.")
-    key_enforce_uniqueness: bool = setting("Whether the key gets a field with the name of its table's topic.", default=True)
-    key_field_name: str = setting("The name of that field.", default="__dbz__physicalTableIdentifier")
+    topic_regex: str = setting("The regular expression that must match the whole topic name.")
+    topic_replacement: str = setting("The new topic name; $1 is the first group.")
+    key_enforce_uniqueness: bool = setting("Whether to add the original topic to the key, to keep keys unique.", default=True)
+    key_field_name: str = setting("The name of the added key field.", default="__dbz__physicalTableIdentifier")
 
 
 @final

@@ -25,13 +25,13 @@ from odradek.connect.transforms.part import BySchema, Part, PartChange, fields_i
 class InsertFieldSettings:
     """A field name may end with `!` for a required field, or with `?` for an optional one."""
 
-    topic_field: str | None = setting("The field that gets the topic.", default=None)
-    partition_field: str | None = setting("The field that gets the partition.", default=None)
-    offset_field: str | None = setting("The field that gets the offset; only sinks have one.", default=None)
-    timestamp_field: str | None = setting("The field that gets the timestamp.", default=None)
-    static_field: str | None = setting("The field that gets static.value.", default=None)
-    static_value: str | None = setting("What static.field gets.", default=None)
-    replace_null_with_default: bool = setting("Whether null is taken for the default of its field.", default=True)
+    topic_field: str | None = setting("The field for the topic.", default=None)
+    partition_field: str | None = setting("The field for the partition.", default=None)
+    offset_field: str | None = setting("The field for the offset; only for sinks.", default=None)
+    timestamp_field: str | None = setting("The field for the record timestamp.", default=None)
+    static_field: str | None = setting("The field for static.value.", default=None)
+    static_value: str | None = setting("The value of static.field.", default=None)
+    replace_null_with_default: bool = setting("Whether to replace null with the field's default value.", default=True)
 
 
 class _Insertion(NamedTuple):
@@ -89,11 +89,11 @@ class ReplaceFieldSettings:
     """`exclude` takes precedence over `include`."""
 
     include: tuple[str, ...] = setting("Fields to keep; all, if empty.", default=())
-    exclude: tuple[str, ...] = setting("Fields to leave out.", default=())
+    exclude: tuple[str, ...] = setting("Fields to remove.", default=())
     renames: tuple[str, ...] = setting("New names, as old:new.", default=())
     whitelist: tuple[str, ...] = setting("The name of include before Kafka 4.", default=())
     blacklist: tuple[str, ...] = setting("The name of exclude before Kafka 4.", default=())
-    replace_null_with_default: bool = setting("Whether null is taken for the default of its field.", default=True)
+    replace_null_with_default: bool = setting("Whether to replace null with the field's default value.", default=True)
 
 
 @final
@@ -136,8 +136,8 @@ class MaskFieldSettings:
     """Null is never masked."""
 
     fields: tuple[str, ...] = setting("Fields to mask.")
-    replacement: str | None = setting("What stands there instead; otherwise zero, an empty text, and so on.", default=None)
-    replace_null_with_default: bool = setting("Whether null is taken for the default of its field.", default=True)
+    replacement: str | None = setting("The mask value; if unset, the type's empty value, such as 0 or an empty string.", default=None)
+    replace_null_with_default: bool = setting("Whether to replace null with the field's default value.", default=True)
 
 
 # The order matters, because bool is a subclass of int and datetime is a subclass of date.
@@ -194,11 +194,11 @@ class MaskField(PartChange):
 class ExtractFieldSettings:
     """With `field.syntax.version=V2`, the field may be a nested path."""
 
-    field: str = setting("The field to take.")
+    field: str = setting("The field to extract.")
     field_syntax_version: str = setting(
-        "V2 takes a.b for a path, with backticks around names with dots.", default="V1", one_of=("V1", "V2")
+        "V2 reads a.b as a nested path, with backticks around names that contain dots.", default="V1", one_of=("V1", "V2")
     )
-    replace_null_with_default: bool = setting("Whether null is taken for the default of its field.", default=True)
+    replace_null_with_default: bool = setting("Whether to replace null with the field's default value.", default=True)
 
 
 @final
@@ -228,7 +228,7 @@ class ExtractField(PartChange):
 class HoistFieldSettings:
     """The settings of `HoistField`."""
 
-    field: str = setting("The field that shall hold everything.")
+    field: str = setting("The field in which to wrap the key or value.")
 
 
 @final
@@ -249,9 +249,9 @@ class HoistField(PartChange):
 class SchemaMetadataSettings:
     """An unset setting leaves that schema attribute unchanged."""
 
-    schema_name: str | None = setting("The name that the schema gets.", default=None)
-    schema_version: int | None = setting("The version that it gets.", default=None)
-    replace_null_with_default: bool = setting("Whether null is taken for the default of its field.", default=True)
+    schema_name: str | None = setting("The schema name to set.", default=None)
+    schema_version: int | None = setting("The schema version to set.", default=None)
+    replace_null_with_default: bool = setting("Whether to replace null with the field's default value.", default=True)
 
 
 @final

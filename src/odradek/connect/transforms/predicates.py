@@ -55,7 +55,7 @@ class RecordIsTombstone:
 class TopicNameMatchesSettings:
     """The pattern must match the whole topic name."""
 
-    pattern: str = setting("An expression that the whole name has to match.")
+    pattern: str = setting("The regular expression that must match the whole topic name.")
 
 
 @final

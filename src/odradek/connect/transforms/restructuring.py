@@ -17,7 +17,7 @@ from odradek.connect.transforms.part import BySchema, Part, PartChange, fields_i
 class FlattenSettings:
     """The names of nested fields are joined with the delimiter."""
 
-    delimiter: str = setting("What stands between the names.", default=".")
+    delimiter: str = setting("The separator between nested field names.", default=".")
 
 
 @final
@@ -76,8 +76,8 @@ class Flatten(PartChange):
 class ValueToKeySettings:
     """The new key has these fields and no others."""
 
-    fields: tuple[str, ...] = setting("Fields of the value.")
-    replace_null_with_default: bool = setting("Whether null is taken for the default of its field.", default=True)
+    fields: tuple[str, ...] = setting("The fields of the value that form the key.")
+    replace_null_with_default: bool = setting("Whether to replace null with the field's default value.", default=True)
 
 
 @final

@@ -32,8 +32,8 @@ def java_pattern(name: str, text: str) -> re.Pattern[str]:
 class RegexRouterSettings:
     """Works like Java's `String.replaceFirst`, but only if the whole topic name matches."""
 
-    regex: str = setting("The expression that whole names of topics have to match.")
-    replacement: str = setting("Their new names; $1 is the first group.")
+    regex: str = setting("The regular expression that must match the whole topic name.")
+    replacement: str = setting("The new topic name; $1 is the first group.")
 
 
 @final
@@ -71,7 +71,7 @@ class TimestampRouterSettings:
     """Timestamps are formatted in UTC."""
 
     topic_format: str = setting("The new name, with ${topic} and ${timestamp}.", default="${topic}-${timestamp}")
-    timestamp_format: str = setting("A pattern of Java's SimpleDateFormat.", default="yyyyMMdd")
+    timestamp_format: str = setting("The SimpleDateFormat pattern for ${timestamp}.", default="yyyyMMdd")
 
 
 @final
@@ -112,7 +112,7 @@ class Filter:
 class DropHeadersSettings:
     """Header names must match exactly."""
 
-    headers: tuple[str, ...] = setting("Headers to leave out.")
+    headers: tuple[str, ...] = setting("The headers to remove.")
 
 
 @final
@@ -134,7 +134,7 @@ class InsertHeaderSettings:
     """The same header is added to every record."""
 
     header: str = setting("The header's name.")
-    value_literal: str = setting("Its value: text, a number, a date, as it looks.")
+    value_literal: str = setting("The header's value. Its type, such as string, number or date, is inferred.")
 
 
 @final
@@ -156,9 +156,9 @@ class HeaderFromSettings:
     """`fields` and `headers` are paired by position."""
 
     fields: tuple[str, ...] = setting("Fields whose values become headers.")
-    headers: tuple[str, ...] = setting("Names of the headers, as many.")
-    operation: str = setting("Whether the fields go or stay.", one_of=("move", "copy"))
-    replace_null_with_default: bool = setting("Whether null is taken for the default of its field.", default=True)
+    headers: tuple[str, ...] = setting("The header names, one for each field.")
+    operation: str = setting("Whether to move or copy the fields.", one_of=("move", "copy"))
+    replace_null_with_default: bool = setting("Whether to replace null with the field's default value.", default=True)
 
 
 @final

@@ -26,11 +26,11 @@ _MIDNIGHT: Final = time()
 class TimestampSettings:
     """All conversions use UTC."""
 
-    field: str = setting("The field with the moment; empty if the whole value is one.", default="")
-    target_type: str = setting("What it becomes.", one_of=("string", "unix", "Date", "Time", "Timestamp"))
-    format: str = setting("A pattern of Java's SimpleDateFormat, for text that is read or written.", default="")
-    unix_precision: str = setting("The unit of numbers that are read or written.", default="milliseconds", one_of=tuple(_PRECISIONS))
-    replace_null_with_default: bool = setting("Whether null is taken for the default of its field.", default=True)
+    field: str = setting("The timestamp field; empty if the whole key or value is the timestamp.", default="")
+    target_type: str = setting("The type to convert to.", one_of=("string", "unix", "Date", "Time", "Timestamp"))
+    format: str = setting("The SimpleDateFormat pattern for parsing or formatting strings.", default="")
+    unix_precision: str = setting("The unit of Unix timestamps, for input and output.", default="milliseconds", one_of=tuple(_PRECISIONS))
+    replace_null_with_default: bool = setting("Whether to replace null with the field's default value.", default=True)
 
 
 @final

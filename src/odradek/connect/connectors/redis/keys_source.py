@@ -36,10 +36,12 @@ _EVENTS: Final = "notify-keyspace-events"
 class RedisKeysSettings(RedisServerSettings):
     """The server needs `notify-keyspace-events=KEA`."""
 
-    topic: str = setting("The topic that gets the keys.", default="rediskeys")
-    redis_keys_pattern: str = setting("Which keys, as Redis' KEYS has it: user:*.", default="*")
-    mode: str = setting("LIVE brings what is there first, LIVEONLY only what changes.", default="LIVE", one_of=("LIVE", "LIVEONLY"))
-    batch_size: int = setting("Records at once at most.", default=500, minimum=1)
+    topic: str = setting("The topic to write to.", default="rediskeys")
+    redis_keys_pattern: str = setting("The glob pattern of the keys to capture, such as user:*.", default="*")
+    mode: str = setting(
+        "LIVE also publishes the existing keys; LIVEONLY publishes only changes.", default="LIVE", one_of=("LIVE", "LIVEONLY")
+    )
+    batch_size: int = setting("The maximum number of records per poll.", default=500, minimum=1)
 
 
 @final

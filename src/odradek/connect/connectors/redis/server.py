@@ -37,23 +37,25 @@ INERT: Final[Mapping[str, str]] = {
 class RedisServerSettings(TlsSettings):
     """The server is specified either by `redis.uri` or by the individual settings."""
 
-    redis_uri: str = setting("The server, as redis://127.0.0.1:6379/0, or rediss:// for TLS.", default="")
-    redis_host: str = setting("The server, where there is no redis.uri.", default="localhost")
-    redis_port: int = setting("Its port.", default=DEFAULT_PORT, minimum=1, maximum=65_535)
-    redis_hosts: tuple[str, ...] = setting("The same as host:port; a cluster can have several.", default=())
-    redis_database: int | None = setting("The number of the database.", default=None, minimum=0)
+    redis_uri: str = setting("The server's URI, such as redis://127.0.0.1:6379/0, or rediss:// for TLS.", default="")
+    redis_host: str = setting("The host of the server, if redis.uri is not set.", default="localhost")
+    redis_port: int = setting("The port of the server.", default=DEFAULT_PORT, minimum=1, maximum=65_535)
+    redis_hosts: tuple[str, ...] = setting(
+        "An alternative to redis.host and redis.port, as host:port. Only the first entry is used.", default=()
+    )
+    redis_database: int | None = setting("The database number.", default=None, minimum=0)
     redis_username: str = setting("The user.", default="")
     redis_password: Password | None = setting("The user's password.", default=None)
-    redis_cluster: bool = setting("Whether it is a Redis Cluster.", default=False)
-    redis_client_mode: str = setting("Another way to say so.", default="Standalone", one_of=("Standalone", "Cluster"))
-    redis_tls: bool = setting("Whether it speaks TLS.", default=False)
-    redis_ssl_enabled: bool = setting("Another way to say so.", default=False)
-    redis_insecure: bool = setting("Take any certificate.", default=False)
-    redis_cacert: str = setting("A file with the certificates to trust, in PEM.", default="")
-    redis_key_file: str = setting("A file with this client's key, in PEM.", default="")
-    redis_key_cert: str = setting("A file with its certificate.", default="")
-    redis_key_password: Password | None = setting("What opens the key.", default=None)
-    redis_timeout: int = setting("How many seconds a response may take.", default=60, minimum=1)
+    redis_cluster: bool = setting("Whether the server is a Redis Cluster.", default=False)
+    redis_client_mode: str = setting("An alternative to redis.cluster.", default="Standalone", one_of=("Standalone", "Cluster"))
+    redis_tls: bool = setting("Whether to connect with TLS.", default=False)
+    redis_ssl_enabled: bool = setting("An alternative to redis.tls.", default=False)
+    redis_insecure: bool = setting("Do not verify the server's certificate.", default=False)
+    redis_cacert: str = setting("A PEM file with the CA certificates to trust.", default="")
+    redis_key_file: str = setting("A PEM file with the client key.", default="")
+    redis_key_cert: str = setting("A PEM file with the client certificate.", default="")
+    redis_key_password: Password | None = setting("The password of the client key.", default=None)
+    redis_timeout: int = setting("How long to wait for a connection or a response, in seconds.", default=60, minimum=1)
 
     @property
     def is_cluster(self) -> bool:

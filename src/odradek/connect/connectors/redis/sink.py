@@ -33,22 +33,22 @@ class RedisSinkSettings(RedisServerSettings):
     """`redis.type` and `redis.keyspace` are newer alternatives to `redis.command` and `redis.key`."""
 
     redis_command: str = setting(
-        "What is done with each record: XADD unless said otherwise, or SET for the configurations of Jeremy Custenborder's connector.",
+        "The command for each record. The default is XADD, or SET with the class name of Jeremy Custenborder's connector.",
         default="", one_of=("", *COMMANDS),
     )  # fmt: skip
-    redis_type: str = setting("The same, by what it makes.", default="", one_of=("", *COMMAND_BY_TYPE))
-    redis_key: str = setting("The key, or what stands before a record's own; ${topic} is the topic, and empty is nothing.", default=TOPIC)
-    redis_keyspace: str | None = setting("The same.", default=None)
-    redis_separator: str = setting("What stands between that and a record's own key.", default=":")
-    redis_key_ttl: int = setting("After how many seconds keys expire; -1 for never.", default=-1, minimum=-1)
-    redis_charset: str = setting("How text becomes bytes.", default="UTF-8")
+    redis_type: str = setting("An alternative to redis.command that names the data type.", default="", one_of=("", *COMMAND_BY_TYPE))
+    redis_key: str = setting("The Redis key, or the prefix of the record key. ${topic} is replaced; empty means no prefix.", default=TOPIC)
+    redis_keyspace: str | None = setting("The newer name of redis.key.", default=None)
+    redis_separator: str = setting("The separator between the prefix and the record key.", default=":")
+    redis_key_ttl: int = setting("The time to live of keys in seconds; -1 disables expiry.", default=-1, minimum=-1)
+    redis_charset: str = setting("The character encoding of strings.", default="UTF-8")
     redis_multiexec: bool = setting(
-        "Whether a batch is one transaction, in which each record counts once. Where offsets are reset, its keys odradek:connect:NAME:* "
-        "have to be deleted too.",
+        "Write each batch and its offsets in one transaction, for exactly-once delivery. After resetting the connector's offsets, "
+        "also delete the keys odradek:connect:NAME:*.",
         default=False,
     )
-    redis_wait_replicas: int = setting("How many replicas have to have a batch.", default=0, minimum=0)
-    redis_wait_timeout: int = setting("How many milliseconds that may take.", default=1_000, minimum=0)
+    redis_wait_replicas: int = setting("The number of replicas that must acknowledge a batch.", default=0, minimum=0)
+    redis_wait_timeout: int = setting("How long to wait for the replicas, in milliseconds.", default=1_000, minimum=0)
 
 
 @final

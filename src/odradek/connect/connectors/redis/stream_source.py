@@ -26,11 +26,11 @@ VALUE_SCHEMA: Final = struct_of(
 class RedisStreamSettings(RedisServerSettings):
     """The settings for copying one stream to one topic."""
 
-    redis_stream_name: str = setting("The stream.")
-    topic: str = setting("The topic that gets its entries; ${stream} is the stream.", default=STREAM)
-    redis_stream_offset: str = setting("The entry behind which to begin.", default="0-0")
-    redis_stream_block: int = setting("How many milliseconds to wait for entries.", default=100, minimum=1)
-    batch_size: int = setting("Entries in one answer at most.", default=500, minimum=1)
+    redis_stream_name: str = setting("The stream to read.")
+    topic: str = setting("The topic to write to. ${stream} is replaced with the stream's name.", default=STREAM)
+    redis_stream_offset: str = setting("The entry ID after which to start.", default="0-0")
+    redis_stream_block: int = setting("How long to wait for new entries, in milliseconds.", default=100, minimum=1)
+    batch_size: int = setting("The maximum number of entries per poll.", default=500, minimum=1)
 
 
 @final

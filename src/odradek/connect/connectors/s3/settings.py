@@ -22,15 +22,15 @@ class BucketSettings(TlsSettings):
     s3_bucket_name: str = setting("The bucket.")
     s3_region: str = setting("The region of the bucket.", default="us-west-2")
     store_url: str | None = setting(
-        "The address of another store than Amazon's. gs:// is Google Cloud Storage, az:// Azure Blob Storage, file:///DIRECTORY a disk.",
+        "The URL of an S3-compatible store, gs:// for Google Cloud Storage, az:// for Azure Blob Storage, or file:///DIRECTORY.",
         default=None,
     )
-    aws_access_key_id: str | None = setting("The key; otherwise what the environment has.", default=None)
-    aws_secret_access_key: Password | None = setting("Its secret.", default=None)
+    aws_access_key_id: str | None = setting("The access key ID; taken from the environment if unset.", default=None)
+    aws_secret_access_key: Password | None = setting("The secret access key.", default=None)
     s3_path_style_access_enabled: bool = setting(
-        "Whether the bucket stands in the path, and not in the host.", default=True, importance=LOW
+        "Whether the bucket name is in the URL's path instead of its host name.", default=True, importance=LOW
     )
-    s3_part_retries: int = setting("How often a request is sent again.", default=3, minimum=0)
+    s3_part_retries: int = setting("How often to retry a request.", default=3, minimum=0)
     s3_ssea_name: str = setting("The server-side encryption algorithm: AES256, aws:kms or aws:kms:dsse.", default="")
     s3_sse_kms_key_id: str = setting("The KMS key for server-side encryption. It implies s3.ssea.name=aws:kms.", default="")
     s3_sse_customer_key: Password | None = setting("The base64 key for server-side encryption with a customer key (SSE-C).", default=None)
@@ -43,27 +43,31 @@ class BucketSettings(TlsSettings):
 class S3Settings(BucketSettings):
     """Classes may be given with their packages, as in Java."""
 
-    flush_size: int = setting("Records of a partition after which its objects are written.", minimum=1)
+    flush_size: int = setting("The number of records per partition after which its objects are written.", minimum=1)
     format_class: str = setting(
-        "What an object holds: JsonFormat, ByteArrayFormat, AvroFormat or ParquetFormat.", default="JsonFormat", importance=HIGH
+        "The object format: JsonFormat, ByteArrayFormat, AvroFormat or ParquetFormat.", default="JsonFormat", importance=HIGH
     )
     partitioner_class: str = setting(
-        "What sorts objects into folders: DefaultPartitioner, FieldPartitioner, TimeBasedPartitioner, DailyPartitioner, HourlyPartitioner.",
+        "The folder layout: DefaultPartitioner, FieldPartitioner, TimeBasedPartitioner, DailyPartitioner or HourlyPartitioner.",
         default="DefaultPartitioner", importance=HIGH,
     )  # fmt: skip
-    partition_field_name: tuple[str, ...] = setting("The fields of FieldPartitioner.", default=())
-    partition_duration_ms: int = setting("The length of time of one folder, for TimeBasedPartitioner.", default=3_600_000, minimum=1)
-    path_format: str = setting("The folder of TimeBasedPartitioner, as 'year'=YYYY/'month'=MM/'day'=dd.", default="")
-    timezone: str = setting("The zone of the folders' times.", default="UTC")
-    timestamp_extractor: str = setting("Which time counts.", default="Wallclock", one_of=("Wallclock", "Record", "RecordField"))
-    timestamp_field: str = setting("The field of RecordField.", default="timestamp")
-    rotate_interval_ms: int = setting("The time in its records after which an object is written; -1 for never.", default=-1, minimum=-1)
-    rotate_schedule_interval_ms: int = setting("The time on the clock after which it is; -1 for never.", default=-1, minimum=-1)
-    topics_dir: str = setting("The folder for everything.", default="topics")
-    file_delim: str = setting("What stands between the parts of an object's name.", default="+", importance=LOW)
-    s3_compression_type: str = setting("Whether JSON and bytes are compressed.", default="none", one_of=("none", "gzip"))
-    s3_part_size: int = setting("Bytes of one part of a large object.", default=26_214_400, minimum=5 << 20, importance=LOW)
-    behavior_on_null_values: str = setting("What becomes of tombstones.", default="fail", one_of=("fail", "ignore"), importance=LOW)
+    partition_field_name: tuple[str, ...] = setting("The fields to partition by, for FieldPartitioner.", default=())
+    partition_duration_ms: int = setting("The time span of one folder, for TimeBasedPartitioner.", default=3_600_000, minimum=1)
+    path_format: str = setting("The folder pattern for TimeBasedPartitioner, such as 'year'=YYYY/'month'=MM/'day'=dd.", default="")
+    timezone: str = setting("The time zone of time-based folders.", default="UTC")
+    timestamp_extractor: str = setting(
+        "The source of a record's time, for partitioning and rotation.", default="Wallclock", one_of=("Wallclock", "Record", "RecordField")
+    )
+    timestamp_field: str = setting("The timestamp field, for RecordField.", default="timestamp")
+    rotate_interval_ms: int = setting("The span of record time after which an object is written; -1 disables it.", default=-1, minimum=-1)
+    rotate_schedule_interval_ms: int = setting(
+        "The wall-clock time after which an object is written; -1 disables it.", default=-1, minimum=-1
+    )
+    topics_dir: str = setting("The top-level folder.", default="topics")
+    file_delim: str = setting("The separator between the parts of an object's name.", default="+", importance=LOW)
+    s3_compression_type: str = setting("The compression for JsonFormat and ByteArrayFormat.", default="none", one_of=("none", "gzip"))
+    s3_part_size: int = setting("The part size of multipart uploads, in bytes.", default=26_214_400, minimum=5 << 20, importance=LOW)
+    behavior_on_null_values: str = setting("How to handle tombstones.", default="fail", one_of=("fail", "ignore"), importance=LOW)
     store_kafka_keys: bool = setting(
         "Also write the record keys, to NAME.keys.EXTENSION. A record without a key is an error.", default=False
     )
