@@ -1,8 +1,8 @@
-"""How the tables are written: one function per type of setting, which ties the Kafka type to the Python type of its value.
+"""Constructors for settings tables: one per Kafka type, which ties it to the Python type of the value.
 
-What is left out is Kafka's most frequent choice: of medium importance, read-only, not internal, any value of the type; and that this
-version acts on it. A row that does not act says so with `effect`. Topics and groups take most of their settings from the broker: such a
-row is `inherited`, and says only what differs.
+The defaults are Kafka's most common choices: medium importance, read-only, not internal, and any value of the type. A setting takes effect
+unless `effect` specifies otherwise. Topic and group settings that default to a broker setting use `inherited` and specify only what
+differs.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ _ANY_ELEMENTS_OR_NONE = Elements(is_empty_allowed=False, is_null_allowed=True)
 
 
 class Options(TypedDict, total=False):
-    """What a row may say beside its name, default and sentence. `minimum` and `maximum` are short for a `Between`."""
+    """The optional attributes of a setting. `minimum` and `maximum` are shorthand for a `Between` validator."""
 
     importance: Importance
     scope: DynamicScope
@@ -46,7 +46,7 @@ class Options(TypedDict, total=False):
     synonyms: tuple[Synonym, ...]
 
 
-# The only `Any` of the room: a row is built once for all types, and each function below gives it its one type.
+# `Any` is confined to this module: one function builds rows of all types, and each constructor below narrows the type.
 def _row(name: str, type_: SettingType, default: Any, doc: str, options: Options) -> Setting[Any]:
     return Setting(
         name,
@@ -72,7 +72,7 @@ def _validator(name: str, options: Options) -> Validator | None:
 
 
 def inherited(name: str, broker: Setting[T | None], doc: str = "", **options: Unpack[Options]) -> Setting[T]:
-    """A setting of topics or groups that has the value of `broker` where it is not set; it acts when that one does."""
+    """Declare a topic or group setting that defaults to the value of `broker` and has the same effect."""
     synonyms = (Synonym(broker), *broker.synonyms)
     last = synonyms[-1]
     default: Any = last.setting.default
@@ -129,12 +129,12 @@ def password(name: str, doc: str, **options: Unpack[Options]) -> Setting[str | N
 
 
 def listing(name: str, default: tuple[str, ...], doc: str, **options: Unpack[Options]) -> Setting[tuple[str, ...]]:
-    """A list that has a value, perhaps an empty one."""
+    """Declare a list setting that always has a value, which may be empty."""
     options.setdefault("validator", _ANY_ELEMENTS)
     return _row(name, SettingType.LIST, default, doc, options)
 
 
 def optional_listing(name: str, doc: str, **options: Unpack[Options]) -> Setting[tuple[str, ...] | None]:
-    """A list that may be absent; when it is given, it is not empty."""
+    """Declare a list setting that may be unset but not empty."""
     options.setdefault("validator", _ANY_ELEMENTS_OR_NONE)
     return _row(name, SettingType.LIST, None, doc, options)

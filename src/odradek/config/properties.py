@@ -1,10 +1,10 @@
-"""Java's `.properties` files, as `java.util.Properties` reads and writes them.
+"""Java `.properties` files, as `java.util.Properties` reads and writes them.
 
-A line is `key=value`, `key:value` or `key value`; `#` and `!` begin comments; a backslash at the end of a line continues it, elsewhere it
-escapes: `\\t \\n \\f \\r`, `\\uXXXX` for one UTF-16 unit, and any other character for itself. The last of two equal keys wins.
+A line is `key=value`, `key:value` or `key value`, and `#` and `!` start comments. A backslash at the end of a line continues it. Elsewhere
+it starts an escape: `\\t \\n \\f \\r`, `\\uXXXX` for one UTF-16 code unit, or any other character literally. If a key is repeated, the last
+value wins.
 
-`parse_properties` takes text; in which encoding a person has saved a file is the business of `properties_file`. `format_properties` writes
-ASCII, which every encoding reads alike.
+`parse_properties` takes text; `properties_file` detects a file's encoding. `format_properties` writes only ASCII.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ _LONE_SURROGATES = "surrogatepass"
 
 
 class Entry(NamedTuple):
-    """One `key=value`, and the number of the line on which it begins."""
+    """A `key=value` entry and the number of its first line."""
 
     key: str
     value: str
@@ -28,10 +28,10 @@ class Entry(NamedTuple):
 
 
 def parse_properties(text: str) -> dict[str, str]:
-    """The keys and values of `text`, in the order of the file.
+    """Return the keys and values of `text` in file order.
 
     Raises:
-        ValueError: a `\\u` is not followed by four hexadecimal digits; the sentence says where.
+        ValueError: a `\\u` is not followed by four hexadecimal digits. The message gives the line.
     """
     return {entry.key: entry.value for entry in parse_entries(text)}
 
@@ -51,13 +51,13 @@ def parse_entries(text: str) -> Iterator[Entry]:
 
 
 def _logical_lines(text: str) -> Iterator[tuple[int, str]]:
-    """Lines that hold something, without their indentation, with continuations joined; each with the number of its first line."""
+    """Yield the non-empty lines, unindented and with continuations joined, each with the number of its first line."""
     pending = ""
     first_number = 0
     for number, natural in enumerate(text.replace("\r\n", "\n").replace("\r", "\n").split("\n"), 1):
         stripped = natural.lstrip(_WHITE)
         if not pending:
-            # A backslash alone continues nothing: what follows it may be a comment.
+            # A lone backslash continues nothing, so the next line may be a comment.
             if not stripped or stripped[0] in "#!":
                 continue
             first_number = number
@@ -72,7 +72,7 @@ def _logical_lines(text: str) -> Iterator[tuple[int, str]]:
 
 
 def _split(line: str) -> tuple[int, int]:
-    """Where the key ends and where the value begins."""
+    """Return the end of the key and the start of the value."""
     key_end = 0
     while key_end < len(line) and line[key_end] not in "=:" + _WHITE:
         key_end += 2 if line[key_end] == "\\" else 1
@@ -108,7 +108,7 @@ def _unescape(text: str) -> str:
             position += 4
         else:
             characters.append(_ESCAPED.get(escaped, escaped))
-    # Two escaped units may be one character outside the basic plane.
+    # Two escaped code units may form a surrogate pair.
     return "".join(characters).encode("utf-16-le", _LONE_SURROGATES).decode("utf-16-le", _LONE_SURROGATES)
 
 

@@ -1,8 +1,8 @@
-"""A server.properties as people save it: in which encoding, what it says, and on which line.
+"""Reads a properties file: detects its encoding and records the line of each setting.
 
-Java reads the bytes of such a file as ISO-8859-1, with `\\uXXXX` for everything else. Editors of today save UTF-8, some with a byte-order
-mark, some UTF-16, and nobody sees which. A mark decides. Without one, bytes that are UTF-8 are taken for that, because this is what the
-person who wrote them saw; all others are ISO-8859-1. Where Java would read another value than this, `read_otherwise` names it.
+Java reads such files as ISO-8859-1 with `\\uXXXX` escapes, but editors save UTF-8 (sometimes with a byte order mark) or UTF-16. A byte
+order mark determines the encoding. Without one, valid UTF-8 is read as UTF-8, because that is what the author saw, and anything else as
+ISO-8859-1. `read_otherwise` lists the settings that Java would read differently.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ _JAVA_ENCODING = "iso-8859-1"
 
 @dataclass(frozen=True, slots=True)
 class PropertiesFile:
-    """What a file says: values by name, and the line of each. `name` is what its reader calls the file."""
+    """A file's values and line numbers by setting name. `name` is the file's display name."""
 
     name: str = ""
     properties: Mapping[str, str] = field(default_factory=dict)
@@ -27,17 +27,17 @@ class PropertiesFile:
     read_otherwise: tuple[str, ...] = ()
 
     def position_of(self, setting: str, value: str | None) -> str | None:
-        """`file:line` where `setting` gets `value`; None when that came from elsewhere."""
+        """Return the `file:line` that sets `setting` to `value`, or None if the value came from elsewhere."""
         if value is None or self.properties.get(setting) != value:
             return None
         return f"{self.name}:{self.lines[setting]}"
 
 
 def parse_properties_file(name: str, data: bytes) -> PropertiesFile:
-    """What the bytes of the file called `name` say.
+    """Parse the contents of the file called `name`.
 
     Raises:
-        ValueError: they are no text, or no properties; the sentence says where.
+        ValueError: the data is not text or not valid properties. The message gives the position.
     """
     text, is_read_otherwise = decoded_text(data)
     properties: dict[str, str] = {}
@@ -50,10 +50,10 @@ def parse_properties_file(name: str, data: bytes) -> PropertiesFile:
 
 
 def decoded_text(data: bytes) -> tuple[str, bool]:
-    """The text, and whether Java would read its letters beyond ASCII otherwise.
+    """Return the decoded text, and whether Java would decode its non-ASCII characters differently.
 
     Raises:
-        ValueError: the bytes are no text; the sentence says where.
+        ValueError: the data is not text. The message gives the position.
     """
     for mark, encoding in ENCODING_BY_MARK:
         if data.startswith(mark):

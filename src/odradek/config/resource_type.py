@@ -1,15 +1,15 @@
-"""The numbers of the config APIs: what can be configured, what is done to a setting, where a value comes from."""
+"""The enums of the config APIs: resource types, alter operations and config sources."""
 
 from __future__ import annotations
 
 from enum import IntEnum
 
-# The name of the BROKER resource that holds for every broker of the cluster.
+# The name of the BROKER resource that holds the cluster-wide defaults.
 CLUSTER_DEFAULT = ""
 
 
 class ResourceType(IntEnum):
-    """A kind of resource. BROKER_LOGGER is a node's own and never written to the metadata log."""
+    """A config resource type. BROKER_LOGGER is local to a node and never written to the metadata log."""
 
     TOPIC = 2
     BROKER = 4
@@ -22,7 +22,7 @@ RESOURCE_TYPES = frozenset(ResourceType)
 
 
 class AlterOperation(IntEnum):
-    """What IncrementalAlterConfigs does with one setting, under Kafka's numbers."""
+    """An IncrementalAlterConfigs operation, with Kafka's ids."""
 
     SET = 0
     DELETE = 1
@@ -31,7 +31,7 @@ class AlterOperation(IntEnum):
 
 
 class ConfigSource(IntEnum):
-    """Where a value comes from, under the numbers of DescribeConfigs."""
+    """The source of a config value, with the ids of DescribeConfigs."""
 
     UNKNOWN = 0
     TOPIC = 1

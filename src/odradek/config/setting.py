@@ -1,14 +1,13 @@
-"""One setting: its name in Kafka, its type, its default, which values it may have, and what changing it does here.
+"""The definition of a setting: its Kafka name, type, default, valid values and effect.
 
-A `Setting` is a row of a table and the typed key into `Settings` at once: `settings[LOG_SEGMENT_BYTES]` is an `int` for the type
-checker. The tables (`broker`, `topic`, `group`, `client_metrics`) are the only files in which a name or a default is written; parsing,
-validation, DescribeConfigs and the reference page all come from them.
+A `Setting` is both a table row and a typed key into `Settings`: the type checker knows that `settings[LOG_SEGMENT_BYTES]` is an `int`.
+Names and defaults appear only in the tables (`broker`, `topic`, `group`, `client_metrics`), which drive parsing, validation,
+DescribeConfigs and the reference page.
 
-`effect` says what this version does with a value that is not the default: it ACTS, it is INERT (accepted, and a notice at the start says
-that it changes nothing yet), or it is REFUSED, because leaving it without effect would be dangerous.
+`effect` defines what this version does with a non-default value. It ACTS on it, treats it as INERT (accepted, with a startup notice that it
+has no effect), or has it REFUSED because ignoring it would be dangerous.
 
-Leaves to others: which source of a value wins (`settings`, `broker.configs.dynamic`), and how a row looks on the wire
-(`broker.configs.description`).
+Precedence between sources is in `settings` and `broker.configs.dynamic`. The wire format is in `broker.configs.description`.
 """
 
 from __future__ import annotations
@@ -33,7 +32,7 @@ class Importance(IntEnum):
 
 
 class DynamicScope(Enum):
-    """Whether a broker setting can change while the node runs, and for whom."""
+    """Whether a broker setting can be updated dynamically, and at which level."""
 
     READ_ONLY = "read-only"
     PER_BROKER = "per-broker"
@@ -49,7 +48,7 @@ class Effect(Enum):
 
 
 class Synonym(NamedTuple):
-    """A broker setting that stands in for another setting; `factor` makes the other's unit out of its own."""
+    """A broker setting that provides another setting's fallback value. `factor` converts to the other setting's unit."""
 
     setting: Setting[object]
     factor: int = 1
@@ -61,11 +60,10 @@ class Synonym(NamedTuple):
 
 @final
 class Setting(Generic[T]):
-    """A row of a settings table. `default` is a parsed value; None means that Kafka has no value unless one is given.
+    """A row of a settings table. `default` is a parsed value, or None if Kafka has no default.
 
-    `synonyms` are the broker settings that count while this one has no value, the one that wins first.
-
-    Written out instead of a dataclass: four hundred rows are made at every start.
+    `synonyms` are the broker settings that apply while this one is unset, in order of precedence. This is not a dataclass, because every
+    start creates four hundred rows.
     """
 
     __slots__ = ("default", "doc", "effect", "importance", "is_internal", "is_required", "name", "scope", "synonyms", "type", "validator")
@@ -116,7 +114,7 @@ class Setting(Generic[T]):
 
     @property
     def allowed(self) -> str:
-        """The values that are allowed, as an operator reads them; empty when the type says it all."""
+        """The valid values in readable form. Empty if any value of the type is valid."""
         return str(self.validator) if self.validator is not None else ""
 
     @property
@@ -125,7 +123,7 @@ class Setting(Generic[T]):
         return None if self.is_required else format_value(self.type, self.default)
 
     def parse(self, text: str) -> T:
-        """The value that `text` spells.
+        """Parse and validate `text`.
 
         Raises:
             SettingError: the text is not of the setting's type, or the value is not allowed.
@@ -135,14 +133,14 @@ class Setting(Generic[T]):
             # Kafka drops duplicates of a list before it validates it (`ConfigDef.parseValue`).
             value = tuple(dict.fromkeys(value))
         self.check(value)
-        # The type of a row and its T are tied together by the constructors in `declaration`, which are the only makers of rows.
+        # All rows come from the constructors in `declaration`, which guarantee that the type matches T.
         return value  # type: ignore[return-value]
 
     def check(self, value: object) -> None:
-        """Refuse a parsed value that is not allowed.
+        """Validate a parsed value.
 
         Raises:
-            SettingError: the sentence that says what is allowed.
+            SettingError: the value is not allowed. The message states what is.
         """
         if self.validator is None:
             return
@@ -151,5 +149,5 @@ class Setting(Generic[T]):
             raise SettingError(complaint)
 
     def format(self, value: object) -> str | None:
-        """A parsed value as text, in the spelling a Java node gives it."""
+        """Format a parsed value as Apache Kafka does."""
         return format_value(self.type, value)

@@ -1,9 +1,9 @@
-"""The values of a table's settings, under typed keys: `settings[LOG_SEGMENT_BYTES]` is an `int`.
+"""The values of a settings table, with typed keys: `settings[LOG_SEGMENT_BYTES]` is an `int`.
 
-A `Settings` is immutable. What is not given has its default; what is given was parsed and validated once, when the value was made. The
-text of every given value is kept as well, because DescribeConfigs returns the text and not its meaning.
+`Settings` is immutable. Configured values are parsed and validated once, on creation, and the rest have their defaults. The original text
+is kept too, because DescribeConfigs returns it.
 
-Listeners may have settings of their own (`listener.name.<name in lower case>.<setting>`): `of_listener` looks there first.
+`of_listener` first checks the per-listener override `listener.name.<name in lower case>.<setting>`.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ class Settings:
         return self._values.get(setting.name, setting.default)  # type: ignore[return-value]
 
     def first_of(self, synonyms: Iterable[Synonym]) -> object:
-        """The first value there is, in the unit of the setting that the synonyms stand in for."""
+        """Return the value of the first synonym that has one, converted to the unit of the primary setting."""
         for setting, factor in synonyms:
             value = self[setting]
             if value is not None:
@@ -61,10 +61,10 @@ class Settings:
         return setting.name in self._given
 
     def of_listener(self, listener_name: str, setting: Setting[T], mechanism: str = "") -> T:
-        """The listener's own value of `setting`, or the node's when it has none. For a SASL mechanism there may be yet another one.
+        """Return the value of `setting` for a listener: its mechanism override, its listener override, or the node's value.
 
         Raises:
-            SettingError: the listener's value is not allowed.
+            SettingError: the override is not allowed.
         """
         prefix = f"{LISTENER_PREFIX}{listener_name.lower()}."
         own = self._given.get(f"{prefix}{setting.name}")

@@ -1,8 +1,7 @@
-"""Which values a setting may have: each validator is a value that can complain about another, and print what it allows.
+"""Validators for setting values. Each one checks a value and can print the values that it allows.
 
-The sentences and the printed forms are Kafka's (`ConfigDef`): clients see the first in error messages, operators the second in the
-reference of settings. They are plain classes, because making a dataclass costs half a millisecond, and every start of every command
-would pay it for each of them.
+The messages and printed forms are Kafka's (`ConfigDef`): clients see the former in errors, and operators see the latter in the settings
+reference. These are plain classes, because defining a dataclass would add half a millisecond each to the start of every command.
 """
 
 from __future__ import annotations
@@ -13,7 +12,7 @@ from odradek.config.value_text import invalid_value
 
 
 class Validator(Protocol):
-    """`complaint` is a whole sentence, or None when the value is allowed; `str()` is what is allowed."""
+    """`complaint` returns an error message, or None if the value is valid. `str()` describes the valid values."""
 
     def complaint(self, name: str, value: object) -> str | None: ...
 
@@ -47,7 +46,7 @@ class Between:
 
 @final
 class GzipLevel:
-    """1 to 9, or -1 for the library's own choice."""
+    """1 to 9, or -1 for the library's default."""
 
     __slots__ = ()
 
@@ -63,7 +62,7 @@ class GzipLevel:
 
 @final
 class OneOf:
-    """One of a few words, spelled exactly so."""
+    """One of a fixed set of strings, case-sensitive."""
 
     __slots__ = ("words",)
 
@@ -81,7 +80,7 @@ class OneOf:
 
 @final
 class OneOfAnyCase:
-    """One of a few words, in upper or lower case."""
+    """One of a fixed set of strings, case-insensitive."""
 
     __slots__ = ("words",)
 
@@ -100,7 +99,7 @@ class OneOfAnyCase:
 
 @final
 class Elements:
-    """A list without duplicates or empty elements, perhaps of a few words only."""
+    """A list without duplicates or empty elements, optionally restricted to a fixed set of strings."""
 
     __slots__ = ("is_empty_allowed", "is_null_allowed", "words")
 
@@ -131,7 +130,7 @@ class Elements:
 
 @final
 class NonEmptyText:
-    """A text that is absent or has at least one character."""
+    """A string that is unset or not empty."""
 
     __slots__ = ()
 
@@ -144,7 +143,7 @@ class NonEmptyText:
 
 @final
 class NonNull:
-    """A text that is present, perhaps empty."""
+    """A string that is set and may be empty."""
 
     __slots__ = ()
 

@@ -1,8 +1,8 @@
-"""Values of settings as text, in both directions, as a Java node reads and writes them.
+"""Parses and formats setting values as Apache Kafka does (`ConfigDef.parseType`).
 
-Numbers follow `Integer.parseInt` and `Double.parseDouble` (a sign, digits, nothing between them; a double may be `1e3`, `1f` or `NaN`),
-lists are split at commas with the white space around them, booleans know two words in any case (`ConfigDef.parseType`). The messages
-are Kafka's, because clients see them in responses to AlterConfigs and CreateTopics.
+Numbers follow `Integer.parseInt` and `Double.parseDouble`: a sign and digits without separators; a double may also be `1e3`, `1f` or `NaN`.
+Lists are split at commas and trimmed, and booleans are case-insensitive. The messages are Kafka's, because clients see them in AlterConfigs
+and CreateTopics responses.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ SettingValue = bool | int | float | str | tuple[str, ...] | None
 _INTEGER = re.compile(r"[+-]?[0-9]+")
 _DOUBLE = re.compile(r"[+-]?(NaN|Infinity|([0-9]+\.?[0-9]*|\.[0-9]+)([eE][+-]?[0-9]+)?[fFdD]?)")
 _COMMA = re.compile(r"[ \t\n\x0b\f\r]*,[ \t\n\x0b\f\r]*")
-# `String.trim` cuts every character up to and including the space.
+# `String.trim` removes every character up to and including U+0020.
 _TRIMMED = "".join(map(chr, range(0x21)))
 
 
@@ -40,7 +40,7 @@ _BITS = {SettingType.SHORT: 16, SettingType.INT: 32, SettingType.LONG: 64}
 
 
 def parse_value(name: str, type_: SettingType, text: str) -> SettingValue:
-    """The value of setting `name` that `text` spells.
+    """Parse `text` as the value of the setting `name`.
 
     Raises:
         SettingError: `text` is not of that type.
@@ -71,7 +71,7 @@ def _parse_boolean(name: str, text: str, trimmed: str) -> bool:
 
 def _parse_integer(name: str, type_: SettingType, text: str, trimmed: str) -> int:
     bound = 1 << (_BITS[type_] - 1)
-    # Twenty characters hold every number of 64 bits; longer digits would only cost time before they are refused.
+    # Any 64-bit number fits in twenty digits. Reject longer input without spending time to convert it.
     if _INTEGER.fullmatch(trimmed) and len(trimmed.lstrip("+-0")) <= 20:
         value = int(trimmed)
         if -bound <= value < bound:
@@ -87,10 +87,10 @@ def _parse_double(name: str, text: str, trimmed: str) -> float:
 
 
 def given_text(name: str, value: object) -> str:
-    """What somebody gives in Python for the setting `name`.
+    """Convert a Python value for the setting `name` to text.
 
     Raises:
-        SettingError: it is no value that a setting can have.
+        SettingError: the value has an unsupported type.
     """
     match value:
         case bool():
@@ -119,7 +119,7 @@ def format_value(type_: SettingType, value: object) -> str | None:
 
 
 def format_double(value: float) -> str:
-    """A double as `Double.toString` spells it: plain between 10⁻³ and 10⁷, else one digit, a fraction and a power of ten."""
+    """Format a double like `Double.toString`: plain between 10⁻³ and 10⁷, otherwise in scientific notation."""
     if math.isnan(value):
         return "NaN"
     if math.isinf(value):
@@ -135,7 +135,7 @@ def format_double(value: float) -> str:
 
 
 def invalid_value(name: str, value: object, problem: str) -> str:
-    """Kafka's sentence about one value of one setting (`ConfigException`)."""
+    """Return Kafka's error message for an invalid value (`ConfigException`)."""
     return f"Invalid value {_printed(value)} for configuration {name}: {problem}"
 
 

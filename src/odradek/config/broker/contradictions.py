@@ -1,7 +1,7 @@
-"""Settings that are each allowed and cannot hold together (`KafkaConfig.validateValues`). What depends on the roles is in `roles`.
+"""Validates combinations of broker settings (`KafkaConfig.validateValues`). The role-specific checks are in `roles`.
 
-Each check is one function and one sentence that names the settings, their values and what would be allowed. Order is from the node itself
-to its edges, so that the first sentence is about the cause and not about a consequence.
+Each check raises one message that names the settings, their values and what is allowed. The most fundamental checks run first, so that the
+first message reports a cause and not a consequence.
 """
 
 from __future__ import annotations
@@ -32,22 +32,22 @@ _CLEANER_BUFFER_SIZE_MIN = 1 << 20
 
 
 def contradictions(settings: Settings) -> list[str]:
-    """A sentence for each thing that cannot hold together."""
+    """Return a message for each conflict between settings."""
     sentences = []
     for check in _CHECKS:
         try:
             check(settings)
         except SettingError as error:
             sentences.append(str(error))
-    # A listener that cannot be read is in the way of several checks.
+    # A malformed listener fails several checks with the same message.
     return list(dict.fromkeys(sentences))
 
 
 def refuse_contradictions(settings: Settings) -> None:
-    """Refuse settings that cannot hold together.
+    """Reject conflicting settings.
 
     Raises:
-        SettingError: the sentence says which, and what is allowed.
+        SettingError: the message names the first conflict and what is allowed.
     """
     for sentence in contradictions(settings):
         raise SettingError(sentence)
@@ -98,7 +98,7 @@ def _check_inter_broker(settings: Settings) -> None:
     advertised_names = {endpoint.name for endpoint in advertised_listeners(settings)}
     inter_broker = inter_broker_listener_name(settings)
     reachable = advertised_names & broker_names or broker_names
-    # A node alone never dials itself, so a listener that was not named may have any name; one that was named has to be there.
+    # A single node never connects to itself, so the listener must exist only if it was configured explicitly.
     naming = next(
         (row for row in (network.INTER_BROKER_LISTENER_NAME, network.SECURITY_INTER_BROKER_PROTOCOL) if settings.is_given(row)), None
     )
@@ -189,9 +189,9 @@ def _check_group_protocols(settings: Settings) -> None:
         raise SettingError(f"Invalid value {protocols} for configuration group.coordinator.rebalance.protocols: classic cannot be left out")
 
 
-# Each finds one thing, so that everything that is wrong is reported at once.
+# Each check finds one problem, so that all problems are reported together.
 def _check_remote_store(settings: Settings) -> None:
-    """A controller alone copies nothing: it only has to know that topics may have remote storage."""
+    """Validate the remote store on brokers. A controller-only node just needs to know that tiered storage is enabled."""
     if is_broker(settings) and store_address(settings) is not None:
         metadata_topic_settings(settings)
 
@@ -241,7 +241,7 @@ _CHECKS: tuple[Callable[[Settings], None], ...] = (
 
 
 def connections_per_address(text: str) -> dict[str, int]:
-    """How many connections each address may hold, by the text of `max.connections.per.ip.overrides`.
+    """Parse `max.connections.per.ip.overrides` into a limit per address.
 
     Raises:
         SettingError: an entry is not of the form address:count.

@@ -1,10 +1,10 @@
-"""Which broker settings can change while a node runs, and how the three layers of them are merged (KIP-226).
+"""Dynamic broker configs (KIP-226): which settings can change at run time, and how their three layers are merged.
 
-What is set for one broker wins over what is set for all, and that over the file the node was started with. A setting that has several names
-(`log.retention.ms`, minutes, hours) is replaced as a whole: hours that are set while running win over milliseconds in the file.
+A per-broker value overrides the cluster-wide default, which overrides the properties file. Synonyms (`log.retention.ms`, minutes, hours)
+are replaced together, so dynamic hours override milliseconds in the file.
 
-`check_broker_change` speaks for the broker that a change is sent to: its sentences go to clients with INVALID_REQUEST and are Kafka's, but
-for changes that this version cannot carry out, which it refuses in its own words instead of pretending.
+`check_broker_change` validates a change on the receiving broker. Its messages go to clients with INVALID_REQUEST and match Kafka's, except
+for changes that this version cannot apply and therefore rejects.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from odradek.config.declaration import long
 from odradek.config.setting import DynamicScope, Effect, Setting
 from odradek.config.settings import Settings
 
-# Quotas of replication exist only while running: a server.properties cannot have them.
+# Replication quotas are dynamic only and cannot be set in server.properties.
 LEADER_REPLICATION_THROTTLED_RATE = long(
     "leader.replication.throttled.rate",
     LONG_MAX,
@@ -68,7 +68,7 @@ DYNAMIC_SETTINGS: Mapping[str, Setting[object]] = {
 _LISTENER_SETTING = re.compile(r"listener\.name\.[^.]*\.(.*)")
 # `${provider:key}` or `${provider:path:key}` (KIP-421).
 _PROVIDER_VARIABLE = re.compile(r"\$\{[^${}:]++:[^${}]*+\}")
-# Keys and certificates belong to one listener and have no meaning without its prefix.
+# Keys and certificates can be updated only with a listener prefix.
 _KEY_MATERIAL = frozenset(
     f"ssl.{name}"
     for name in (
@@ -87,9 +87,9 @@ _KEY_MATERIAL = frozenset(
 _CLUSTER_WIDE_OF_LISTENERS = frozenset(
     {network.MAX_CONNECTIONS.name, network.MAX_CONNECTION_CREATION_RATE.name, network.NUM_NETWORK_THREADS.name}
 )
-# To accept these and not to act would be worse than to refuse: they are about who can reach the node.
+# These control who can reach the node, so rejecting a change is safer than accepting it without effect.
 _REFUSED_WHILE_RUNNING = frozenset({network.LISTENERS.name, network.LISTENER_SECURITY_PROTOCOL_MAP.name})
-# A Java broker resizes its pools by half or double at most; a tool that sees other limits here would be misled elsewhere.
+# Kafka allows at most halving or doubling a thread pool. The same limit applies here, so that tools behave the same on both.
 _POOL_SIZES: tuple[Setting[int], ...] = (
     node.NUM_IO_THREADS,
     node.BACKGROUND_THREADS,
@@ -102,22 +102,22 @@ NOTHING: Mapping[str, str] = MappingProxyType({})
 
 
 def base_name(name: str) -> str:
-    """The setting behind `name`, which may be that of one listener."""
+    """Return `name` without its listener prefix, if it has one."""
     match = _LISTENER_SETTING.fullmatch(name)
     return name if match is None else match[1]
 
 
 def is_fixed_while_running(name: str) -> bool:
-    """Whether this version refuses every change of broker setting `name` while the node runs, also where Kafka would take it."""
+    """Whether this version rejects every dynamic change of `name`, even if Kafka would accept it."""
     return base_name(name) in _REFUSED_WHILE_RUNNING
 
 
-# Nothing of it is lost when a setting of Kafka changes.
+# Includes Odradek's own settings, so that they survive a dynamic change of a Kafka setting.
 _TABLE: Mapping[str, Setting[object]] = {**BROKER_SETTINGS, **OWN_SETTINGS}
 
 
 def merged_settings(static: Settings, *layers: Mapping[str, str]) -> Settings:
-    """What holds when each of `layers` is put over those before it and over `static`.
+    """Apply `layers` on top of `static`. Later layers take precedence.
 
     Raises:
         SettingError: a value is not allowed.
@@ -138,7 +138,7 @@ def _replaced_by(name: str) -> Iterable[str]:
 
 
 def applicable(stored: Mapping[str, str], *, is_per_broker: bool) -> tuple[dict[str, str], list[str]]:
-    """Of what is stored for a broker or for all, what a running node can take; and a sentence for each thing it cannot."""
+    """Return the stored dynamic configs that a running node can apply, and a message for each one that it cannot."""
     taken, complaints = {}, []
     for name, text in stored.items():
         complaint = _complaint(name, text, is_per_broker=is_per_broker)
@@ -195,12 +195,12 @@ def _parse(name: str, text: str) -> None:
 def check_broker_change(
     static: Settings, current: Settings, after: Mapping[str, str], other_layer: Mapping[str, str], *, is_per_broker: bool
 ) -> Settings:
-    """What would hold; refuses what cannot be set for a broker or for all of them while this node runs.
+    """Validate a per-broker or cluster-wide dynamic change, and return the resulting settings.
 
-    `after` is all that would be set for the resource, `other_layer` what is set for the other of the two.
+    `after` holds all configs of the resource after the change, and `other_layer` those of the other dynamic layer.
 
     Raises:
-        SettingError: the sentence that goes to the client with INVALID_REQUEST.
+        SettingError: the message goes to the client with INVALID_REQUEST.
     """
     _refuse_names((name for name in after if _is_read_only(name)), "Cannot update these configs dynamically")
     _refuse_names(
@@ -236,7 +236,7 @@ def _check_pool_size(setting: Setting[int], before: int, after: int) -> None:
 
 
 def _check_local_share(setting: Setting[int], merged: Settings, whole: int, whole_name: str) -> None:
-    """What stays on the local disk is no more than what is kept at all; -1 is no limit, -2 the same as the whole."""
+    """Check that local retention does not exceed total retention. -1 means no limit, and -2 means the same as the total."""
     share = merged[setting]
     if whole == -1 or share == -2:
         return

@@ -1,10 +1,10 @@
-"""Where a node listens and what it tells clients to dial: `listeners`, `advertised.listeners`, `listener.security.protocol.map`.
+"""Parses `listeners`, `advertised.listeners` and `listener.security.protocol.map`.
 
-A listener is NAME://host:port. Its name is upper case, whatever the file says, and stands for a security protocol by the map. An empty
-host is every interface. Two listeners never share a port, unless one is on an IPv4 address and the other on an IPv6 address.
+A listener is NAME://host:port. Its name is converted to upper case and mapped to a security protocol. An empty host means all interfaces.
+Two listeners cannot share a port unless one is on an IPv4 address and the other on an IPv6 address.
 
-If the map is not given and nothing else than PLAINTEXT is in use, controller listeners are PLAINTEXT too, so that the shortest file that
-names a CONTROLLER listener works (`AbstractKafkaConfig.effectiveListenerSecurityProtocolMap`).
+If the map is not set and only PLAINTEXT is in use, controller listeners default to PLAINTEXT, so that a minimal file with a CONTROLLER
+listener works (`AbstractKafkaConfig.effectiveListenerSecurityProtocolMap`).
 """
 
 from __future__ import annotations
@@ -29,13 +29,13 @@ from odradek.config.setting import Setting
 from odradek.config.settings import Settings
 
 PORT_MAX = 65_535
-# Hosts that stand for every interface: one listens on them, but nobody can dial them.
+# Hosts that mean all interfaces. A node can bind to them, but clients cannot connect to them.
 WILDCARD_HOSTS = frozenset({"", "0.0.0.0", "::"})
 LOCALHOST = "localhost"
 
 
 class SecurityProtocol(IntEnum):
-    """Kafka's security protocols under their numbers."""
+    """Kafka's security protocols and their ids."""
 
     PLAINTEXT = 0
     SSL = 1
@@ -44,12 +44,12 @@ class SecurityProtocol(IntEnum):
 
     @property
     def has_sasl(self) -> bool:
-        """Whether clients log in by SASL."""
+        """Whether clients authenticate with SASL."""
         return self in (SecurityProtocol.SASL_PLAINTEXT, SecurityProtocol.SASL_SSL)
 
     @property
     def has_tls(self) -> bool:
-        """Whether what goes over the wire is encrypted."""
+        """Whether connections are encrypted."""
         return self in (SecurityProtocol.SSL, SecurityProtocol.SASL_SSL)
 
 
@@ -68,10 +68,10 @@ class Endpoint:
 
 
 def security_protocols(settings: Settings) -> dict[str, SecurityProtocol]:
-    """The security protocol of each listener name that has one.
+    """Return the security protocol by listener name.
 
     Raises:
-        SettingError: `listener.security.protocol.map` is malformed or names a protocol that does not exist.
+        SettingError: `listener.security.protocol.map` is malformed or names an unknown protocol.
     """
     protocols = {}
     text = settings[LISTENER_SECURITY_PROTOCOL_MAP]
@@ -101,13 +101,13 @@ def broker_listeners(settings: Settings) -> list[Endpoint]:
 
 
 def controller_listeners(settings: Settings) -> list[Endpoint]:
-    """The listeners of the controller, the first of `controller.listener.names` first."""
+    """Return the controller listeners in the order of `controller.listener.names`."""
     by_name = {endpoint.name: endpoint for endpoint in listeners(settings)}
     return [by_name[name] for name in settings[CONTROLLER_LISTENER_NAMES] if name in by_name]
 
 
 def advertised_listeners(settings: Settings) -> list[Endpoint]:
-    """The listeners whose advertised address was given, controllers' among them; clients of the others get the address they dialled.
+    """Return the explicitly advertised listeners, including controller listeners. Others advertise the address that the client used.
 
     Raises:
         SettingError: an advertised listener is malformed, or two share a name.
@@ -119,10 +119,10 @@ def advertised_listeners(settings: Settings) -> list[Endpoint]:
 def reachable_endpoints(
     settings: Settings, endpoints: Iterable[Endpoint], bound_ports: Mapping[str, int], machine_name: Callable[[], str] = lambda: LOCALHOST
 ) -> list[Endpoint]:
-    """The endpoints at which others reach this node: what was advertised, else the bound address, its port from `bound_ports`.
+    """Return the endpoints at which others reach this node: the advertised address, or the bound one with its port from `bound_ports`.
 
-    An advertised listener may leave out its host, or have port 0 for the bound one. A node that listens on every interface without saying
-    how it is reached is reached at `machine_name`.
+    An advertised listener may omit its host, or use port 0 for the bound port. A wildcard listener without an advertised host uses
+    `machine_name`.
     """
     advertised = {endpoint.name: endpoint for endpoint in advertised_listeners(settings)}
     return [
@@ -139,7 +139,7 @@ def _reachable(bound: Endpoint, advertised: Endpoint | None, bound_port: int, ma
 
 
 def has_secured_listeners(settings: Settings) -> bool:
-    """Whether a listener of this node, or one of others that it connects to, wants TLS or a login."""
+    """Whether any listener of this node, or any listener that it connects to, uses TLS or SASL."""
     names = {endpoint.name for endpoint in listeners(settings)}
     protocols = security_protocols(settings)
     reached = names | {*settings[CONTROLLER_LISTENER_NAMES], inter_broker_listener_name(settings)}
@@ -147,10 +147,10 @@ def has_secured_listeners(settings: Settings) -> bool:
 
 
 def inter_broker_listener_name(settings: Settings) -> str:
-    """The listener over which brokers speak to each other.
+    """Return the name of the inter-broker listener.
 
     Raises:
-        SettingError: both ways of naming it were used, or its name stands for no protocol.
+        SettingError: both settings for it are set, or its name is not mapped to a security protocol.
     """
     name = settings[INTER_BROKER_LISTENER_NAME]
     if name is None:

@@ -1,7 +1,4 @@
-"""Broker settings: connections.
-
-Where the node listens, what it tells clients to dial, and the limits on sockets, requests, connections and quotas.
-"""
+"""Broker settings: listeners, and limits on sockets, requests, connections and quotas."""
 
 from __future__ import annotations
 

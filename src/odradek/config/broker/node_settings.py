@@ -1,7 +1,4 @@
-"""Broker settings: the node itself.
-
-Who it is, which roles it has, how it takes part in the quorum, the metadata log, and what it does with topics by default.
-"""
+"""Broker settings: node identity and roles, the KRaft quorum, the metadata log, and topic defaults."""
 
 from __future__ import annotations
 

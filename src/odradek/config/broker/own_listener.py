@@ -1,4 +1,4 @@
-"""Where processes beside a node connect to it."""
+"""The address at which a node's companion processes connect to it."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from odradek.config.settings import Settings
 
 
 def own_address(settings: Settings, bound_ports: Mapping[str, int]) -> str:
-    """Host and port, under the name that the certificate has."""
+    """Return host:port with the advertised host name, which is the one in the certificate."""
     endpoint = own_listener(settings, reachable_endpoints(settings, broker_listeners(settings), bound_ports))
     return str(HostAndPort(endpoint.host, endpoint.port))
 
 
 def own_listener(settings: Settings, endpoints: Sequence[Endpoint]) -> Endpoint:
-    """That of the brokers. A node that is alone need not have one: it takes the first for clients."""
+    """Return the inter-broker listener. A single node may have none, and then uses its first client listener."""
     wanted = inter_broker_listener_name(settings)
     return next((one for one in endpoints if one.name == wanted), endpoints[0])

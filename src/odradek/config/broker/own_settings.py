@@ -1,6 +1,6 @@
-"""Settings of a node that Apache Kafka 4.3 does not have. They are given in the same file, and in no other way: no Kafka tool knows them.
+"""Node settings that Apache Kafka 4.3 does not have. They can be set only in the properties file, and Kafka's tools do not know them.
 
-They are not in `BROKER_SETTINGS`, which has what DescribeConfigs returns and is Kafka's, row by row.
+They are not in `BROKER_SETTINGS`, which DescribeConfigs returns and which matches Kafka's table exactly.
 """
 
 from __future__ import annotations

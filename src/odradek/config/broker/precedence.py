@@ -1,7 +1,7 @@
-"""Broker settings that can be said in several ways: which way wins, and what it comes to.
+"""Resolves broker settings that have several alternative names.
 
-`log.retention.ms` wins over minutes, minutes over hours; `log.dirs` wins over `log.dir`; a flush interval that is absent is that of the
-scheduler. Topics take their defaults from the outcome (`KafkaConfig.logRetentionTimeMillis` and its neighbours).
+`log.retention.ms` overrides minutes, which override hours. `log.dirs` overrides `log.dir`. The flush interval defaults to the flush
+scheduler's interval. Topics take their defaults from the results (`KafkaConfig.logRetentionTimeMillis` and related methods).
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from odradek.config.broker.node_settings import METADATA_LOG_DIR
 from odradek.config.setting import Setting, Synonym
 from odradek.config.settings import Settings
 
-# Names of one thing, the one that wins first. DescribeConfigs lists them as synonyms of each other.
+# Groups of synonyms in order of precedence, as DescribeConfigs lists them.
 SYNONYMS: tuple[tuple[str, ...], ...] = tuple(
     (row.name, *(synonym.setting.name for synonym in row.synonyms)) for row in (LOG_ROLL_MS, LOG_ROLL_JITTER_MS, LOG_RETENTION_MS)
 )
@@ -45,17 +45,17 @@ def metadata_log_directory(settings: Settings) -> str:
 
 
 def retention_ms(settings: Settings) -> int:
-    """How long records are kept; -1 for ever."""
+    """Return the retention time, or -1 for no limit."""
     return max(_milliseconds(LOG_RETENTION_MS, settings), -1)
 
 
 def segment_ms(settings: Settings) -> int:
-    """The age at which a segment is closed."""
+    """Return the age at which a segment is rolled."""
     return _milliseconds(LOG_ROLL_MS, settings)
 
 
 def segment_jitter_ms(settings: Settings) -> int:
-    """The most that is taken off that age."""
+    """Return the maximum jitter subtracted from the roll time."""
     return _milliseconds(LOG_ROLL_JITTER_MS, settings)
 
 

@@ -1,7 +1,7 @@
-"""Where controllers are found: `controller.quorum.voters` (id@host:port) and `controller.quorum.bootstrap.servers` (host:port).
+"""Parses controller addresses: `controller.quorum.voters` (id@host:port) and `controller.quorum.bootstrap.servers` (host:port).
 
-A host may be a name, an IPv4 address, or an IPv6 address with or without brackets, and may carry a scheme, as Java's Kafka accepts it
-(`Utils.getHost`). 0.0.0.0 is allowed here, because only whoever dials an address has to refuse it.
+As in Kafka (`Utils.getHost`), a host may be a name, an IPv4 address or an IPv6 address with or without brackets, and may have a scheme.
+0.0.0.0 is accepted here; the code that connects must reject it.
 """
 
 from __future__ import annotations
@@ -21,8 +21,6 @@ PORT_MAX = 65_535
 
 
 class HostAndPort(NamedTuple):
-    """An address to dial."""
-
     host: str
     port: int
 
@@ -31,7 +29,7 @@ class HostAndPort(NamedTuple):
 
 
 def parse_host_and_port(text: str) -> HostAndPort | None:
-    """The address `text` spells, or None."""
+    """Parse host:port. Return None if it is malformed."""
     match = _HOST_AND_PORT.match(text)
     if match is None or int(match[2]) > PORT_MAX:
         return None
@@ -77,17 +75,17 @@ def parse_bootstrap_servers(entries: Iterable[str]) -> list[HostAndPort]:
 
 
 class InitialController(NamedTuple):
-    """A voter of a new quorum, whose log will lie in the directory with this id."""
+    """A voter of a new quorum, with the id of its metadata log directory."""
 
     address: HostAndPort
     directory_id: Uuid
 
 
 def parse_initial_controllers(text: str) -> dict[NodeId, InitialController]:
-    """The controllers of `storage format --initial-controllers` (KIP-853).
+    """Parse `storage format --initial-controllers` (KIP-853).
 
     Raises:
-        SettingError: an entry is not of the form id@host:port:directory, or an id comes twice.
+        SettingError: an entry is not of the form id@host:port:directory, or an id is repeated.
     """
     controllers: dict[NodeId, InitialController] = {}
     for entry in filter(None, (part.strip() for part in text.split(","))):

@@ -1,8 +1,8 @@
-"""Where the remote store of tiered storage is: the settings of Apache Kafka's plugins, and the one that this node has instead of them.
+"""The configuration of the remote store for tiered storage.
 
-Apache Kafka loads a Java class that knows its store. Here `odradek.remote.store.url` names the store, and what such a class would be given
-under `rsm.config.` (`remote.log.storage.manager.impl.prefix`) goes to it: `rsm.config.endpoint`, `rsm.config.access_key_id`. Nothing shows
-these values again. Credentials that are not given are looked for in the environment, as the tools of each provider do.
+Apache Kafka loads a Java plugin for its store. Here `odradek.remote.store.url` selects the store, and the settings under `rsm.config.`
+(`remote.log.storage.manager.impl.prefix`) configure it: `rsm.config.endpoint`, `rsm.config.access_key_id`. These values are never
+displayed. Credentials that are not configured are read from the environment, as each provider's tools do.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ EXAMPLES: Final = "s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX
 
 
 class StoreAddress(NamedTuple):
-    """A store: its URL, and what is set for the library that speaks to it. `options` can have credentials: never show them."""
+    """A store's URL and the options for its client library. `options` can contain credentials: never display them."""
 
     url: str
     options: Mapping[str, str]
@@ -38,7 +38,7 @@ class StoreAddress(NamedTuple):
 
     @property
     def path(self) -> str:
-        """The directory of a store in files."""
+        """The directory of a file:// store."""
         return self.url.partition("://")[2]
 
     def __repr__(self) -> str:
@@ -46,10 +46,10 @@ class StoreAddress(NamedTuple):
 
 
 def store_address(settings: Settings) -> StoreAddress | None:
-    """The remote store of the node, None while tiered storage is not enabled.
+    """Return the node's remote store, or None if tiered storage is disabled.
 
     Raises:
-        SettingError: there is no URL, or none that this version can use.
+        SettingError: the URL is missing or unsupported.
     """
     if not settings[REMOTE_LOG_STORAGE_SYSTEM_ENABLE]:
         return None
@@ -84,7 +84,7 @@ def _without_url(settings: Settings) -> str:
 
 
 class MetadataTopicSettings(NamedTuple):
-    """How `__remote_log_metadata` is made (`TopicBasedRemoteLogMetadataManagerConfig`)."""
+    """The configuration of `__remote_log_metadata` (`TopicBasedRemoteLogMetadataManagerConfig`)."""
 
     partition_count: int
     replication_factor: int
@@ -93,10 +93,10 @@ class MetadataTopicSettings(NamedTuple):
 
 
 def metadata_topic_settings(settings: Settings, brokers_count: int = 1) -> MetadataTopicSettings:
-    """What is set under `rlmm.config.`, and Kafka's defaults. Automatic replication settings follow `brokers_count`.
+    """Read the `rlmm.config.` settings, with Kafka's defaults. Automatic replication settings follow `brokers_count`.
 
     Raises:
-        SettingError: a value is not a number, or out of range.
+        SettingError: a value is not a number or is out of range.
     """
     prefix = settings[REMOTE_LOG_METADATA_MANAGER_IMPL_PREFIX]
     automatic = automatic_values(settings, brokers_count)

@@ -1,7 +1,4 @@
-"""Broker settings: replication.
-
-Fetching from leaders, leaving the in-sync set, and the checkpoints of high watermarks.
-"""
+"""Broker settings: replica fetching, ISR membership and high watermark checkpoints."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""What a node is by `process.roles`, and what each role demands of the settings (`KafkaConfig.validateValues`).
+"""Validates the settings that depend on `process.roles` (`KafkaConfig.validateValues`).
 
-A controller listens on the listeners of `controller.listener.names` and votes; a broker listens on all others. A node that is a broker
-alone names the controllers' listener only to dial it, and must not listen there; one that is a controller alone has no other.
+A controller listens on `controller.listener.names`, and a broker on all other listeners. A broker-only node uses the controller listener
+name only to connect and must not listen on it. A controller-only node has no other listeners.
 """
 
 from __future__ import annotations
@@ -31,14 +31,12 @@ def is_broker(settings: Settings) -> bool:
 
 
 def is_controller(settings: Settings) -> bool:
-    """Whether the node can vote in the quorum and decide for the cluster."""
+    """Whether the node has the controller role."""
     return CONTROLLER in settings[PROCESS_ROLES]
 
 
 def check_quorum(settings: Settings) -> None:
-    """Raises:
-    SettingError: nothing says where controllers are, or the voters contradict the node's roles.
-    """
+    """Raises SettingError if no controller addresses are configured, or if the voters conflict with the node's roles."""
     node_id = settings[NODE_ID]
     voters = parse_voters(settings[CONTROLLER_QUORUM_VOTERS])
     if not voters and not settings[CONTROLLER_QUORUM_BOOTSTRAP_SERVERS]:
@@ -56,9 +54,7 @@ def check_quorum(settings: Settings) -> None:
 
 
 def check_listeners(settings: Settings) -> None:
-    """Raises:
-    SettingError: a role has no listener, or one that belongs to a role which the node does not have.
-    """
+    """Raises SettingError if a role has no listener, or if a listener belongs to a role that the node does not have."""
     names = [endpoint.name for endpoint in listeners(settings)]
     controller_names = settings[CONTROLLER_LISTENER_NAMES]
     if is_controller(settings):

@@ -34,7 +34,7 @@ AUTHORIZER_CLASS_NAME = string(
     validator=NonNull(),
 )
 
-# The only authorizer that Kafka comes with, and the one whose rules are those of `odradek.security`.
+# Kafka's only built-in authorizer. `odradek.security` implements its rules.
 STANDARD_AUTHORIZER = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
 
 PRINCIPAL_BUILDER_CLASS = class_name(

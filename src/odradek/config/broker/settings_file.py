@@ -1,8 +1,8 @@
-"""Turns a server.properties into the settings of a node, or reports everything that is wrong with it at once.
+"""Builds a node's settings from server.properties, or reports all problems with the file together.
 
-Unknown names are accepted, as in Kafka, with three exceptions. A near miss of a known name is rejected, because that setting would
-silently keep its default. A REFUSED setting may only have its default. A security setting must take effect (`security_support`).
-`start_notice` lists all other settings without effect in one line.
+Unknown names are accepted, as in Kafka, with three exceptions. A near miss of a known name is rejected, because that setting would silently
+keep its default. A REFUSED setting may only have its default. A security setting must take effect (`security_support`). `start_notice`
+lists all other settings without effect in one line.
 """
 
 from __future__ import annotations
@@ -34,11 +34,11 @@ OWN_PREFIX = "odradek."
 _METRICS_LISTENER = f"{OWN_PREFIX}metrics.listener"
 # Everything that a file may set.
 _SETTINGS: Mapping[str, Setting[object]] = {**BROKER_SETTINGS, **OWN_SETTINGS}
-# What Kafka hands to the plugins of tiered storage; here the remote store and its metadata topic have it (`remote_store`).
+# Kafka passes these to its tiered storage plugins. Here they configure the remote store and its metadata topic (`remote_store`).
 _REMOTE_PREFIXES = ("rlmm.config.", "rsm.config.")
-# Names that belong to plugins, which this version has not.
+# Prefixes of plugin settings. This version loads no plugins.
 _PLUGIN_PREFIXES = (*_REMOTE_PREFIXES, "config.providers.")
-# Why a setting changes nothing.
+# Reasons why a setting has no effect.
 NOT_YET = "not used by this version"
 DROPPED = "dropped by Kafka"
 UNKNOWN = "unknown to Kafka"
@@ -49,7 +49,7 @@ _WORD = re.compile(r"[a-z][\w-]*(?:\.[\w-]+)*")
 
 
 class SettingProblems(SettingError):
-    """Everything that is wrong with the settings of one node, a sentence each."""
+    """All problems with a node's settings, one message each."""
 
     def __init__(self, sentences: Sequence[str]) -> None:
         is_one = len(sentences) == 1
@@ -58,14 +58,14 @@ class SettingProblems(SettingError):
 
 
 def load_broker_settings(properties: Mapping[str, str], file: PropertiesFile | None = None) -> Settings:
-    """The settings of the node that `properties` describe. Those that came from `file` are reported with their line.
+    """Build a node's settings from `properties`. Errors in settings from `file` include the line number.
 
     Raises:
-        SettingProblems: names are nearly those of settings, values are not allowed or not supported, something is missing or contradictory.
+        SettingProblems: a name is misspelled, a value is invalid or unsupported, or settings are missing or in conflict.
     """
     complaints = {name: complaint for name, text in properties.items() if (complaint := _complaint(name, text)) is not None}
     if not any("${" in text for text in properties.values()):
-        # Nothing is to be replaced by what a provider knows, so nobody misses the providers.
+        # No value uses a config provider variable, so the providers are not needed.
         complaints.pop(CONFIG_PROVIDERS.name, None)
     for name, derived in DERIVED_BY_IMAGES.items():
         if derived in properties:
@@ -81,7 +81,7 @@ def load_broker_settings(properties: Mapping[str, str], file: PropertiesFile | N
     if not missing:
         for sentence in contradictions(settings):
             names = _WORD.findall(sentence)
-            # What contradicts a value that is wrong by itself would only repeat it.
+            # Skip conflicts that involve a value already reported as invalid.
             if not complaints.keys() & set(names):
                 problems.append(_located(sentence, names, properties, file))
     if problems:
@@ -90,9 +90,9 @@ def load_broker_settings(properties: Mapping[str, str], file: PropertiesFile | N
 
 
 def without_effect(settings: Settings, chosen: Container[str] = ()) -> dict[str, list[str]]:
-    """Everything that was given and changes nothing, under the reason why.
+    """Return the configured settings that have no effect, grouped by reason.
 
-    `chosen` are names that the program itself gave: the notice leaves them out.
+    Names in `chosen` were set by the program itself and are omitted.
     """
     by_reason: dict[str, list[str]] = {NOT_YET: [], DROPPED: [], UNKNOWN: []}
     for name, text in sorted(settings.given.items()):
@@ -112,7 +112,7 @@ def without_effect(settings: Settings, chosen: Container[str] = ()) -> dict[str,
 
 
 def start_notice(settings: Settings, chosen: Container[str] = ()) -> str | None:
-    """One line that names everything `without_effect`; None when there is nothing to tell."""
+    """Return one line that lists the settings without effect, or None if there are none."""
     unused = [f"{', '.join(names)} ({reason})" for reason, names in without_effect(settings, chosen).items()]
     return f"settings without effect: {'; '.join(unused)}" if unused else None
 
@@ -126,7 +126,7 @@ def _is_inert(settings: Settings, name: str) -> bool:
 
 
 def _with_node_id(properties: Mapping[str, str]) -> dict[str, str]:
-    """`node.id` and `broker.id` are two names of one number."""
+    """Fill in `node.id` or `broker.id` from the other, because they are aliases."""
     given = dict(properties)
     for present, absent in ((NODE_ID.name, BROKER_ID.name), (BROKER_ID.name, NODE_ID.name)):
         if present in given:
@@ -135,7 +135,7 @@ def _with_node_id(properties: Mapping[str, str]) -> dict[str, str]:
 
 
 def _complaint(name: str, text: str) -> str | None:
-    """What is wrong with one setting by itself."""
+    """Validate one setting in isolation. Return an error message or None."""
     override = parse_listener_override(name)
     setting = _SETTINGS.get(name) if override is None else override.setting
     if setting is None:
@@ -155,7 +155,7 @@ def _misspelled(name: str, text: str) -> str | None:
         return None
     prefix = ""
     if name.startswith(LISTENER_PREFIX):
-        # Kafka leaves to each listener what comes after its prefix.
+        # Check the name that follows the listener prefix.
         listener_name, _, name_there = name[len(LISTENER_PREFIX) :].partition(".")
         prefix = f"{LISTENER_PREFIX}{listener_name}."
         mechanism, _, rest = name_there.partition(".")
@@ -170,7 +170,7 @@ def _misspelled(name: str, text: str) -> str | None:
 
 
 def _located(sentence: str, names: Iterable[str], properties: Mapping[str, str], file: PropertiesFile | None) -> str:
-    """`sentence` behind the line of the file that it speaks of: that of the first of `names` which came from there."""
+    """Prefix `sentence` with the file position of the first of `names` that came from the file."""
     positions = () if file is None else (file.position_of(name, properties.get(name)) for name in names)
     position = next(filter(None, positions), None)
     return sentence if position is None else f"{position}: {sentence}"

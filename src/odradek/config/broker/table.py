@@ -1,10 +1,10 @@
-"""The broker's settings: one table, written in ten modules by subject, and the constants under which code names its rows.
+"""The table of broker settings, assembled from ten modules by subject.
 
-`settings[LOG_SEGMENT_BYTES]` and the like take the constants from here; DescribeConfigs, the parser and the reference page take
-`BROKER_SETTINGS`. Order is Kafka's: by name.
+Code imports constants from here, as in `settings[LOG_SEGMENT_BYTES]`. DescribeConfigs, the parser and the reference page use
+`BROKER_SETTINGS`, which is sorted by name as in Kafka.
 """
 
-# The rows are imported by whoever reads a setting, so all of them are names of this module.
+# Callers import the settings from here, so this module re-exports all of them.
 # ruff: noqa: F403
 from __future__ import annotations
 

@@ -1,14 +1,14 @@
-"""Names in a server.properties that are no settings of this Kafka: which are typing mistakes, and which only mean nothing here.
+"""Classifies unknown names in server.properties as typos or as settings without meaning here.
 
-Kafka starts with whatever stands in its file. So does this node, with two differences: it says which names mean nothing, and it refuses one
-that is nearly the name of a setting, because that setting would silently keep its default.
+Kafka ignores unknown names. Odradek also accepts them, but reports them, and it rejects a near miss of a real setting, which would
+otherwise silently keep its default.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable
 
-# Kafka had these once; 4.0 dropped most of them. Whoever brings an old file should learn that, and not look for a typing mistake.
+# Settings of earlier Kafka releases, mostly removed in 4.0. They are reported as removed, not as typos.
 _DROPPED_PREFIXES = ("zookeeper.", "zk.", "password.encoder.", "quota.consumer.", "quota.producer.")
 _DROPPED = frozenset(
     {
@@ -38,7 +38,7 @@ _DROPPED = frozenset(
         "unstable.metadata.versions.enable",
     }
 )
-# One letter in a short name makes another word of it; two in a long one are a slip of the hand.
+# A short name allows one edit, because more would make a different word. A long name allows two.
 _SHORT_NAME = 8
 _MISTAKES_MAX = 2
 
@@ -49,7 +49,7 @@ def was_dropped(name: str) -> bool:
 
 
 def meant_by(name: str, known: Iterable[str]) -> str | None:
-    """The name in `known` that somebody wanted to type who typed `name`; None when nothing is near enough."""
+    """Return the name in `known` that `name` is probably a typo of, or None."""
     if was_dropped(name):
         return None
     normal = _normal(name)
@@ -58,7 +58,7 @@ def meant_by(name: str, known: Iterable[str]) -> str | None:
     for candidate in known:
         if _normal(candidate) == normal or sorted(candidate.split(".")) == sorted(name.split(".")):
             return candidate
-        # Two letters apart, but nobody mistypes the one for the other: `fetch.min.bytes` is a setting of consumers.
+        # `min` and `max` are two edits apart but are not typos of each other: `fetch.min.bytes` is a consumer setting.
         is_opposite = {"min", "max"} <= set(name.split(".")) ^ set(candidate.split("."))
         if abs(len(candidate) - len(name)) < best_mistakes and not is_opposite:
             mistakes = _mistakes(name, candidate, enough=best_mistakes)
@@ -68,14 +68,14 @@ def meant_by(name: str, known: Iterable[str]) -> str | None:
 
 
 def _normal(name: str) -> str:
-    """Without what people mix up: upper case, and `_` or `-` for the point."""
+    """Normalize common mix-ups: upper case, and `_` or `-` instead of a dot."""
     return name.lower().replace("_", ".").replace("-", ".")
 
 
 def _mistakes(typed: str, meant: str, *, enough: int) -> int:
-    """How many letters were left out, added, replaced or swapped with their neighbour; counted up to `enough` or a little more.
+    """Return the Damerau-Levenshtein distance, stopping early once it reaches `enough`.
 
-    The distance of Damerau and Levenshtein. A file may have a hundred names of a vendor's, each to be held against every setting.
+    The early exit matters because a file may have a hundred vendor-specific names, each compared with every setting.
     """
     before_last: list[int] = []
     last = list(range(len(meant) + 1))

@@ -1,4 +1,4 @@
-"""The settings of an administrator, under Kafka's names (`AdminClientConfig`)."""
+"""Admin client settings, with Kafka's names (`AdminClientConfig`)."""
 
 from __future__ import annotations
 

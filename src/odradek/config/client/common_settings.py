@@ -29,7 +29,7 @@ ENABLE_METRICS_PUSH = boolean(
 )
 INTERCEPTOR_CLASSES = listing("interceptor.classes", (), "Java classes; pass `interceptors` instead.", importance=LOW, effect=REFUSED)
 
-# What a client of Python has no use for. It is taken, so that settings can be shared with other clients.
+# These have no effect in the Python client. They are accepted so that a configuration can be shared with other clients.
 _WITHOUT_USE = (
     string("client.dns.lookup", "use_all_dns_ips", "Every address of a name is tried.", effect=INERT),
     long("connections.max.idle.ms", 540_000, "Brokers close idle connections.", effect=INERT),

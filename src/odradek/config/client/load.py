@@ -1,4 +1,4 @@
-"""From what a caller gives, text or values of Python, to the settings of a client. A name that none has is refused with the nearest."""
+"""Builds a client's settings from strings or Python values. An unknown name is rejected with a suggestion."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ from odradek.config.value_text import given_text
 
 log = logging.getLogger("odradek.client")
 
-# What a caller may give for a setting.
+# The settings that a caller passes, by name.
 Given = Mapping[str, object]
-# Names that librdkafka has for the same thing.
+# librdkafka's names for equivalent settings.
 _OTHER_NAMES: Final = {
     "metadata.broker.list": "bootstrap.servers",
     "request.required.acks": "acks",
@@ -34,10 +34,10 @@ _OTHER_NAMES: Final = {
 
 
 def load_client_settings(table: Mapping[str, Setting[object]], given: Given) -> Settings:
-    """The settings that `given` describes. What has no use in this client is taken, and named once in the log.
+    """Build the settings from `given`. Settings without effect in this client are accepted and logged once.
 
     Raises:
-        SettingError: a name is unknown, a value is not allowed or not supported, or something is missing.
+        SettingError: a name is unknown, a value is invalid or unsupported, or a required setting is missing.
     """
     texts = {name: given_text(name, value) for name, value in given.items() if value is not None}
     for name in texts:

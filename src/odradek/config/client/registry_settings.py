@@ -1,6 +1,6 @@
-"""Settings of a client of a schema registry, as Confluent's Java client names them.
+"""Schema registry client settings, with the names of Confluent's Java client.
 
-Those of TLS are the ones of every client (`security_settings`), with `schema.registry.` in front.
+The TLS settings are those of `security_settings` with the prefix `schema.registry.`.
 """
 
 from __future__ import annotations

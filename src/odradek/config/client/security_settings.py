@@ -1,4 +1,4 @@
-"""Settings of TLS and SASL, which producers, consumers and administrators share."""
+"""TLS and SASL settings, shared by producers, consumers and admin clients."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ SASL_KERBEROS_SERVICE_NAME = optional_string(
     "sasl.kerberos.service.name", "The first part of the brokers' principal; `kafka` unless it is set."
 )
 SASL_JAAS_CONFIG = password("sasl.jaas.config", "User and password in Java's notation.")
-# As librdkafka and all that stands on it name them.
+# The names that librdkafka and the clients built on it use.
 SASL_USERNAME = optional_string("sasl.username", "The user, for PLAIN and SCRAM.")
 SASL_PASSWORD = password("sasl.password", "The user's password.")
 SASL_OAUTHBEARER_TOKEN_ENDPOINT_URL = optional_string("sasl.oauthbearer.token.endpoint.url", "Where tokens come from (client credentials).")
@@ -79,7 +79,7 @@ SECURITY_SETTINGS = (
     SASL_OAUTHBEARER_CLIENT_ID,
     SASL_OAUTHBEARER_CLIENT_SECRET,
     SASL_OAUTHBEARER_SCOPE,
-    # The form of a store is seen from its content, and a password has no use for PEM.
+    # The store format is detected from the content, and PEM files have no store password.
     string("ssl.truststore.type", "JKS", "Seen from the file.", effect=INERT),
     string("ssl.keystore.type", "JKS", "Seen from the file.", effect=INERT),
     password("ssl.truststore.password", "PEM files have none.", importance=HIGH, effect=INERT),
@@ -107,7 +107,7 @@ SECURITY_SETTINGS = (
     double("sasl.login.refresh.window.jitter", 0.05, "As above.", importance=LOW, effect=INERT),
     long("sasl.login.retry.backoff.ms", 100, "`retry.backoff.ms` holds here too.", importance=LOW, effect=INERT),
     long("sasl.login.retry.backoff.max.ms", 10_000, "As above.", importance=LOW, effect=INERT),
-    # Whoever signs assertions, or has another way to a token, passes `token`.
+    # Applications that sign assertions or get tokens in another way pass `token`.
     *(
         optional_string(f"sasl.oauthbearer.assertion.{name}", "Pass `token` instead: a function that returns one.", effect=REFUSED)
         for name in ("claim.aud", "claim.iss", "claim.sub", "file", "private.key.file", "template.file")

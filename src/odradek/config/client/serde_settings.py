@@ -47,7 +47,7 @@ REFERENCE_SUBJECT_NAME_STRATEGY = string(
 REFERENCE_LOOKUP_ONLY = boolean("reference.lookup.only", False, "Protobuf: never register imported files.")
 SKIP_KNOWN_TYPES = boolean("skip.known.types", True, "Protobuf: leave out imports that every registry knows.")
 
-# Taken, so that settings can be shared with other clients.
+# Accepted so that a configuration can be shared with other clients.
 _WITHOUT_USE = (
     boolean("specific.avro.reader", False, "Give the class instead.", importance=LOW, effect=INERT),
     boolean("avro.use.logical.type.converters", True, "Dates, decimals and UUIDs are always Python's own.", importance=LOW, effect=INERT),

@@ -1,10 +1,9 @@
-"""The settings of one client metrics subscription: the table and its rules (KIP-714).
+"""The table and validation of client metrics subscription settings (KIP-714).
 
-Two kinds of refusal, as in Kafka: a name or an interval that is not allowed is an INVALID_REQUEST, a pattern or a value that cannot be
-read is an INVALID_CONFIG (`ClientMetricsConfigs`).
+As in Kafka (`ClientMetricsConfigs`), an invalid name or interval is INVALID_REQUEST, and a malformed pattern or value is INVALID_CONFIG.
 """
 
-# The rows are imported by whoever reads a setting, so all of them are names of this module.
+# Callers import the settings from here, so this module re-exports all of them.
 # ruff: noqa: F403, F405
 from __future__ import annotations
 
@@ -37,11 +36,11 @@ _MATCHED = {
 
 
 def validate_client_metrics_overrides(subscription_name: str, overrides: Mapping[str, str | None]) -> None:
-    """Refuse what a subscription cannot have.
+    """Validate the configs of a subscription.
 
     Raises:
-        RequestRefused: INVALID_REQUEST, a name or an interval is not allowed.
-        SettingError: the sentence that goes to the client with INVALID_CONFIG.
+        RequestRefused: INVALID_REQUEST for an invalid name or interval.
+        SettingError: the message goes to the client with INVALID_CONFIG.
     """
     absent = [name for name, text in overrides.items() if text is None]
     if absent:
@@ -65,7 +64,7 @@ def _check_pattern(pattern: str) -> None:
     is_read = len(parts) == 2 and parts[0].strip() in _MATCHED and parts[1] != ""
     if is_read:
         try:
-            # Java's expressions and Python's differ in corners only; what is compiled here is what will be matched with.
+            # Java and Python regular expressions differ only in corner cases. Validate with the engine that does the matching.
             re.compile(parts[1].strip())
         except re.error:
             is_read = False

@@ -1,4 +1,4 @@
-"""Where a group begins to read: `latest`, `earliest`, or `by_duration:` and a span of time in ISO 8601 (KIP-932, KIP-1106)."""
+"""Offset reset strategies: `latest`, `earliest`, or `by_duration:` with an ISO 8601 duration (KIP-932, KIP-1106)."""
 
 from __future__ import annotations
 

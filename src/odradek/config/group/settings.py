@@ -1,4 +1,4 @@
-"""Group settings: what can be set for each group, and otherwise comes from the broker (`odradek.config.group.table`)."""
+"""Group settings. Unset values come from the broker (`odradek.config.group.table`)."""
 
 from __future__ import annotations
 

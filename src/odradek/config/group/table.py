@@ -1,11 +1,11 @@
-"""The settings of one group: the table, the broker settings behind it, and the bounds the broker sets.
+"""The table and validation of group settings.
 
-A value that is not set for a group comes from the broker (`consumer.session.timeout.ms` from `group.consumer.session.timeout.ms`). What is
-set has to lie between the broker's minimum and maximum, and a session has to last longer than the pause between two heartbeats. The
-sentences are Kafka's (`GroupConfig.validate`); a client gets them with INVALID_CONFIG.
+An unset value comes from the broker (`consumer.session.timeout.ms` from `group.consumer.session.timeout.ms`). A value must be within the
+broker's minimum and maximum, and the session timeout must exceed the heartbeat interval. The messages are Kafka's (`GroupConfig.validate`)
+and go to the client with INVALID_CONFIG.
 """
 
-# The rows are imported by whoever reads a setting, so all of them are names of this module.
+# Callers import the settings from here, so this module re-exports all of them.
 # ruff: noqa: F403, F405
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ GROUP_SETTINGS: Mapping[str, Setting[object]] = {
 
 
 class _Bounds(NamedTuple):
-    """The broker settings around one setting of a group. `only_if_set`: a broker's own value is not held against them."""
+    """The broker settings that bound a group setting. With `only_if_set`, a value inherited from the broker is not checked."""
 
     setting: Setting[int]
     minimum: Setting[int] | None
@@ -106,7 +106,7 @@ _LONGER_THAN = (
 
 
 def group_values(overrides: Mapping[str, str], broker: Settings) -> Settings:
-    """What a group with `overrides` has: its own values, and the broker's where it has none.
+    """Return a group's effective settings: `overrides` on top of the broker's values.
 
     Raises:
         SettingError: an override is not allowed.
@@ -118,10 +118,10 @@ def group_values(overrides: Mapping[str, str], broker: Settings) -> Settings:
 
 
 def validate_group_overrides(overrides: Mapping[str, str | None], broker: Settings) -> None:
-    """Refuse overrides that a group cannot have.
+    """Validate a group's overrides.
 
     Raises:
-        SettingError: the sentence that goes to the client with INVALID_CONFIG.
+        SettingError: the message goes to the client with INVALID_CONFIG.
     """
     absent = [name for name, text in overrides.items() if text is None]
     if absent:

@@ -1,7 +1,7 @@
-"""The settings of one partition's log, resolved: what is left when topic, broker and default have been merged.
+"""The effective configuration of a partition's log, after merging topic, broker and default values (`LogConfig.java`).
 
-Storage takes this and nothing else of the configuration, so that a log can be opened in a test with one line. Changing a topic's
-settings while it runs replaces the whole value (`LogConfig.java`).
+This is the only configuration that storage depends on, so a test can open a log in one line. A topic config change replaces the whole
+value.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from odradek.config.topic.timestamp_type import TimestampType as TimestampType
 
 MESSAGE_SIZE_MAX_DEFAULT = 1_048_588
 NO_LIMIT = -1
-# What local.retention.ms and local.retention.bytes have where the limits of the whole log hold for the local disk, too.
+# The value of local.retention.ms and local.retention.bytes that means the same as the total retention.
 AS_WHOLE_LOG = -2
 LONG_MAX = 2**63 - 1
 
@@ -56,5 +56,5 @@ class LogConfiguration:
 
     @property
     def is_copied_to_remote(self) -> bool:
-        """Whether segments are copied to the remote store, and stay on the local disk until then at least."""
+        """Whether segments are copied to the remote store. They then stay on the local disk at least until they are copied."""
         return self.remote_storage_enable and not self.remote_log_copy_disable

@@ -1,6 +1,6 @@
-"""Which settings go together with `remote.storage.enable` (`LogConfig.validateTopicLogConfigValues`, KIP-405, KIP-950).
+"""Validates the topic settings for tiered storage (`LogConfig.validateTopicLogConfigValues`, KIP-405, KIP-950).
 
-The sentences are Kafka's.
+The error messages are Kafka's.
 """
 
 from __future__ import annotations
@@ -41,10 +41,10 @@ def _flag(own: Mapping[str, str], setting: Setting[bool]) -> bool:
 
 
 def refuse_remote_storage(values: Settings, *, was_remote: bool, is_system_enabled: bool) -> None:
-    """Refuse `values` of a topic that cannot hold with or without remote storage. `was_remote` says what the topic has until now.
+    """Validate a topic's tiered storage settings. `was_remote` is whether tiered storage was enabled before the change.
 
     Raises:
-        SettingError: the sentence that goes to the client with INVALID_CONFIG.
+        SettingError: the message goes to the client with INVALID_CONFIG.
     """
     if not values[REMOTE_STORAGE_ENABLE]:
         if was_remote and not values[REMOTE_LOG_DELETE_ON_DISABLE]:
@@ -70,7 +70,7 @@ def refuse_remote_storage(values: Settings, *, was_remote: bool, is_system_enabl
 
 
 def _refuse_longer(values: Settings, local: Setting[int], whole: Setting[int]) -> None:
-    """What is kept here cannot be more than what is kept at all."""
+    """Check that local retention does not exceed total retention."""
     if values[whole] == NO_LIMIT or values[local] == AS_WHOLE_LOG:
         return
     if values[local] == NO_LIMIT:

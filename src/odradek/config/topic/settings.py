@@ -1,4 +1,4 @@
-"""Topic settings: what can be set for each topic, and otherwise comes from the broker (`odradek.config.topic.table`)."""
+"""Topic settings. Unset values come from the broker (`odradek.config.topic.table`)."""
 
 from __future__ import annotations
 

@@ -1,10 +1,10 @@
-"""The topic's settings: the table, the rules between them, and what they come to for one partition's log.
+"""The table and validation of topic settings, and their conversion to a log configuration.
 
-What is not set for a topic comes from the broker under another name (`Setting.synonyms`). `validate_topic_overrides` speaks for the
-controller: its sentences go to clients with INVALID_CONFIG, so they are Kafka's (`LogConfig.validate`).
+An unset value comes from a broker setting (`Setting.synonyms`). The controller uses `validate_topic_overrides`, whose messages go to
+clients with INVALID_CONFIG and therefore match Kafka's (`LogConfig.validate`).
 """
 
-# The rows are imported by whoever reads a setting, so all of them are names of this module.
+# Callers import the settings from here, so this module re-exports all of them.
 # ruff: noqa: F403, F405
 from __future__ import annotations
 
@@ -26,15 +26,15 @@ TOPIC_SETTINGS: Mapping[str, Setting[object]] = {
 
 
 def topic_values(overrides: Mapping[str, str], broker: Settings) -> Settings:
-    """What a topic with `overrides` has: its own values, and the broker's where it has none.
+    """Return a topic's effective settings: `overrides` on top of the broker's values.
 
-    Overrides that no table knows are left out: a newer node may have written them.
+    Unknown overrides are ignored, because a newer node may have written them.
 
     Raises:
         SettingError: an override is not allowed.
     """
     values = {name: broker.first_of(row.synonyms) for name, row in TOPIC_SETTINGS.items() if row.synonyms}
-    # A broker has no limit with any negative number, a topic with -1.
+    # Any negative broker value means no limit, but a topic uses only -1.
     values[RETENTION_MS.name] = retention_ms(broker)
     known = {name: text for name, text in overrides.items() if name in TOPIC_SETTINGS}
     values |= {name: TOPIC_SETTINGS[name].parse(text) for name, text in known.items()}
@@ -42,7 +42,7 @@ def topic_values(overrides: Mapping[str, str], broker: Settings) -> Settings:
 
 
 def topic_log_configuration(overrides: Mapping[str, str], broker: Settings) -> LogConfiguration:
-    """How the logs of a topic with `overrides` behave on a broker with settings `broker`.
+    """Return the log configuration of a topic with `overrides` on a broker with the settings `broker`.
 
     Raises:
         SettingError: an override is not allowed.
@@ -94,10 +94,10 @@ def _compression(name: str) -> str:
 
 
 def validate_topic_overrides(overrides: Mapping[str, str | None], broker: Settings, existing: Mapping[str, str] | None = None) -> None:
-    """Refuse overrides that a topic cannot have. `existing` is what the topic has before the change.
+    """Validate a topic's overrides. `existing` holds its overrides before the change.
 
     Raises:
-        SettingError: the sentence that goes to the client with INVALID_CONFIG.
+        SettingError: the message goes to the client with INVALID_CONFIG.
     """
     absent = [name for name, text in overrides.items() if text is None]
     if absent:

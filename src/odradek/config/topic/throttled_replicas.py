@@ -10,7 +10,7 @@ from odradek.config.value_text import invalid_value
 
 @final
 class ThrottledReplicas:
-    """Validator of `leader.replication.throttled.replicas` and its neighbour."""
+    """Validator of `leader.replication.throttled.replicas` and `follower.replication.throttled.replicas`."""
 
     __slots__ = ()
 

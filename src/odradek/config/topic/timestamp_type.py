@@ -1,4 +1,4 @@
-"""`message.timestamp.type`: whose clock stamps the records. Clients that write batches need no more of a topic's configuration."""
+"""`message.timestamp.type`. It is a separate module because clients that write batches need no other topic configuration."""
 
 from enum import IntEnum
 
