@@ -1,4 +1,4 @@
-"""Makes what reads from the remote store, by the settings that say how much at a time."""
+"""Builds the components that read from the remote store, with their configured limits."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from odradek.storage.tiered.store import SegmentStore
 
 
 class RemoteAccess(NamedTuple):
-    """For fetches, and for ListOffsets."""
+    """The remote readers for Fetch and for ListOffsets."""
 
     fetches: RemoteFetches
     times: RemoteTimes
@@ -38,10 +38,10 @@ def remote_access(
     clock: Clock,
     pool: Executor,
 ) -> RemoteAccess:
-    """Reads from `store` what `logs` know of, in threads of `pool`; indexes are kept in `log_directory`.
+    """Build readers for the segments that `logs` lists in `store`. They run in `pool` and cache indexes in `log_directory`.
 
     Raises:
-        OSError: what an earlier run has left there cannot be removed.
+        OSError: the index cache of an earlier run cannot be removed.
     """
     threads = RemoteThreads(
         asyncio.get_running_loop(),

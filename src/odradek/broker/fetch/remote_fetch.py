@@ -1,8 +1,8 @@
 """A fetch that waits for records from the remote store (`DelayedRemoteFetch`, KIP-405).
 
-It is over when all of its partitions have what there is for them, when one of them is lost to this node, or after
-`remote.fetch.max.wait.ms`: then those that have not come are empty, as at the end of a log, and the client asks again. What `min_bytes` and
-the client's own time say does not matter; as in Kafka, records that have come are given at once.
+It completes when all its remote reads have finished, when this node can no longer serve one of its partitions, or after
+`remote.fetch.max.wait.ms`. Partitions with unfinished reads are returned empty, as at the log end, and the client fetches again. As in
+Kafka, the request's `min_bytes` and maximum wait are ignored.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ ALL_READ: Final = 0
 
 @final
 class RemoteFetches:
-    """Makes the remote parts of fetches. `wait_max_ms` is asked each time."""
+    """Creates the remote parts of fetches. `wait_max_ms` is called for each fetch."""
 
     __slots__ = ("_clock", "_reads", "_wait_max_ms")
 
@@ -35,17 +35,17 @@ class RemoteFetches:
 
     @property
     def is_throttled(self) -> bool:
-        """Whether nothing may be read from the store now."""
+        """Whether the remote fetch quota is exceeded."""
         return self._reads.is_throttled
 
     def make(self, parameters: FetchParameters, finish: Callable[[], None]) -> RemoteFetch:
-        """For a fetch that is responded to by `finish`; then `begin`."""
+        """Create the remote part of a fetch whose response `finish` sends. Call `begin` next."""
         return RemoteFetch(self._reads, parameters, finish, self._clock.monotonic_ms() + self._wait_max_ms())
 
 
 @final
 class RemoteFetch:
-    """The remote part of one fetch. `finish` makes the response, and has it filled by `fill`."""
+    """The remote part of one fetch. `finish` builds the response and calls `fill` to add the remote records."""
 
     __slots__ = ("_deadline_ms", "_finish", "_is_over", "_parameters", "_parking", "_read_by_key", "_reads", "_unread_count")
 
@@ -65,7 +65,7 @@ class RemoteFetch:
         return self._is_over
 
     def begin(self, results: Sequence[PartitionResult], purgatory: Purgatory) -> None:
-        """Have everything read that is `remote` in `results`, and wait for it; may be over at once."""
+        """Start the remote reads of `results` and park until they finish. The fetch may complete immediately."""
         partitions = []
         for result in results:
             if result.remote is None or result.partition is None:
@@ -82,7 +82,7 @@ class RemoteFetch:
             self._parking = purgatory.park(self, partitions, self._deadline_ms)
 
     def fill(self, results: Sequence[PartitionResult]) -> list[PartitionResult]:
-        """Put what has come into `results`, which are those of the moment."""
+        """Add the outcome of the finished reads to the current `results`."""
         return [result if result.remote is None else self._filled(result) for result in results]
 
     def _filled(self, result: PartitionResult) -> PartitionResult:
@@ -95,35 +95,35 @@ class RemoteFetch:
             return PartitionResult(result.fetch, partition, read.error)
         records = read.records
         if records is not None and records.size:
-            # A range of its own for each response: sending uses it up.
+            # Each response needs its own range, because sending consumes it.
             file = records.file
             view = file.view if isinstance(file, HeldRange) else None
             result.records, result.size = FileRange(file, records.position, records.size, view), records.size
             if result.aborted is not None:
                 result.aborted = [(it.producer_id, it.first_offset) for it in read.aborted]
         elif read.next_offset > remote.offset:
-            # Nothing is left of the offsets between, and what comes next is on the disk.
+            # The offsets in between have no records, and the next record is in the local log.
             moved = _at(result.fetch, read.next_offset)
             local = read_one(partition, moved, self._parameters, remote.bytes_max, remote.at_least_one)
             local.fetch = result.fetch
             return local
         return result
 
-    # What happens to it
+    # Events
 
     def cancel(self) -> None:
-        """Nobody waits for the response any more."""
+        """Abandon the fetch without responding."""
         if not self._is_over:
             self._is_over = True
             self._leave()
 
     def hurry(self) -> None:
-        """Finish now, with what there is."""
+        """Respond now with the records that are available."""
         if not self._is_over:
             self.expire()
 
     def try_complete(self, key: Hashable) -> bool:
-        """`key`, one of the partitions, has changed. Only its loss matters: what the store has does not change with it."""
+        """Handle a change of the partition `key`. Only losing the partition matters, because its remote data does not change with it."""
         assert isinstance(key, Partition)
         if not self._is_over and key.refusal(-1, is_leader_required=self._parameters.is_leader_required) == NO_ERROR:
             return False
@@ -132,7 +132,7 @@ class RemoteFetch:
         return True
 
     def expire(self) -> None:
-        """Respond with what has come."""
+        """Respond with the reads that have finished."""
         self._is_over = True
         self._leave()
         self._finish()
@@ -150,5 +150,5 @@ class RemoteFetch:
 
 
 def _at(fetch: PartitionFetch, offset: int) -> PartitionFetch:
-    """The same fetch from another offset on."""
+    """A copy of `fetch` that starts at `offset`."""
     return PartitionFetch(fetch.topic, fetch.topic_id, fetch.index, offset, fetch.bytes_max, fetch.current_leader_epoch)

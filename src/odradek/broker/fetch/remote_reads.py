@@ -1,13 +1,13 @@
-"""Reads what only the remote store has of a partition: one part of one segment at a time, in threads (`RemoteLogManager.read`).
+"""Reads records that are only in the remote store, in threads, one part of one segment at a time (`RemoteLogManager.read`).
 
-What was read ahead is found at once, on the loop: a reader in order needs no thread but those that read ahead.
+Data that was read ahead is served directly on the event loop, so a sequential reader needs only the read-ahead threads.
 
-Who asks for the same again finds the read that is under way, and what it brought is in the cache of pieces: a consumer whose store is
-slower than `remote.fetch.max.wait.ms` gets nothing for a while, and then goes on. Which transactions were aborted in a remote segment is
-found out once for the whole segment, since nothing about that changes any more.
+A repeated fetch joins the read in progress, or finds its result in the piece cache. If the store is slower than `remote.fetch.max.wait.ms`,
+a consumer therefore gets empty responses for a while and then makes progress. The aborted transactions of a remote segment are collected
+once for the whole segment, because they no longer change.
 
-Errors are Kafka's: a store that fails is UNKNOWN_SERVER_ERROR, and clients try again; OFFSET_OUT_OF_RANGE is only for what is known not to
-be there, because they begin somewhere else then.
+Error codes match Kafka's. A store failure is UNKNOWN_SERVER_ERROR, which clients retry. OFFSET_OUT_OF_RANGE is returned only for offsets
+that are known to be gone, because it makes clients reset their position.
 """
 
 from __future__ import annotations
@@ -37,14 +37,14 @@ from odradek.storage.tiered.store import NotInStore
 
 log = logging.getLogger("odradek.broker.remote_reads")
 
-# Segments of which the aborted transactions are remembered: as many as are read at a time, and then some.
+# The number of segments whose aborted transactions are cached. It exceeds the number that are read concurrently.
 SEGMENTS_REMEMBERED_MAX: Final = 1_000
-# Each has its index open. More of them than there are pieces in memory would find nothing.
+# Each open segment holds its index open. Keeping more segments than there are cached pieces would gain nothing.
 SEGMENTS_OPEN_MAX: Final = 32
 
 
 class ReadKey(NamedTuple):
-    """What two reads have in common that are the same."""
+    """Identifies a read, so that identical reads can be shared."""
 
     topic_id: Uuid
     partition_index: int
@@ -58,7 +58,7 @@ class ReadKey(NamedTuple):
 
 @final
 class RemoteRead:
-    """One read: over when `is_over`, and then `error` or what was found. `waiting` is called on the loop at its end."""
+    """One read. Once `is_over` is set, it has an `error` or a result, and the `waiting` callbacks are called on the event loop."""
 
     __slots__ = (
         "_reads",
@@ -88,11 +88,11 @@ class RemoteRead:
         self.waiting: list[Callable[[], None]] = []
         self.is_over = False
         self.error = NO_ERROR
-        # Whole batches. Where there are none, `next_offset` says from where on the log has some.
+        # Complete batches. If there are none, `next_offset` is where the log's next records start.
         self.records: LogSlice | None = None
         self.next_offset = key.offset
         self.aborted: list[AbortedTransaction] = []
-        # Between loop and thread: what to look at, and what was found there.
+        # The input and output of the reader thread.
         self.part: RemotePart | None = None
         self.following: RemoteSegment | None = None
         self._segments: Sequence[RemoteSegment] | None = None
@@ -105,7 +105,7 @@ class RemoteRead:
         self.local_start_offset = 0
 
     def look_at(self, part: RemotePart, following: RemoteSegment | None, segments: Sequence[RemoteSegment] | None) -> None:
-        """Read in `part` next, and in `segments` which transactions of it were aborted, unless that is known or not wanted."""
+        """Set `part` as the next part to read. `segments` are searched for its aborted transactions; None skips the search."""
         self.part, self.following, self._segments = part, following, segments
         self.found = self.found_aborted = None
 
@@ -117,18 +117,18 @@ class RemoteRead:
             self.found = self._slice(self.opened, part, never_waits=False)
             if self._segments is not None and self.found.size:
                 self.found_aborted = reader.aborted_transactions(self._segments, part.segment.start_offset, part.upper_bound)
-        except Exception as error:  # whatever a store or its library raises, `end` makes an error for the client of it
+        except Exception as error:  # `end` converts any exception of a store or its library into an error for the client
             self.failure = error
 
     def is_found_in(self, opened: Segment) -> bool:
-        """Whether what there is to look at is in memory already, and was found."""
+        """Try to serve the read from memory, and return whether that succeeded."""
         assert self.part is not None
         if self._segments is not None:
             return False
         try:
             self.found = self._slice(opened, self.part, never_waits=True)
         except (OdradekError, OSError):
-            # Nearly always it has yet to come from the store. What is wrong with it otherwise shows again in a thread.
+            # The data nearly always just needs to be downloaded. Any other error recurs in the thread.
             return False
         return True
 
@@ -148,7 +148,7 @@ class RemoteRead:
     def end(self) -> None:
         try:
             self._reads.on_read(self)
-        except Exception as error:  # others may wait for the same, and would for ever
+        except Exception as error:  # other fetches may share this read and would otherwise wait forever
             self._reads.on_failure(self, error)
 
 
@@ -159,7 +159,7 @@ class RemoteReads:
     __slots__ = ("_aborted_by_segment", "_clock", "_is_failing", "_logs", "_opened", "_rate", "_threads", "_under_way", "reader")
 
     def __init__(self, logs: RemoteLogs, reader: RemoteReader, threads: RemoteThreads, rate: RateLimit, clock: Clock) -> None:
-        """`rate` holds for all bytes that are given to consumers."""
+        """`rate` limits the total bytes returned to consumers."""
         self.reader = reader
         self._logs = logs
         self._threads = threads
@@ -167,17 +167,17 @@ class RemoteReads:
         self._clock = clock
         self._under_way: dict[ReadKey, RemoteRead] = {}
         self._aborted_by_segment: OrderedDict[tuple[Uuid, int], list[AbortedTransaction]] = OrderedDict()
-        # By id, those used last at the end. Only the loop reads in them.
+        # By segment id, least recently used first. Only the event loop reads from these.
         self._opened: OrderedDict[Uuid, Segment] = OrderedDict()
         self._is_failing = False
 
     @property
     def is_throttled(self) -> bool:
-        """Whether more was read lately than `remote.log.manager.fetch.max.bytes.per.second` allows."""
+        """Whether recent reads exceed `remote.log.manager.fetch.max.bytes.per.second`."""
         return self._rate.is_exceeded(self._clock.monotonic_ms())
 
     def begin(self, partition: Partition, wanted: RemoteRange, *, is_committed: bool) -> RemoteRead:
-        """Read what is wanted; may be over at once."""
+        """Start or join the read of `wanted`. It may complete immediately."""
         key = ReadKey(
             partition.topic_id,
             partition.index,
@@ -195,14 +195,14 @@ class RemoteReads:
         return read
 
     def leave(self, read: RemoteRead, waiting: Callable[[], None]) -> None:
-        """`waiting` does not wait any more. A read that has not begun is given up when nobody does."""
+        """Remove the callback `waiting`. A read that has not started is abandoned when its last callback is removed."""
         if waiting in read.waiting:
             read.waiting.remove(waiting)
         if not read.waiting and not read.is_over and (read.part is None or self._threads.give_up(read)):
             self._finish(read)
 
     def on_read(self, read: RemoteRead) -> None:
-        """A thread has looked."""
+        """Handle the result of reading one part."""
         if read.failure is not None:
             self.on_failure(read, read.failure)
             return
@@ -214,7 +214,7 @@ class RemoteReads:
             self._keep(part.segment.segment_id, read.opened)
             read.opened = None
         if not found.size and found.next_offset > read.next_offset:
-            # The segment ends with offsets that no record has any more: what comes next may be in the next one.
+            # The segment ends in an offset gap, so the next record may be in the next segment.
             read.next_offset = found.next_offset
             self._go_on(read)
             return
@@ -236,7 +236,7 @@ class RemoteReads:
         self._finish(read)
 
     def on_failure(self, read: RemoteRead, failure: Exception) -> None:
-        """The store, or what was made of its response, has failed. Logged once, until a read succeeds: clients ask again and again."""
+        """Fail a read after a store or decoding error. Clients keep retrying, so the error is logged only once until a read succeeds."""
         if not self._is_failing:
             self._is_failing = True
             log.error(
@@ -252,7 +252,7 @@ class RemoteReads:
             self._finish(read, ErrorCode.UNKNOWN_SERVER_ERROR)
 
     def _go_on(self, read: RemoteRead) -> None:
-        """Look at the segment that holds the read's next offset, unless the local log does."""
+        """Read the remote segment that contains the read's next offset, unless that offset is in the local log."""
         held = read.partition.log
         if read.next_offset >= min(held.local_log_start_offset, read.key.upper_bound):
             self._finish(read)
@@ -262,7 +262,7 @@ class RemoteReads:
             return
         remote_log = self._logs.remote_log(read.partition.topic_id, read.partition.index)
         if remote_log is None:
-            # As a store that is too slow: after a start it is known in a moment, and an error would reach the consumer's user.
+            # Treat this like a slow store. The metadata loads shortly after startup, and an error would reach the consuming application.
             read.part = None
             return
         part = part_at(remote_log, held.leader_epochs, read.next_offset)
@@ -292,7 +292,7 @@ class RemoteReads:
             self.on_failure(read, NotInStore(f"the remote log metadata has no segment with offset {offset}"))
 
     def _keep(self, segment_id: Uuid, opened: Segment) -> None:
-        """The next read may find what it wants in it at once."""
+        """Keep the segment open, so that the next read can be served from memory."""
         self._opened[segment_id] = opened
         self._opened.move_to_end(segment_id)
         if len(self._opened) > SEGMENTS_OPEN_MAX:
@@ -335,7 +335,7 @@ class RemoteReads:
                         return None
                     raise NotInStore(f"the remote log metadata has no segment with offset {read.searched_to}")
                 aborted += held.aborted_transactions(part.segment.start_offset, part.upper_bound)
-            # Two copies of a segment, or one here and one in the store, say the same twice.
+            # Duplicate copies of a segment, remote or local, list the same transactions.
             known = list(dict.fromkeys(aborted))
             # A replica that is catching up may still lack the markers of transactions above its last stable offset.
             if part.upper_bound <= read.key.upper_bound:

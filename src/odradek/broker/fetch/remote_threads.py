@@ -1,7 +1,7 @@
-"""Threads that read from the remote store, apart from those that wait for disks: a store that does not respond holds up its readers alone.
+"""The threads that read from the remote store. They are separate from the disk threads, so an unresponsive store blocks only its readers.
 
-`remote.log.reader.threads` work at a time, `remote.log.reader.max.pending.tasks` wait, and more are refused. What nobody waits for yet is
-read only by threads that are left.
+Up to `remote.log.reader.threads` tasks run and up to `remote.log.reader.max.pending.tasks` wait; further tasks are rejected. Read-ahead
+uses only idle threads.
 """
 
 from __future__ import annotations
@@ -16,20 +16,20 @@ from typing import Protocol, final
 
 
 class RemoteWork(Protocol):
-    """Something to be done in a thread."""
+    """A task for a reader thread."""
 
     def run(self) -> None:
-        """In the thread. Keeps what it finds, and what fails; raises nothing."""
+        """Run in the thread, and store the result or the error. Must not raise."""
         ...
 
     def end(self) -> None:
-        """On the loop, when `run` is over."""
+        """Called on the event loop after `run`."""
         ...
 
 
 @final
 class RemoteThreads:
-    """Does work in `pool`, which is for nothing else or has room for all. `threads_max` is asked each time, because it can change."""
+    """Runs tasks in `pool`, which must be dedicated or large enough. `threads_max` is called each time, because the limit can change."""
 
     __slots__ = ("_ahead_count", "_lock", "_loop", "_pool", "_running_count", "_threads_max", "_waiting", "_waiting_max")
 
@@ -40,12 +40,12 @@ class RemoteThreads:
         self._waiting_max = waiting_max
         self._waiting: deque[RemoteWork] = deque()
         self._running_count = 0
-        # Of what nobody waits for; changed by the threads, too.
+        # The number of read-ahead tasks. The threads also update it.
         self._ahead_count = 0
         self._lock = Lock()
 
     def begin(self, work: RemoteWork) -> bool:
-        """Have `work` done as soon as there is a thread; False if too much waits already."""
+        """Queue `work` for the next free thread. Return False if the queue is full."""
         if self._running_count >= self._threads_max() and len(self._waiting) >= self._waiting_max:
             return False
         self._waiting.append(work)
@@ -53,14 +53,14 @@ class RemoteThreads:
         return True
 
     def give_up(self, work: RemoteWork) -> bool:
-        """Forget `work`; False if it has begun, and goes on to its end."""
+        """Remove `work` from the queue. Return False if it has already started; it then runs to completion."""
         if work not in self._waiting:
             return False
         self._waiting.remove(work)
         return True
 
     def read_later(self, read: Callable[[], None]) -> bool:
-        """Call `read` in a thread that is left, if there is one. May be called from any thread."""
+        """Run `read` in an idle thread, if there is one. May be called from any thread."""
         with self._lock:
             if self._running_count + self._ahead_count >= self._threads_max():
                 return False
@@ -68,7 +68,7 @@ class RemoteThreads:
         try:
             self._pool.submit(self._read_ahead, read)
         except RuntimeError:
-            # The node stops, or the system has no thread to give.
+            # The node is shutting down, or the system cannot start a thread.
             self._end_ahead()
             return False
         return True

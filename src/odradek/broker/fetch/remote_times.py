@@ -1,7 +1,7 @@
-"""Looks up a time in a log of which a part is only in the remote store (`RemoteLogOffsetReader`, `DelayedRemoteListOffsets`).
+"""Timestamp lookups in a log that is partly only in the remote store (`RemoteLogOffsetReader`, `DelayedRemoteListOffsets`).
 
-The store comes first, because it has the oldest records; what is on the disk as well is looked for there. Meanwhile segments may leave the
-disk: then the search goes on in the store before it comes to the local log.
+The store is searched first, because it has the oldest records. Offsets that are also on disk are searched locally. If segments leave the
+disk during the search, it continues in the store before moving on to the local log.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from odradek.storage.tiered.store import NotInStore, StoreUnavailable
 
 @final
 class _Search:
-    """One look into the store; `over` gets the record, None, or what has failed."""
+    """One search of the store. `over` resolves to the record, None, or the error."""
 
     __slots__ = ("_failure", "_first_offset", "_found", "_parts", "_reader", "_timestamp", "over")
 
@@ -38,12 +38,12 @@ class _Search:
     def run(self) -> None:
         try:
             self._found = self._reader.first_at_or_after(self._parts, self._timestamp, self._first_offset)
-        except Exception as error:  # raised where the search is waited for
+        except Exception as error:  # re-raised in the task that awaits the search
             self._failure = error
 
     def end(self) -> None:
         if self.over.done():
-            # Nobody waits any more.
+            # The caller has stopped waiting.
             return
         if self._failure is not None:
             self.over.set_exception(self._failure)
@@ -53,7 +53,7 @@ class _Search:
 
 @final
 class RemoteTimes:
-    """Searches by time in the logs of one node."""
+    """Timestamp lookups in the tiered logs of one node."""
 
     __slots__ = ("_logs", "_reader", "_threads")
 
@@ -63,11 +63,11 @@ class RemoteTimes:
         self._threads = threads
 
     async def first_at_or_after(self, partition: Partition, timestamp: int) -> TimestampAt | None:
-        """The first record of the whole log that is not earlier than `timestamp`.
+        """The first record of the whole log whose timestamp is at least `timestamp`.
 
         Raises:
-            StoreError: the store did not give what is needed, or nobody knows yet what it has.
-            CorruptRecords: what it gave are no batches.
+            StoreError: the store did not return the data, or the remote log metadata is not loaded yet.
+            CorruptRecords: the store returned invalid batches.
             StorageFailure: the local disk could not be read.
         """
         log = partition.log
