@@ -48,9 +48,9 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("odradek.broker.log_cleaner")
 
-# No more threads than this are ever made, whatever is set.
+# A hard limit on the number of threads, regardless of the setting.
 THREADS_MAX: Final = 64
-# Logs that are looked at in one turn of the loop.
+# The number of logs scanned per turn of the event loop.
 LOGS_PER_TURN: Final = 32
 
 
@@ -154,7 +154,7 @@ class LogCleaner:
             try:
                 roll_if_overdue(held, now_ms)
                 found.append(dirty_log(held, now_ms))
-            except Exception as error:  # what is wrong with one log must not keep the others from being cleaned
+            except Exception as error:  # an error in one log must not stop the cleaning of the others
                 self._failed(held, error)
         self.dirtiest_ratio = max((dirty.dirty_ratio for dirty in found), default=0.0)
         self.delay_ms_max = max((dirty.delay_ms for dirty in found), default=0)
@@ -186,7 +186,7 @@ class LogCleaner:
                 await self._write_checkpoint(Checkpoint.FIRST_DIRTY_OFFSETS)
         except CleaningStopped:
             log.debug("compaction was stopped", extra={"partition": str(held.topic_partition)})
-        except Exception as error:  # what is wrong with one log must not keep the others from being cleaned
+        except Exception as error:  # an error in one log must not stop the cleaning of the others
             self._failed(held, error)
         finally:
             self._leases.pop(held.topic_partition).release()
@@ -263,7 +263,7 @@ class LogCleaner:
         log.error(
             "log cannot be compacted and is set aside until the next start: it grows",
             extra={"partition": str(held.topic_partition), "reason": str(error)},
-            # Damage is a matter of the disk, anything else one of the program.
+            # Corruption is a disk problem. Any other error is a bug and gets a traceback.
             exc_info=None if isinstance(error, OdradekError) else error,
         )
 

@@ -1,6 +1,7 @@
-"""What a node and the process that compacts its logs say to each other, pickled, since both are of one installation.
+"""The messages between a node and its cleaner process. They are pickled, because both run the same installation.
 
-While the process works it says now and then how many bytes it has read or written, as a plain number, and goes on when it hears True.
+While working, the process periodically sends the number of bytes it has read or written as a plain integer, and continues if the reply is
+True.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from odradek.storage.cleaner.statistics import CleaningStatistics
 
 @dataclass(frozen=True, slots=True)
 class ReadKeys:
-    """Begin a new cleaning."""
+    """Start a new cleaning."""
 
     plan: CleaningPlan
     memory: CleanerMemory
@@ -24,7 +25,7 @@ class ReadKeys:
 
 @dataclass(frozen=True, slots=True)
 class CleanGroup:
-    """Write the segments with these base offsets anew."""
+    """Rewrite the segments with these base offsets."""
 
     base_offsets: Sequence[int]
 
@@ -40,7 +41,7 @@ class KeysRead:
 
 @dataclass(frozen=True, slots=True)
 class GroupCleaned:
-    """The new segment has so many bytes of batches."""
+    """`size` is the number of bytes of batches in the new segment."""
 
     size: int
     statistics: CleaningStatistics

@@ -1,4 +1,4 @@
-"""How fast cleaners may go: `log.cleaner.io.max.bytes.per.second` for all together, and how they end before their work does."""
+"""Throttles all cleaners together to `log.cleaner.io.max.bytes.per.second`, and stops a cleaning early on request."""
 
 from __future__ import annotations
 
@@ -8,21 +8,21 @@ from typing import Final, final
 
 from odradek.base.errors import OdradekError
 
-# A cleaner that waits looks this often whether it is to stop.
+# The interval at which a throttled cleaner checks for a stop request.
 LOOK_S: Final = 0.1
 
 
 class CleaningStopped(Exception):
-    """Somebody wants a cleaning to end; the log is as it was, or as far as it had come."""
+    """The cleaning was stopped on request. Segments that were already replaced stay replaced, and the rest are unchanged."""
 
 
 class CleanerEnded(OdradekError):
-    """The process of a cleaner could not begin, or has ended before its work."""
+    """A cleaner process could not start, or exited before finishing its work."""
 
 
 @final
 class IoThrottle:
-    """Shares out the bytes that all cleaners together may read and write in a second. May be used in any thread."""
+    """The I/O rate limit that all cleaners share. May be used in any thread."""
 
     __slots__ = ("_bytes_per_second_max", "_free_s", "_lock", "_monotonic_s")
 
@@ -30,11 +30,11 @@ class IoThrottle:
         self._bytes_per_second_max = bytes_per_second_max
         self._monotonic_s = monotonic_s
         self._lock = threading.Lock()
-        # When everything that was asked for so far has had its time.
+        # The time at which all bytes reported so far are within the rate limit.
         self._free_s = 0.0
 
     def wait_for(self, byte_count: int) -> float:
-        """How many seconds to wait after so many bytes."""
+        """Account for `byte_count` bytes, and return the number of seconds to wait."""
         now_s = self._monotonic_s()
         with self._lock:
             self._free_s = max(now_s, self._free_s) + byte_count / max(1.0, self._bytes_per_second_max())
@@ -43,7 +43,7 @@ class IoThrottle:
 
 @final
 class CleanerPace:
-    """The pace of one cleaning, called by its thread between two steps."""
+    """Throttles and stops one cleaning. Its thread calls this between steps."""
 
     __slots__ = ("_sleep", "_throttle", "is_stopped")
 
@@ -57,7 +57,7 @@ class CleanerPace:
         self.is_stopped = True
 
     def __call__(self, byte_count: int) -> None:
-        """So many bytes have been read or written since the last call.
+        """Report the bytes read or written since the last call, and sleep if throttled.
 
         Raises:
             CleaningStopped: `is_stopped` was set.

@@ -1,7 +1,7 @@
-"""Compaction in processes of their own, as the node sees it.
+"""The node's side of running compaction in separate processes.
 
-What a cleaner computes would hold Python's lock, and every request in the node would wait for it. So it gets a processor of its own, where
-there is one, and the memory for its keys goes when it does. The processes are kept as long as there is something to compact.
+In the node's own process, a cleaner would hold the GIL and delay every request. A separate process can use another CPU core, and the memory
+of its offset map is freed when it exits. The processes are kept as long as there is something to compact.
 """
 
 from __future__ import annotations
@@ -28,22 +28,22 @@ PROGRAM: Final = "odradek.broker.logs.cleaner_program"
 
 @final
 class _CleanerProcess:
-    """One process, which begins when it is asked first; used by one thread at a time."""
+    """One cleaner process, started on the first request. Only one thread may use it at a time."""
 
     def __init__(self) -> None:
         self._process: subprocess.Popen[bytes] | None = None
 
     @property
     def process_id(self) -> int | None:
-        """None where it has not begun."""
+        """None if the process has not been started."""
         return None if self._process is None else self._process.pid
 
     def ask(self, request: object, pace: CleanerPace) -> object:
-        """What it responds; meanwhile it keeps to `pace`.
+        """Send a request and return the response. The process is throttled by `pace` in the meantime.
 
         Raises:
-            CleanerEnded: it could not begin, or was killed.
-            Exception: whatever the cleaning has raised.
+            CleanerEnded: the process could not start, or was killed.
+            Exception: whatever the cleaning raised.
         """
         self._process = process = self._process or _begun()
         assert process.stdin is not None
@@ -67,10 +67,10 @@ class _CleanerProcess:
         return response
 
     def end(self) -> None:
-        """End it, and wait for that."""
+        """Kill the process and wait for it to exit."""
         process, self._process = self._process, None
         if process is not None:
-            # What it has not read of a request cannot be written any more.
+            # Flushing the unread part of a request fails once the process is gone.
             with suppress(BrokenPipeError), process:
                 process.kill()
 
@@ -92,7 +92,7 @@ def _may_go_on(pace: CleanerPace, byte_count: int) -> bool:
 
 @final
 class CleaningElsewhere:
-    """As `Cleaning`, in another process."""
+    """A proxy for a `Cleaning` in another process."""
 
     def __init__(self, process: _CleanerProcess, plan: CleaningPlan, memory: CleanerMemory, pace: CleanerPace, secret: int) -> None:
         self._process = process
@@ -105,7 +105,7 @@ class CleaningElsewhere:
         self.statistics = CleaningStatistics()
 
     def read_keys(self) -> None:
-        # What an open file system holds is of no use elsewhere.
+        # The state of this process's file system object is of no use in another process.
         plan = replace(self._plan, filesystem=RealFileSystem())
         read = self._process.ask(ReadKeys(plan, self._memory, self._secret), self._pace)
         assert isinstance(read, KeysRead)
@@ -123,14 +123,14 @@ class CleaningElsewhere:
 
 @final
 class CleanerProcesses:
-    """Those of one node."""
+    """The pool of a node's cleaner processes."""
 
     def __init__(self) -> None:
         self._idle: list[_CleanerProcess] = []
 
     @contextmanager
     def lend(self) -> Iterator[_CleanerProcess]:
-        """One for a cleaning."""
+        """Borrow a process for one cleaning."""
         process = self._idle.pop() if self._idle else _CleanerProcess()
         try:
             yield process
@@ -141,6 +141,6 @@ class CleanerProcesses:
         return bool(self._idle)
 
     def end_idle(self) -> None:
-        """End those that have nothing to do. In a thread."""
+        """Stop the idle processes. This blocks, so call it in a thread."""
         while self._idle:
             self._idle.pop().end()

@@ -1,4 +1,4 @@
-"""What the process does that compacts logs for a node (`cleaner_process.py`): one after another, until the node ends or has no more."""
+"""The main program of a cleaner process (`cleaner_process.py`). It compacts one log at a time until the node exits or stops it."""
 
 from __future__ import annotations
 
@@ -16,19 +16,20 @@ from odradek.broker.logs.cleaner_messages import CleanGroup, GroupCleaned, KeysR
 from odradek.broker.logs.cleaner_pace import CleaningStopped
 from odradek.storage.cleaner.cleaning import Cleaning
 
-# The node hears of so many bytes at once, and can have the cleaner wait or stop: forty times a second or so. Requests would notice more.
+# The bytes between progress reports, at which the node can throttle or stop the cleaner. This gives about forty reports per second; more
+# would affect request latency.
 BYTES_PER_REPORT: Final = 4 << 20
-# Where all processors are busy, a cleaner gets a tenth of what the node gets.
+# When all CPUs are busy, a cleaner gets a tenth of the node's CPU share.
 NICENESS: Final = 10
 
 
 class _Abandoned(BaseException):
-    """The node is gone."""
+    """The node has exited."""
 
 
 @final
 class Service:
-    """`run` is its whole life."""
+    """Serves the node's requests. `run` returns when the node has exited."""
 
     def __init__(self, requests: BinaryIO, responses: BinaryIO) -> None:
         self._requests = requests
@@ -85,10 +86,10 @@ class Service:
 
     @contextmanager
     def _alone(self) -> Iterator[None]:
-        """A node that was killed and has started again may have its new cleaner where the old one still writes."""
+        """Lock the log's directory. After a node is killed and restarted, its old cleaner may still be writing there."""
         descriptor = os.open(self._directory, os.O_RDONLY | os.O_CLOEXEC)
         try:
-            # Some network file systems lock no directories.
+            # Some network file systems cannot lock directories.
             with suppress(OSError):
                 fcntl.flock(descriptor, fcntl.LOCK_EX)
             if os.getppid() != self._node_process_id:
@@ -102,7 +103,7 @@ def main() -> None:
     become_helper()
     os.nice(NICENESS)
     Service(sys.stdin.buffer, sys.stdout.buffer).run()
-    # A usual exit would try to write to a node that is gone.
+    # A normal exit would try to flush output to the node, which has exited.
     os._exit(0)
 
 

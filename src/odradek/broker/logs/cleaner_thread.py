@@ -1,4 +1,4 @@
-"""How the event loop waits for a step of a cleaner."""
+"""Runs a cleaner step in a thread on behalf of the event loop."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ Outcome = TypeVar("Outcome")
 
 
 async def in_thread(threads: Executor, pace: CleanerPace, work: Callable[[], Outcome]) -> Outcome:
-    """Where the node ends meanwhile, the thread hears of it too."""
+    """Run `work` in a thread. Cancellation, as at shutdown, also stops the thread through `pace`."""
     try:
         return await asyncio.get_running_loop().run_in_executor(threads, work)
     except asyncio.CancelledError:

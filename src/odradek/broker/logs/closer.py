@@ -1,8 +1,8 @@
-"""Closes the node's logs in threads when it stops: each has to wait for the disk several times, and a disk serves many waits at once.
+"""Closes the node's logs in threads at shutdown. Each log needs several fsyncs, and a disk can serve many of them concurrently.
 
-Logs at rest hardly wait, and go first, in one thread: several would only be in each other's way. For the others there
-are as many threads as `num.recovery.threads.per.data.dir` says for each directory, as with Kafka, but never so few that the disk is idle
-between two waits. Nobody else touches the logs any more when this begins, and no log touches what another one owns.
+Unchanged logs barely wait for the disk, so they are closed first, in one thread, where more would only contend. The others use
+`num.recovery.threads.per.data.dir` threads per directory, as in Kafka, but at least enough to keep the disk busy. Nothing else uses the
+logs at this point, and no log touches another log's state.
 """
 
 from __future__ import annotations
@@ -16,16 +16,16 @@ from odradek.storage.directories.log_directories import LogDirectories
 from odradek.storage.directories.log_directory import LogDirectory
 from odradek.storage.log.log import Log
 
-# A disk that finishes a flush in a millisecond or ten does eight of them in little more: a journal takes them together.
+# The journal commits concurrent flushes together, so eight take little longer than the 1 to 10 ms of one.
 THREADS_PER_DIRECTORY_MIN = 8
-# Logs that one thread closes in one go.
+# The number of logs that a thread closes per task.
 LOGS_PER_PORTION = 16
 
 Portion = tuple[LogDirectory, Sequence[Log]]
 
 
 async def close_logs(logs: LogDirectories, pool: Executor, *, threads_per_directory: int, broker_epoch: int) -> None:
-    """Close every log, then write the checkpoints and mark as clean what is in order (`LogDirectories.close`)."""
+    """Close every log, write the checkpoints, and mark the directories that closed without errors as clean (`LogDirectories.close`)."""
     loop = asyncio.get_running_loop()
 
     async def work(portions: deque[Portion]) -> None:

@@ -1,10 +1,10 @@
-"""The threads that wait for disks. All of them begin with the node.
+"""The thread pools for blocking disk I/O. All their threads start with the node.
 
-An executor makes a thread when the first piece of work finds none idle. A machine that has no thread to give by then, as a container with a
-limit of processes, would fail a write to the metadata log for it, and the node would have to end.
+An executor normally starts a thread when a task finds none idle. If the system could not start one at that point, as in a container with a
+process limit, a write to the metadata log would fail and the node would have to exit.
 
-The metadata log has a thread to itself. A controller fetches only when all it has is on its disk, and a leader that the others do not fetch
-from resigns after three seconds: behind the flushes, cold reads and loading coordinators of the broker beside it, that can be too late.
+The metadata log has a dedicated thread. A controller fetches only after flushing its log, and a leader resigns after three seconds without
+fetches. Queuing after the flushes, cold reads and coordinator loads of a colocated broker could take longer than that.
 """
 
 from __future__ import annotations
@@ -17,18 +17,18 @@ from odradek.base.errors import StartRefused
 
 # More would only queue at the same disk.
 POOL_THREADS: Final = 4
-# The metadata log has one flush under way at a time.
+# The metadata log has one flush in progress at a time.
 METADATA_THREADS: Final = 1
 
 
 def disk_pool(threads: int = POOL_THREADS) -> ThreadPoolExecutor:
-    """A pool with all its threads.
+    """Create a pool and start all of its threads.
 
     Raises:
-        StartRefused: the system does not give them.
+        StartRefused: the system cannot start the threads.
     """
     pool = ThreadPoolExecutor(threads, thread_name_prefix="odradek-disk")
-    # Each thread holds on to its piece of work until all have one, so that none is idle before the last is made.
+    # Each thread blocks on the barrier, so that none is idle before the last one has started.
     together = threading.Barrier(threads)
     try:
         for _ in range(threads):

@@ -1,11 +1,10 @@
-"""One wait for the disk for everybody who asks meanwhile.
+"""Group commit: concurrent flush requests share one round of fsyncs.
 
-`flush.messages` wants records on the disk before anybody hears of them. A disk takes milliseconds for that, however much there is to
-write, so while it works on one round no other flush is started: requests gather, and the next round, which begins when this one ends,
-serves them all with one sync of each file. Log directories are disks of their own, so each has its own rounds, and a slow one holds up
-nobody else.
+`flush.messages` requires records to be durable before they are acknowledged or read. An fsync takes milliseconds regardless of the amount
+of data, so only one round runs at a time. Requests accumulate during a round, and the next round serves them all with one fsync per file.
+Each log directory is a separate disk with its own rounds, so a slow one does not delay the others.
 
-Leaves to its caller which responses leave then; to the log what a sync covers (`Log.begin_flush`).
+The caller decides which responses to send afterwards, and the log decides what a flush covers (`Log.begin_flush`).
 """
 
 from __future__ import annotations
@@ -25,7 +24,7 @@ Outcome = dict[Partition, StorageFailure]
 
 
 class _FlushRequest:
-    """Somebody waits until some partitions are durable, on as many disks as `rounds_left` says."""
+    """A request to flush some partitions. `rounds_left` is the number of disks that have not finished."""
 
     __slots__ = ("done", "errors", "rounds_left")
 
@@ -36,7 +35,7 @@ class _FlushRequest:
 
 
 class _Round:
-    """What one disk does next: the partitions to sync, and who waits for it."""
+    """The next round of one disk: the partitions to flush and the requests waiting for them."""
 
     __slots__ = ("partitions", "requests")
 
@@ -53,11 +52,11 @@ class GroupCommit:
     def __init__(self, loop: asyncio.AbstractEventLoop, pool: Executor) -> None:
         self._loop = loop
         self._pool = pool
-        # By log directory: the round that gathers while another one is under way. Who is not here has nothing under way.
+        # The round that is accumulating, by log directory. A directory has an entry only while a round is in progress.
         self._next: dict[str, _Round] = {}
 
     def commit(self, partitions: Iterable[Partition], done: Callable[[Outcome], None]) -> None:
-        """Make what is in these logs now durable and call `done`, later, with the partitions where it failed."""
+        """Flush the current content of these logs, then call `done` asynchronously with the partitions that failed."""
         by_disk: dict[str, list[Partition]] = {}
         for partition in partitions:
             by_disk.setdefault(partition.log.directory.rpartition("/")[0], []).append(partition)
@@ -71,7 +70,7 @@ class GroupCommit:
                 self._begin(disk)
 
     def _begin(self, disk: str) -> None:
-        """Start the round that has gathered."""
+        """Start the accumulated round."""
         beginning = self._next[disk]
         self._next[disk] = _Round()
         works: list[tuple[Partition, FlushWork]] = []
@@ -83,7 +82,7 @@ class GroupCommit:
                 errors[partition] = error
                 continue
             except Exception as error:
-                # A mistake of ours: it must not hold up this disk's rounds.
+                # This is a bug, but it must not block this disk's rounds.
                 log.exception("flush could not begin", extra={"partition": str(partition.topic_partition)})
                 errors[partition] = StorageFailure(f"the flush of {partition.topic_partition} could not begin: {error!r}")
                 continue
@@ -105,7 +104,7 @@ class GroupCommit:
             else:
                 partition.log.flush_failed(error)
                 log.error("flush failed", extra={"partition": str(partition.topic_partition), "reason": str(error)})
-        # Those who wait are called last: whatever they do, the disk has its next round.
+        # Start the next round before calling the callbacks, so that they cannot prevent it.
         if self._next[disk].requests:
             self._begin(disk)
         else:
@@ -121,13 +120,13 @@ class GroupCommit:
 
 
 def _sync_all(works: list[tuple[Partition, FlushWork]]) -> Outcome:
-    """Wait for the disk, in a thread of the pool; the errors by partition."""
+    """Run the fsyncs in a pool thread, and return the errors by partition."""
     errors: Outcome = {}
     for partition, work in works:
         try:
             work.run()
         except StorageFailure as error:
             errors[partition] = error
-        except Exception as error:  # whatever it was, nobody knows what is on the disk
+        except Exception as error:  # after any error, the state on disk is unknown
             errors[partition] = StorageFailure(f"the flush of {partition.topic_partition} failed: {error!r}")
     return errors

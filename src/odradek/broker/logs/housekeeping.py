@@ -1,9 +1,9 @@
-"""What the logs need done by the clock: rolled segments are made durable, old ones dropped, offsets written down, leftovers removed.
+"""Periodic log maintenance: flushing rolled segments, retention, checkpoints, and the removal of deleted files.
 
-`LogDirectories` knows how; this is when, with Kafka's cadence (`LogManager.startup`). Whatever waits for a disk waits in the pool. One task
-sleeps until the next thing is due, so that an idle node does nothing in between.
+`LogDirectories` implements the operations, and this module schedules them at Kafka's intervals (`LogManager.startup`). Blocking disk I/O
+runs in the pool. A single task sleeps until the next chore is due, so an idle node does no work in between.
 
-On a full disk room is made where the settings allow it: retention does not wait for its hour, nor what is deleted for the end of its delay.
+On a full disk, space is freed as far as the settings allow: retention runs early, and deleted files are removed without their delay.
 """
 
 from __future__ import annotations
@@ -40,19 +40,19 @@ from odradek.storage.log.retention import Reason, advance_log_start, directory_s
 
 log = logging.getLogger("odradek.broker.log_housekeeping")
 
-# Rolled segments and leftovers are looked for this often; each look costs microseconds when there is nothing.
+# The interval for checking for rolled segments and deleted files. A check that finds nothing takes microseconds.
 LOOK_INTERVAL_MS = 1000
-# While a directory has no room, retention comes round as often as this.
+# The retention interval while a directory is full.
 RETENTION_WITHOUT_ROOM_INTERVAL_MS = 5_000
-# What could not be removed is tried again after this time.
+# The delay before a failed removal is retried.
 REMOVAL_RETRY_MS = 60_000
-# So many logs wait for the disk together before their segments go: the first wait is as a rule the only one that takes long.
+# This many logs are synced together before their segments are deleted. Usually only the first fsync is slow.
 LOGS_PER_WAIT_MAX = 64
 
 
 @dataclass(slots=True)
 class Chore:
-    """Something to be done every `interval_ms`, next at `due_ms` of the monotonic clock; with an interval of 0 it is done once."""
+    """A task that runs every `interval_ms`, next at `due_ms` on the monotonic clock. With an interval of 0 it runs once."""
 
     name: str
     interval_ms: int
@@ -78,7 +78,7 @@ class LogHousekeeping:
         now_ms = clock.monotonic_ms()
         from_the_start = (
             ("room", LOOK_INTERVAL_MS, self._make_room),
-            # Before whatever waits for a disk: on a full one this is what makes room.
+            # This precedes the chores that wait for a disk, because it frees space on a full one.
             ("leftovers", LOOK_INTERVAL_MS, self._remove_leftovers),
             ("flush", LOOK_INTERVAL_MS, self._flush_due),
             ("deferred retention", LOOK_INTERVAL_MS, self._resume_retention),
@@ -108,7 +108,7 @@ class LogHousekeeping:
         self._chores += [Chore(name, interval_ms, first_ms, do) for name, interval_ms, do in after_delay]
 
     async def run(self) -> None:
-        """Do what is due until cancelled. A chore that fails is logged and done again at its next hour."""
+        """Run the due chores until cancelled. A failed chore is logged and retried at its next interval."""
         while True:
             now_ms = self._clock.monotonic_ms()
             for chore in self._chores:
@@ -121,12 +121,12 @@ class LogHousekeeping:
     async def _do(self, chore: Chore) -> None:
         try:
             await chore.do()
-        except Exception as error:  # the other chores, and the next time, must not suffer from it
+        except Exception as error:  # a failure must not affect the other chores or the next run
             log.error("housekeeping failed", extra={"chore": chore.name}, exc_info=error)
 
     async def _flush_due(self) -> None:
         if await self._flush_rolled(self._logs.logs_to_flush()):
-            # Kafka writes them once a minute: a segment that was rolled since then is read again after a crash, although it is durable.
+            # Kafka checkpoints once a minute, so after a crash it rescans durable segments that were rolled since then.
             await self._write_checkpoint(Checkpoint.RECOVERY_POINTS)
 
     async def _flush_rolled(self, logs: list[Log]) -> bool:
@@ -140,7 +140,7 @@ class LogHousekeeping:
         return bool(works)
 
     def _begin_flush(self, held: Log, up_to: int | None = None) -> list[tuple[Log, FlushWork]]:
-        """What to wait for; nothing if there is nothing, or no room for what has to be written first."""
+        """The flush work for a log. Empty if there is nothing to flush, or no disk space for the writes that must precede it."""
         try:
             work = held.begin_flush(up_to)
         except NoRoom:
@@ -262,7 +262,7 @@ class LogHousekeeping:
         return partition if partition is not None and partition.log is held else None
 
     async def _make_room(self) -> None:
-        """Where something did not fit lately, let go of what may go, and try again what waits for room."""
+        """Free space in directories that recently ran out of it, and retry opening the logs that are waiting for space."""
         self._partitions.open_waiting()
         full = self._logs.directories.without_room()
         if not full:
@@ -284,7 +284,7 @@ class LogHousekeeping:
                 held.owner.preempt_cleaning()
 
     async def _remove_leftovers(self) -> None:
-        """Remove, in the pool, the files whose `file.delete.delay.ms` is over; large ones take their time, and everything else goes on."""
+        """Remove the files whose `file.delete.delay.ms` has expired. Large files are slow to remove, so this does not wait for the pool."""
         if self._removal is not None:
             return
         due = self._logs.deletions.take_due(self._clock.monotonic_ms())
@@ -293,7 +293,7 @@ class LogHousekeeping:
             self._removal.add_done_callback(self._on_removed)
 
     def _remove_all(self, due: list[tuple[str, bool]]) -> list[tuple[str, bool, OSError]]:
-        """In a thread of the pool: what could not be removed, and why."""
+        """Remove the paths in a pool thread, and return the failures."""
         left = []
         for path, is_directory in due:
             try:
@@ -311,7 +311,7 @@ class LogHousekeeping:
             self._logs.deletions.add_again(path, self._clock.monotonic_ms() + REMOVAL_RETRY_MS, is_directory=is_directory)
 
     async def _forget_gone_logs(self) -> None:
-        """Write what still names deleted logs, so that a topic made anew under the name of one need not wait for the disk."""
+        """Rewrite the checkpoints that still list deleted logs, so that recreating a topic does not have to wait for the disk."""
         for checkpoint in Checkpoint:
             if self._logs.checkpoints.names_gone_logs(checkpoint):
                 await self._write_checkpoint(checkpoint)
@@ -338,7 +338,7 @@ def _report_dropped(held: Log, reasons: list[Reason]) -> None:
 
 
 def _run_all(works: list[FlushWork]) -> dict[FlushWork, StorageFailure]:
-    """Wait for the disk, in a thread of the pool; what failed."""
+    """Run the flushes in a pool thread, and return the failures."""
     failed: dict[FlushWork, StorageFailure] = {}
     for work in works:
         try:

@@ -1,11 +1,12 @@
-"""Opens the node's logs in threads, at most `num.recovery.threads.per.data.dir` for each directory, and reports its progress.
+"""Opens the node's logs with up to `num.recovery.threads.per.data.dir` threads per directory, and reports the progress.
 
-First come the logs that are as the last clean stop has left them. Then every other log is looked at, and opened on the spot where nothing
-or little has to be read again; last those that have to be scanned, the busiest first (`storage.recovery.tasks`). The loop only hands out
-work and takes in what is done, so a signal is heard at once: the threads end at their next block, nothing is marked as clean, and the next
-start recovers from where this one began.
+Logs that are unchanged since the last clean shutdown are opened first. Every other log is then inspected, and opened immediately if it
+needs little or no scanning. Logs that need a scan come last, the busiest first (`storage.recovery.tasks`).
 
-A disk that fails takes its directory offline and ends the work there; the other directories go on.
+The event loop only dispatches work and collects results, so it handles a signal immediately: the threads stop at their next block, nothing
+is marked clean, and the next start recovers from the same point as this one.
+
+A disk failure takes its directory offline and stops the work there. The other directories continue.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ from odradek.storage.recovery.tasks import DirectoryOpening, LogToOpen, OpeningC
 
 log = logging.getLogger("odradek.broker.log_opener")
 
-# How often a listener gets the progress, and how often the log.
+# The intervals for reporting progress to a listener and to the log.
 WATCHED_INTERVAL_MS = 200
 LOGGED_INTERVAL_MS = 10_000
 
@@ -35,7 +36,7 @@ ProgressListener = Callable[[RecoveryProgress], None]
 
 @dataclass(slots=True)
 class _Work:
-    """What one directory still has to do in a round."""
+    """The remaining work of one directory in a round."""
 
     opening: DirectoryOpening
     open: Callable[[Sequence[LogToOpen], OpeningControl], None]
@@ -43,7 +44,7 @@ class _Work:
 
 
 class LogOpener:
-    """One opening of all logs of a node. `on_progress` gets the progress several times a second; without it, the log every ten seconds."""
+    """Opens all logs of a node once. Progress goes to `on_progress` several times a second, or else to the log every ten seconds."""
 
     def __init__(
         self, logs: LogDirectories, clock: Clock, pool: Executor, *, threads_per_directory: int, on_progress: ProgressListener | None = None
@@ -60,7 +61,7 @@ class LogOpener:
         self._began_ms = clock.monotonic_ms()
 
     async def open_all(self, configuration_of: Callable[[str], LogConfiguration], stop: asyncio.Event) -> bool:
-        """Open every log; False if `stop` came before all were open.
+        """Open every log. Return False if `stop` was set first.
 
         Raises:
             StartRefused: two directories hold the same partition.
@@ -83,7 +84,6 @@ class LogOpener:
         return not self._is_interrupted
 
     def progress(self) -> RecoveryProgress:
-        """How far it has come."""
         everything = [found for opening in self._openings for found in opening.logs]
         return RecoveryProgress(
             logs_done=self._opened_count,

@@ -1,7 +1,8 @@
-"""Moves replicas from one log directory of the node to another while they are in use (KIP-113, `ReplicaAlterLogDirsManager`).
+"""Moves replicas between a node's log directories while they are in use (KIP-113, `ReplicaAlterLogDirsManager`).
 
-The files are copied in a pool, again and again until little is missing; the rest is copied within one turn of the loop, in which nobody can
-append, and from then on the log lives in its new directory. Clients notice nothing, and the controller is told where the replica lies.
+The files are copied in a pool, in rounds, until little remains. The rest is copied within one turn of the event loop, during which no
+append can happen, and the log then switches to its new directory. The move is invisible to clients, and the controller is notified of the
+new directory.
 """
 
 from __future__ import annotations
@@ -28,14 +29,14 @@ from odradek.storage.log.owner import Lease, Work
 
 log = logging.getLogger("odradek.broker.replica_moves")
 
-# What is copied while the loop waits: some milliseconds' worth.
+# The most that is copied while the event loop is blocked. It takes a few milliseconds.
 LAST_BYTES_MAX: Final = 1 << 20
-# In which a move under a limit copies what it may in a second.
+# A throttled move copies one second's quota per step of this length.
 STEP_S: Final = 1.0
 
 
 class FutureReplica(NamedTuple):
-    """A copy that is on its way, as DescribeLogDirs shows it."""
+    """A copy in progress, as DescribeLogDirs reports it."""
 
     topic_partition: TopicPartition
     size: int
@@ -55,7 +56,7 @@ class _Move:
 
 @final
 class ReplicaMoves:
-    """The moves of one node. `bytes_per_second_max` gives what each may copy now (`replica.alter.log.dirs.io.max.bytes.per.second`)."""
+    """The moves of one node. `bytes_per_second_max` returns the limit per move (`replica.alter.log.dirs.io.max.bytes.per.second`)."""
 
     __slots__ = ("_bytes_per_second_max", "_logs", "_moves", "_partitions", "_pool", "_tasks")
 
@@ -75,7 +76,7 @@ class ReplicaMoves:
         self._moves: dict[TopicPartition, _Move] = {}
 
     def begin(self, partition: Partition, directory: LogDirectory) -> None:
-        """Have the replica lie in `directory` in the end. A move to elsewhere that is under way is given up."""
+        """Start moving the replica to `directory`. A move in progress to another directory is abandoned."""
         name = partition.topic_partition
         under_way = self._moves.get(name)
         if under_way is not None and under_way.directory is directory:
@@ -107,7 +108,7 @@ class ReplicaMoves:
         finally:
             if self._moves.get(partition.topic_partition) is move:
                 del self._moves[partition.topic_partition]
-            # What was not given the name of a log is of no use to anybody.
+            # Remove the copy, unless it has become the log.
             await self._in_pool(move.copy.discard)
 
     async def _move(self, move: _Move) -> bool:
@@ -159,7 +160,7 @@ class ReplicaMoves:
         if partition.registration is not None:
             self._partitions.tell_placement(partition, partition.registration)
         for checkpoint in Checkpoint:
-            # Until they are written, a crash would take the log for a new one, whose records all have to be looked at.
+            # Until the checkpoints are written, recovery after a crash would treat the log as new and scan all of it.
             work = self._logs.checkpoints.begin(checkpoint)
             await self._in_pool(work.run)
             self._logs.checkpoints.end(work)
@@ -169,7 +170,7 @@ class ReplicaMoves:
 
 
 def _first_of(size_by_segment: Mapping[str, int], bytes_max: int) -> dict[str, int]:
-    """As much of the segments, the oldest first, as is at most `bytes_max`."""
+    """Limit the segment sizes, oldest first, to a total of `bytes_max`."""
     first = {}
     for name, size in sorted(size_by_segment.items()):
         first[name] = min(size, bytes_max)

@@ -1,8 +1,8 @@
-"""Logs that the cluster no longer has on this node, found at a start.
+"""Handles stray logs at startup: logs that the cluster no longer assigns to this node.
 
-What the metadata do not name is moved aside and kept (`storage.directories.log_removal`). It is removed only where the metadata log says
-that its topic was deleted: then a crash came between that record and the new name of the directory, or the directory was missing at the
-time. Snapshots do not remember deletions, so what was deleted long ago is kept as well.
+A log that the metadata does not list is renamed and kept (`storage.directories.log_removal`). It is removed only if the metadata log
+records its topic's deletion. That happens if the node crashed between that record and the rename, or if the directory was missing at the
+time. Snapshots do not retain deletions, so the logs of topics deleted long ago are also kept.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ log = logging.getLogger("odradek.broker.stray_logs")
 
 
 class RecordedDeletions:
-    """The topics whose deletion the metadata log has on record. It is read when somebody asks, which most starts do not."""
+    """The topics whose deletion is recorded in the metadata log. The log is read lazily, because most starts do not need it."""
 
     __slots__ = ("_ids", "_metadata_log")
 
@@ -41,7 +41,7 @@ class RecordedDeletions:
 
 
 def set_strays_aside(logs: LogDirectories, image: MetadataImage) -> None:
-    """Take away the logs of partitions that the cluster does not have here."""
+    """Set aside the logs of partitions that are not in the cluster's metadata."""
     for held in logs:
         topic = image.topics.by_name.get(held.topic_partition.topic)
         is_known = topic is not None and held.topic_partition.partition in topic.partitions and held.topic_id in (None, topic.id)

@@ -1,4 +1,4 @@
-"""Opens and closes all logs of a node, each time in threads of their own, which end with the work."""
+"""Opens and closes all logs of a node, each time in a temporary thread pool."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from odradek.storage.directories.log_directories import LogDirectories
 
 @final
 class LogThreads:
-    """With `given`, a pool that somebody gave to the node, everything is done there."""
+    """If `given` is set, all work runs in that pool instead."""
 
     __slots__ = ("_clock", "_configuration", "_given")
 
@@ -29,14 +29,14 @@ class LogThreads:
         self._given = given
 
     async def open_all(self, logs: LogDirectories, image: MetadataImage, stop: asyncio.Event, on_recovery: ProgressListener | None) -> bool:
-        """Open every log with the settings that its topic has in `image`; False if `stop` came first."""
+        """Open every log with its topic's configuration in `image`. Return False if `stop` was set first."""
         threads = self._configuration[NUM_RECOVERY_THREADS_PER_DATA_DIR]
         with self._pool("odradek-recovery", threads * len(logs.directories)) as pool:
             opener = LogOpener(logs, self._clock, pool, threads_per_directory=threads, on_progress=on_recovery)
             return await opener.open_all(lambda topic: self._configuration.log_configuration(topic, image), stop)
 
     async def close_all(self, logs: LogDirectories, *, broker_epoch: int) -> None:
-        """Close every log; directories in which all went well are marked as clean."""
+        """Close every log, and mark the directories that closed without errors as clean."""
         threads = threads_for(self._configuration[NUM_RECOVERY_THREADS_PER_DATA_DIR])
         with self._pool("odradek-closing", threads * len(logs.directories)) as pool:
             await close_logs(logs, pool, threads_per_directory=threads, broker_epoch=broker_epoch)

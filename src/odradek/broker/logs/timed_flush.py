@@ -1,11 +1,11 @@
-"""`flush.ms`: no record stays unflushed for longer than its topic says. And `flush.messages` for what was there before anybody appended.
+"""Enforces `flush.ms`, and `flush.messages` for unflushed records that no append has covered.
 
-Kafka looks at its own interval, which is never by default; here the setting alone is enough. A look cannot know when a record came, so it
-takes the first one that is not durable to be as old as the look before, and flushes what would be too old at the next. The promise is kept
-down to `FLUSH_LOOK_MIN_MS`; what the disk takes for itself comes on top.
+Kafka checks `flush.ms` at a separate interval that defaults to never; here the topic setting alone is enough. A check does not know when a
+record arrived, so it assumes that the first unflushed record dates from the previous check, and flushes what would be overdue by the next.
+The guarantee holds down to `FLUSH_LOOK_MIN_MS`, plus the duration of the fsync.
 
-Few topics have the setting, so which ones do is found out seldom, and only they are looked at often. The flushes go through `GroupCommit`,
-together with those of `flush.messages`.
+Few topics have the setting, so all partitions are scanned for it rarely and only those are checked often. The flushes go through
+`GroupCommit`, together with those for `flush.messages`.
 """
 
 from __future__ import annotations
@@ -20,13 +20,13 @@ from odradek.broker.logs.group_commit import GroupCommit, Outcome
 from odradek.broker.replicas.partition import Partition
 from odradek.config.topic.log_configuration import LONG_MAX
 
-# Looks for new and changed topics are as rare as this, so that a changed setting acts within a second.
+# The interval of the scan for new and changed topics, so that a changed setting takes effect within a second.
 FLUSH_LOOK_MAX_MS: Final = 1000
 FLUSH_LOOK_MIN_MS: Final = 20
 
 
 class TimedFlush:
-    """Flushes the partitions of one node whose `flush.ms` is nearly over."""
+    """Flushes the partitions whose `flush.ms` is about to expire."""
 
     def __init__(self, partitions: Iterable[Partition], group_commit: GroupCommit, clock: Clock) -> None:
         self._partitions = partitions
@@ -35,17 +35,17 @@ class TimedFlush:
         self._timed: list[Partition] = []
         self._searched_ms = clock.monotonic_ms() - FLUSH_LOOK_MAX_MS
         self._looked_ms = clock.monotonic_ms()
-        # When at the latest the oldest record came that is not durable.
+        # The assumed arrival time of each partition's oldest unflushed record.
         self._unflushed_since_ms: dict[Partition, int] = {}
         self._under_way: set[Partition] = set()
 
     async def run(self) -> None:
-        """Look until cancelled."""
+        """Check periodically until cancelled."""
         while True:
             await asyncio.sleep(self.look() / 1000)
 
     def look(self) -> int:
-        """Begin the flushes that are due before the next look; in how many milliseconds that is."""
+        """Start the flushes that are due before the next check, and return the milliseconds until that check."""
         now_ms = self._clock.monotonic_ms()
         if now_ms - self._searched_ms >= FLUSH_LOOK_MAX_MS:
             self._searched_ms = now_ms
@@ -62,7 +62,7 @@ class TimedFlush:
         return interval_ms
 
     def _flush_due_by_count(self) -> None:
-        """Who appends sees to it that `flush.messages` holds; nobody did for what a start after a crash found, or where it is new."""
+        """Enforce `flush.messages` where no append has: for records recovered after a crash, or after the setting was added."""
         due = [one for one in self._partitions if one.log.is_flush_due and not one.log.is_offline and one not in self._under_way]
         if due:
             self._under_way.update(due)
