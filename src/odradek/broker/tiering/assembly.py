@@ -1,4 +1,4 @@
-"""Makes the parts of tiered storage, where `remote.log.storage.system.enable` asks for it."""
+"""Builds the tiered storage components if `remote.log.storage.system.enable` is set."""
 
 from __future__ import annotations
 
@@ -27,16 +27,15 @@ from odradek.config.settings import Settings
 from odradek.storage.files.filesystem import FileSystem
 from odradek.storage.tiered.store import SegmentStore, StoreRefused
 
-# Threads are made when they are needed. How many segments are copied and deleted at once is a setting that can change; this is only the end
-# of it.
+# Threads are started on demand. Dynamic settings limit the concurrent copies and deletions; this is only their upper bound.
 THREADS_MAX: Final = 100
 
 
 def remote_store(settings: Settings, filesystem: FileSystem) -> SegmentStore | None:
-    """The store of a broker with tiered storage.
+    """Open the remote store, or return None if this node is not a broker with tiered storage.
 
     Raises:
-        StartRefused: it cannot be used as it is set.
+        StartRefused: the store cannot be used as configured.
     """
     address = store_address(settings) if is_broker(settings) else None
     if address is None:
@@ -63,7 +62,7 @@ def tiered_storage(
     pool: Executor | None,
     was_topic_deleted: Callable[[Uuid], bool],
 ) -> TieredStorage:
-    """The node's tiered storage over `store`; without `pool` it waits for the store in threads of its own."""
+    """Build the node's tiered storage on `store`. Without `pool`, calls to the store run in a dedicated thread pool."""
     parts = TieringParts(
         node_id=node_id,
         store=store,

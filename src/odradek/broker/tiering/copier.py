@@ -1,8 +1,8 @@
-"""Copies the closed segments of partitions that this node leads to the remote store, in their order (`RemoteLogManager.RLMCopyTask`).
+"""Copies the closed segments of partitions that this node leads to the remote store, in order (`RemoteLogManager.RLMCopyTask`).
 
-Of each segment `__remote_log_metadata` hears first that it is being copied, so that whatever the store takes can be found and removed; then
-the store is asked until it has the segment and has said so; and only after a record of that does the segment count as copied, and may leave
-the local disk. What the store refuses, for a second or for a day, is tried again with the same names, and leaves nothing double.
+The start of a copy is first recorded in `__remote_log_metadata`, so that any uploaded object can be found and removed. The upload is then
+retried until the store confirms it. The segment counts as copied, and may leave the local disk, only after its completion is recorded.
+Retries use the same object names however long they take, so they leave no duplicates.
 """
 
 from __future__ import annotations
@@ -27,13 +27,13 @@ from odradek.storage.tiered.store import ReadableFile, StoreError, StoreUnavaila
 
 log = logging.getLogger("odradek.broker.tiering")
 
-# How soon a copy that waits for the quota looks again.
+# The interval at which a throttled copy rechecks the quota.
 QUOTA_PAUSE_S: Final = 0.2
 
 
 @final
 class SegmentCopier:
-    """Copies for all partitions of the node, so many segments at once as `remote.log.manager.copier.thread.pool.size` says."""
+    """Copies segments for all partitions of the node, up to `remote.log.manager.copier.thread.pool.size` at a time."""
 
     __slots__ = ("_parts", "_rate", "_slots")
 
@@ -48,10 +48,10 @@ class SegmentCopier:
         )
 
     async def copy_all(self, leadership: Leadership) -> None:
-        """Copy what can be copied of one partition now.
+        """Copy all eligible segments of one partition.
 
         Raises:
-            MetadataUnavailable: nobody can be told of a copy now.
+            MetadataUnavailable: the copy could not be recorded.
         """
         held = leadership.partition.log
         while leadership.holds and held.configuration.is_copied_to_remote and (found := candidates(held)):
@@ -69,7 +69,7 @@ class SegmentCopier:
             await parts.metadata.publish(segment.record())
             is_copied, custom_metadata = await self._until_copied(leadership, candidate, segment)
             if not is_copied or lease.is_revoked:
-                # What has come to the store is deleted by whoever leads: nobody was told that the copy is finished.
+                # The copy was never recorded as finished, so the partition's leader deletes whatever was uploaded.
                 return
             record = segment.update_record(
                 SegmentState.COPY_FINISHED, broker_id=parts.node_id, now_ms=parts.clock.now_ms(), custom_metadata=custom_metadata
@@ -83,7 +83,7 @@ class SegmentCopier:
         log.info("copied segment to the remote store", extra={"segment": str(segment), "bytes": segment.size})
 
     async def _until_copied(self, leadership: Leadership, candidate: Candidate, segment: RemoteSegment) -> tuple[bool, bytes | None]:
-        """Whether the store has the segment, and what it wants to have remembered; tries as long as the segment is to be copied."""
+        """Retry the upload while the segment is still eligible. Return whether it succeeded, and the store's custom metadata."""
         failures_count = 0
         held, topic = leadership.partition.log, segment.topic_partition.topic
         while leadership.holds and segment.end_offset >= held.log_start_offset and held.configuration.is_copied_to_remote:
@@ -110,12 +110,12 @@ class SegmentCopier:
         try:
             return await self._parts.in_thread(copy)
         except asyncio.CancelledError:
-            # The thread goes on by itself, and a node that stops would wait for it.
+            # The thread would otherwise keep running and delay the shutdown.
             batches.is_closed = True
             raise
 
     def _report(self, segment: RemoteSegment, error: Exception, failures_count: int) -> None:
-        """A store that is away for long is not worth a line for every attempt: the first, second, fourth and so on have one."""
+        """Log only the first, second, fourth, eighth, ... failure, so that a long outage does not flood the log."""
         if failures_count & (failures_count - 1) == 0:
             extra = {"segment": str(segment), "attempts": failures_count, "reason": str(error)}
             if isinstance(error, StoreUnavailable | OSError):
@@ -134,7 +134,7 @@ class SegmentCopier:
 
 @final
 class _Batches:
-    """The batches of a segment, until nobody wants them copied any more."""
+    """A segment file whose reads fail once the copy is cancelled."""
 
     __slots__ = ("_file", "is_closed")
 
@@ -143,7 +143,6 @@ class _Batches:
         self.is_closed = False
 
     def pread(self, size: int, position: int) -> bytes:
-        """As `File.pread`."""
         if self.is_closed:
             raise StoreUnavailable("the copy was given up")
         return self._file.pread(size, position)

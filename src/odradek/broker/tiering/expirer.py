@@ -28,7 +28,7 @@ log = logging.getLogger("odradek.broker.tiering")
 
 @final
 class SegmentExpirer:
-    """Deletes for all partitions of the node, so many at once as `remote.log.manager.expiration.thread.pool.size` says."""
+    """Deletes segments for all partitions of the node, up to `remote.log.manager.expiration.thread.pool.size` at a time."""
 
     __slots__ = ("_parts", "_reported_gaps", "_slots")
 
@@ -38,10 +38,10 @@ class SegmentExpirer:
         self._slots = Slots(lambda: parts.configuration[REMOTE_LOG_MANAGER_EXPIRATION_THREAD_POOL_SIZE])
 
     async def expire(self, leadership: Leadership, remote: RemoteLog) -> None:
-        """Hold the limits of one partition.
+        """Enforce the retention limits of one partition.
 
         Raises:
-            MetadataUnavailable: nobody can be told of a deletion now.
+            MetadataUnavailable: the deletion could not be recorded.
             StoreError: the store did not delete a segment.
         """
         parts, partition = self._parts, leadership.partition
@@ -91,7 +91,7 @@ class SegmentExpirer:
                 log.info("deleted remote segment", extra={"segment": str(segment), "reason": reason() or Expiry.NOT_DELETED.value})
 
     async def delete(self, segment: RemoteSegment) -> None:
-        """Delete one segment from the store, and write that down."""
+        """Delete one segment from the store, and record the deletion."""
         parts, topic = self._parts, segment.topic_partition.topic
         async with self._slots.take():
             if segment.state is not SegmentState.DELETE_STARTED:

@@ -1,8 +1,8 @@
-"""`__remote_log_metadata`: what is written to it, and what its records come to (`TopicBasedRemoteLogMetadataManager`).
+"""Writes and replays the `__remote_log_metadata` topic (`TopicBasedRemoteLogMetadataManager`).
 
-The node reads the partitions that speak of its own replicas, and those that it leads, each from its beginning, and keeps a `RemoteLog` for
-every partition that they name. It reads and writes as any client does, from and to whoever leads, itself included. `publish` returns when
-the node has read its own record: who asks the `RemoteLog` afterwards finds it there.
+The node reads, from the beginning, the metadata partitions that cover its replicas and those that it leads. It keeps a `RemoteLog` for
+every partition that they mention. It produces to and fetches from the leaders like any client, even if it is the leader itself. `publish`
+returns once the node has read its own record, so the `RemoteLog` then reflects it.
 """
 
 from __future__ import annotations
@@ -41,12 +41,12 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("odradek.broker.tiering")
 
-# How long a fetch waits for records; a partition that is read anew from the same leader joins the next one.
+# How long a fetch waits for records. A newly followed partition with the same leader joins the next fetch.
 FETCH_WAIT_MS: Final = 1_000
 FETCH_BYTES_MAX: Final = 8 << 20
 PARTITION_BYTES_MAX: Final = 1 << 20
 RESPONSE_TIMEOUT_S: Final = 30.0
-# `remote.log.metadata.consume.wait.ms`: how long a record that was written may take until it is read.
+# `remote.log.metadata.consume.wait.ms`: how long to wait for a published record to be read back.
 READ_TIMEOUT_S: Final = 120.0
 PAUSE_S: Final = 0.5
 NO_SESSION_EPOCH: Final = -1
@@ -56,12 +56,12 @@ Identity = tuple[Uuid, int]
 
 
 class MetadataUnavailable(OdradekError):
-    """A record could not be written to `__remote_log_metadata`, or nobody knows whether it was. It can be tried again."""
+    """A write to `__remote_log_metadata` failed, or its outcome is unknown. It can be retried."""
 
 
 @final
 class _Reading:
-    """One partition of the topic, as far as it was read."""
+    """The replay state of one partition of the topic."""
 
     __slots__ = ("end_offset", "has_advanced", "has_start", "index", "is_complete", "logs", "next_offset")
 
@@ -77,7 +77,7 @@ class _Reading:
         # Whether the partition's start offset is known. Retention or DeleteRecords may have moved it past 0.
         self.has_start = False
         self.logs: dict[Identity, RemoteLog] = {}
-        # Where the partition ended when that was first known, and whether it was read up to there.
+        # The partition's end offset when it was first listed, and whether the replay has reached it.
         self.end_offset: int | None = None
         self.is_complete = False
 
@@ -95,16 +95,16 @@ class MetadataTopic:
         self._tasks = tasks
         self._readings: dict[int, _Reading] = {}
         self._topic_id: Uuid | None = None
-        # By leader: who reads from it.
+        # The reader task for each leader.
         self._readers: dict[int, asyncio.Task[None]] = {}
 
     @property
     def topic(self) -> TopicImage | None:
-        """The topic, if it was made."""
+        """The topic, or None if it has not been created."""
         return self._metadata.image.topics.by_name.get(REMOTE_LOG_METADATA_TOPIC)
 
     def remote_log(self, topic_id: Uuid, index: int) -> RemoteLog | None:
-        """What a partition has in the remote store; None while that has not been read."""
+        """A partition's remote segments, or None while its metadata is still loading."""
         topic = self.topic
         reading = None if topic is None else self._readings.get(metadata_partition(topic_id, index, len(topic.partitions)))
         if reading is None or not reading.is_complete:
@@ -112,7 +112,7 @@ class MetadataTopic:
         return reading.logs.setdefault((topic_id, index), RemoteLog())
 
     def logs_of(self, index: int) -> Iterator[tuple[Identity, RemoteLog]]:
-        """Every partition that a partition of the topic speaks of; nothing while that has not been read."""
+        """The remote logs that metadata partition `index` describes. Empty while it is still loading."""
         reading = self._readings.get(index)
         if reading is not None and reading.is_complete:
             yield from list(reading.logs.items())
@@ -135,15 +135,15 @@ class MetadataTopic:
                 self._readers[leader] = self._tasks.create_task(self._read_from(leader), name="remote log metadata")
 
     def close(self) -> None:
-        """Read nothing more."""
+        """Cancel all readers."""
         for reader in self._readers.values():
             reader.cancel()
 
     async def publish(self, record: RemoteLogRecord) -> None:
-        """Write a record, and wait until it is read here.
+        """Write a record and wait until this node has read it back.
 
         Raises:
-            MetadataUnavailable: that is not certain.
+            MetadataUnavailable: the record may not have been written or read.
         """
         topic = self.topic
         if topic is None:
@@ -185,7 +185,7 @@ class MetadataTopic:
         return result.base_offset
 
     async def _read_from(self, leader: int) -> None:
-        """Read what `leader` leads of the topic, as long as it leads any of it that is wanted."""
+        """Read the followed partitions that `leader` leads, until there are none."""
         while readings := self._led_by(leader):
             try:
                 await self._list_bounds(leader, readings)
@@ -243,12 +243,12 @@ class MetadataTopic:
         for fetched in (partition for topic_response in response.responses for partition in topic_response.partitions):
             has_failed |= not self._take(readings[fetched.partition_index], fetched)
         if has_failed:
-            # As a rule it leads no longer, and the metadata will say so in a moment.
+            # Usually the broker has lost the leadership, which the metadata will show shortly.
             await asyncio.sleep(PAUSE_S)
 
     def _take(self, reading: _Reading, fetched: PartitionData) -> bool:
         if fetched.error_code == ErrorCode.OFFSET_OUT_OF_RANGE:
-            # An unclean election has taken records away, or the topic was made anew.
+            # An unclean election has truncated the partition, or the topic was recreated.
             if reading.has_start:
                 log.warning("remote log metadata is read again from the beginning", extra={"partition": reading.index})
             reading.reset()

@@ -1,4 +1,4 @@
-"""Has `__remote_log_metadata` made, as soon as a topic needs it, with the numbers that are set under `rlmm.config.`."""
+"""Creates `__remote_log_metadata` with the `rlmm.config.` settings as soon as a topic needs it."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ CREATE_TIMEOUT_MS: Final = 30_000
 
 @final
 class MetadataTopicCreation:
-    """Asks the controller for the topic."""
+    """Sends the CreateTopics request to the controller."""
 
     __slots__ = ("_controller", "_settings", "_told")
 
@@ -30,7 +30,7 @@ class MetadataTopicCreation:
         self._told = ""
 
     async def create(self) -> None:
-        """Ask once; the topic is there a moment later, or the log says why not."""
+        """Make one attempt. The topic appears in the metadata shortly afterwards, or the reason is logged."""
         settings = self._settings()
         configs = {
             "cleanup.policy": "delete",
@@ -60,7 +60,7 @@ class MetadataTopicCreation:
             self._report(result.error_message or ErrorCode(result.error_code).name)
 
     def _report(self, reason: str) -> None:
-        """Once for each reason: it is asked for again and again."""
+        """Log each reason only once, because the creation is retried continuously."""
         if reason != self._told:
             self._told = reason
             log.warning("nothing is copied to the remote store: the topic __remote_log_metadata cannot be made", extra={"reason": reason})

@@ -1,4 +1,4 @@
-"""What copying and expiring share: the store and the threads in which it is asked, retries, and what is counted for metrics."""
+"""The dependencies that copying and expiration share: the store, its thread pool, the retry backoff, and the metric counters."""
 
 from __future__ import annotations
 
@@ -28,12 +28,12 @@ if TYPE_CHECKING:
 
 P = ParamSpec("P")
 T = TypeVar("T")
-# Doubling stops here; the longest pause is reached long before.
+# The cap on the backoff exponent. The maximum backoff is reached long before it.
 DOUBLINGS_MAX = 20
 
 
 class SegmentMetadata(Protocol):
-    """What is known of remote segments: `MetadataTopic`, or a fake."""
+    """The remote segment metadata: `MetadataTopic`, or a fake in tests."""
 
     @property
     def topic(self) -> TopicImage | None: ...
@@ -51,7 +51,7 @@ class SegmentMetadata(Protocol):
 
 @dataclass(slots=True)
 class TieringCounts:
-    """What has happened since the node was started, by topic (`BrokerTopicMetrics`)."""
+    """Counters since the node started, by topic (`BrokerTopicMetrics`)."""
 
     copies: Counter[str] = field(default_factory=Counter)
     copied_bytes: Counter[str] = field(default_factory=Counter)
@@ -62,7 +62,7 @@ class TieringCounts:
 
 @dataclass(slots=True, kw_only=True, eq=False)
 class TieringParts:
-    """The surroundings of everything that copies and deletes. `being_copied` are the segments whose copy is not finished yet."""
+    """The shared dependencies of copying and deletion. `being_copied` has the ids of the segments whose copy is in progress."""
 
     node_id: NodeId
     store: SegmentStore
@@ -77,11 +77,11 @@ class TieringParts:
     counts: TieringCounts = field(default_factory=TieringCounts)
 
     async def in_thread(self, call: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
-        """The result of a call that blocks."""
+        """Run a blocking call in the pool and return its result."""
         return await asyncio.get_running_loop().run_in_executor(self.pool, lambda: call(*args, **kwargs))
 
     async def back_off(self, failures_count: int) -> None:
-        """Wait before another attempt: twice as long after each failure."""
+        """Wait before a retry, with exponential backoff."""
         configuration = self.configuration
         first_ms, longest_ms = (
             configuration[REMOTE_LOG_MANAGER_TASK_RETRY_BACKOFF_MS],
@@ -94,13 +94,13 @@ class TieringParts:
 
 @dataclass(frozen=True, slots=True)
 class Leadership:
-    """A partition in one leader epoch of this node: what was begun in it ends with it."""
+    """This node's leadership of a partition in one epoch. Work that starts in that epoch ends with it."""
 
     partition: Partition
     leader_epoch: int
 
     @property
     def holds(self) -> bool:
-        """Whether this node still leads, in the same epoch, and the log can be used."""
+        """Whether this node is still the leader in the same epoch, and the log is online."""
         partition = self.partition
         return partition.is_leader and partition.leader_epoch == self.leader_epoch and not partition.log.is_offline

@@ -1,4 +1,4 @@
-"""How many things of one kind are done at once, by a setting that can change while they are."""
+"""A semaphore whose limit can change while it is in use."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import final
 
 @final
 class Slots:
-    """At most `limit()` of those who `take` one are past that point; the others wait."""
+    """At most `limit()` tasks hold a slot; the others wait in `take`."""
 
     __slots__ = ("_freed", "_limit", "_taken")
 
@@ -21,7 +21,7 @@ class Slots:
 
     @asynccontextmanager
     async def take(self) -> AsyncIterator[None]:
-        """Wait for a slot, and have it for the body."""
+        """Wait for a slot and hold it for the duration of the block."""
         async with self._freed:
             await self._freed.wait_for(lambda: self._taken < self._limit())
             self._taken += 1

@@ -45,12 +45,12 @@ log = logging.getLogger("odradek.broker.tiering")
 UNKNOWN_TOPIC_MS: Final = 600_000
 # How long after tiering is enabled again a deletion can still be recorded: by a request in flight, or by a broker with stale metadata.
 LATE_DELETION_MS: Final = 60_000
-# How soon what is not read yet, or was changed, is looked at again.
+# The delay before rechecking partitions whose metadata is still loading or has changed.
 SOON_S: Final = 0.5
 
 
 class _Work(NamedTuple):
-    """What is done for one partition, and what for."""
+    """Identifies a task by its partition and kind."""
 
     identity: Identity
     kind: str
@@ -58,7 +58,7 @@ class _Work(NamedTuple):
 
 @final
 class TieredStorage:
-    """`store` has the segments; readers ask `remote_log` which."""
+    """The tiered storage of one node. `store` holds the segments, and `remote_log` lists them for readers."""
 
     __slots__ = (
         "_copier",
@@ -100,15 +100,15 @@ class TieredStorage:
 
     @property
     def parts(self) -> TieringParts:
-        """What copies and deletes, with its counts."""
+        """The shared dependencies of copying and deletion, including the metric counters."""
         return self._parts
 
     def remote_log(self, topic_id: Uuid, index: int) -> RemoteLog | None:
-        """What a partition of this node has in the remote store; None while that has not been read from `__remote_log_metadata`."""
+        """The remote segments of one of this node's partitions, or None until they have been read from `__remote_log_metadata`."""
         return self._parts.metadata.remote_log(topic_id, index)
 
     def on_metadata_update(self, delta: MetadataDelta, image: MetadataImage) -> None:
-        """Partitions have other leaders, topics other settings, or are gone: look at them soon."""
+        """Schedule an early check after leader changes, topic configuration changes and deletions."""
         self._image = image
         for name in delta.configs.changed_topics:
             topic = image.topics.by_name.get(name)
@@ -122,7 +122,7 @@ class TieredStorage:
             self._hurry.set()
 
     async def run(self) -> None:
-        """Look at all partitions, over and over, until `close`."""
+        """Check all partitions periodically until `close`."""
         while not self._is_closed:
             self._hurry.clear()
             is_complete = await self._look()
@@ -132,11 +132,11 @@ class TieredStorage:
                     await self._hurry.wait()
             except TimeoutError:
                 continue
-            # Changes come in groups.
+            # Changes arrive in bursts.
             await asyncio.sleep(min(pause_s, SOON_S))
 
     async def _look(self) -> bool:
-        """Begin what is to be done now; False if some partition could not be looked at yet."""
+        """Start the work that is due. Return False if some partition could not be checked yet."""
         tiered = [partition for partition in self._partitions if partition.log.configuration.remote_storage_enable]
         topic = self._parts.metadata.topic
         if topic is None:
@@ -230,7 +230,7 @@ class TieredStorage:
             doing.close()
         else:
             task = self._running[work] = self._tasks.create_task(self._do(work, doing), name="tiering")
-            # One that is cancelled before its first step has never looked at `doing`.
+            # A task that is cancelled before its first step never awaits `doing`.
             task.add_done_callback(lambda _: doing.close())
 
     async def _do(self, work: _Work, doing: Coroutine[None, None, None]) -> None:
@@ -245,9 +245,9 @@ class TieredStorage:
             del self._running[work]
 
     def close(self) -> None:
-        """End what is under way. A copy that is cut off is deleted, and made again, by whoever leads next.
+        """Cancel the running tasks and start no more. The next leader deletes and repeats an interrupted copy.
 
-        A node that stops hands over its leaderships first, which takes a while. What was begun meanwhile, nobody would end.
+        A stopping node first hands over its leaderships, which takes a while. Nothing would cancel tasks that started during that time.
         """
         self._is_closed = True
         self._hurry.set()

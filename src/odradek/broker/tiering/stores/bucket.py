@@ -1,7 +1,7 @@
-"""What a store of objects can do, as far as segments need it: whole objects are written, read in part, listed and deleted.
+"""The object store operations that segments need: writing whole objects, reading ranges, listing and deleting.
 
-`ObjectBucket` is S3 and everything like it, `DirectoryBucket` a directory, and tests have one that fails. The calls block. An object is
-there whole or not at all: half an upload is nothing that anybody sees.
+`ObjectBucket` implements them for S3 and similar stores, `DirectoryBucket` for a directory, and tests have a fault-injecting version. The
+calls block. Writes are atomic: a partial upload is never visible.
 """
 
 from __future__ import annotations
@@ -11,27 +11,29 @@ from typing import NamedTuple, Protocol
 
 
 class StoredObject(NamedTuple):
-    """An object as a listing has it."""
+    """An entry of an object listing."""
 
     name: str
     size: int
 
 
 class Bucket(Protocol):
-    """Objects by name; `/` separates folders. Every method raises `StoreUnavailable` and `StoreRefused`."""
+    """Objects by name, with `/` separating folders. Every method can raise `StoreUnavailable` and `StoreRefused`."""
 
     def put(self, name: str, chunks: Iterator[bytes], size: int) -> None:
-        """Write an object of `size` bytes, in place of one that has its name. It is there for good when this returns."""
+        """Write an object of `size` bytes, replacing any with the same name. It is durable when this returns."""
         ...
 
     def size(self, name: str) -> int:
-        """Raises:
-        NotInStore: there is no such object.
+        """The object's size in bytes.
+
+        Raises:
+            NotInStore: there is no such object.
         """
         ...
 
     def read(self, name: str, start: int, end: int) -> bytes | memoryview:
-        """The bytes from `start` to before `end`, which lies within the object, where the library has put them.
+        """Read the range from `start` up to `end`, which must be within the object. The result may be a view of the library's buffer.
 
         Raises:
             NotInStore: there is no such object.
@@ -39,13 +41,13 @@ class Bucket(Protocol):
         ...
 
     def stream(self, name: str, start: int, end: int) -> Iterator[bytes | memoryview]:
-        """As `read`, in the chunks in which they come. Errors may come between two of them."""
+        """Like `read`, but yield the chunks as they arrive. Errors can occur between chunks."""
         ...
 
     def delete(self, names: Sequence[str]) -> None:
-        """Remove objects; no error for those that are not there."""
+        """Remove objects, ignoring those that do not exist."""
         ...
 
     def objects(self) -> Iterator[StoredObject]:
-        """All objects, in no order. One that was written a moment ago may be missing."""
+        """List all objects in any order. A recently written object may be missing."""
         ...

@@ -1,7 +1,7 @@
-"""Segments as objects of a bucket.
+"""Stores segments as objects in a bucket.
 
-The batches are written last, and then every object is asked for its size: only a segment of which the store itself says that it has all of
-it counts as copied. A copy that fails leaves what it has written; its segment is deleted by whoever expires the partition's segments.
+The log file is uploaded last, and then the size of every object is verified. A segment counts as copied only if the store confirms that it
+has all of it. A failed copy leaves its objects in place, and the partition's expiration task deletes them.
 """
 
 from __future__ import annotations
@@ -15,9 +15,9 @@ from odradek.broker.tiering.stores.object_names import LOG, SUFFIXES, object_nam
 from odradek.storage.tiered.remote_segment import RemoteSegment
 from odradek.storage.tiered.store import IndexType, NotInStore, ReadableFile, SegmentFiles, StoreUnavailable
 
-# What is read of a segment at once; the parts of an upload are of this size, too.
+# The read size for a segment, and the part size of a multipart upload.
 CHUNK_BYTES: Final = 8 << 20
-# A store may need a moment until it shows what it has taken.
+# A store may take a short time to show a new object.
 LOOKS_MAX: Final = 4
 PAUSE_S: Final = 0.5
 
@@ -33,7 +33,7 @@ class BucketStore:
         self._pause = pause
 
     def copy(self, segment: RemoteSegment, files: SegmentFiles) -> None:
-        """As `SegmentStore.copy`; there is no custom metadata."""
+        """Implements `SegmentStore.copy`, without custom metadata."""
         sizes = {object_name(segment, index.value): len(data) for index, data in files.indexes.items()}
         for index, data in files.indexes.items():
             self.bucket.put(object_name(segment, index.value), iter((data,)), len(data))
@@ -44,18 +44,15 @@ class BucketStore:
             self._verify(name, size)
 
     def stream(self, segment: RemoteSegment, start: int, end: int) -> Iterator[bytes | memoryview]:
-        """As `SegmentStore.stream`."""
         end = min(end, segment.size)
         return self.bucket.stream(object_name(segment, LOG), start, end) if start < end else iter(())
 
     def read_index(self, segment: RemoteSegment, index: IndexType) -> bytes:
-        """As `SegmentStore.read_index`."""
         name = object_name(segment, index.value)
         size = self.bucket.size(name)
         return bytes(self.bucket.read(name, 0, size)) if size else b""
 
     def delete(self, segment: RemoteSegment) -> None:
-        """As `SegmentStore.delete`."""
         self.bucket.delete([object_name(segment, suffix) for suffix in SUFFIXES])
 
     def _verify(self, name: str, size: int) -> None:
@@ -77,7 +74,7 @@ def _chunks(file: ReadableFile, size: int) -> Iterator[bytes]:
     while position < size:
         chunk = file.pread(min(CHUNK_BYTES, size - position), position)
         if not chunk:
-            # The log was cut: this node follows another leader now.
+            # The log was truncated because this node now follows another leader.
             raise StoreUnavailable(f"the segment has become shorter while it was copied: {position} bytes are left of {size}")
         position += len(chunk)
         yield chunk

@@ -1,6 +1,6 @@
-"""A directory as a store of objects (`file:///...`): a disk that is cheaper than that of the logs, or a file system of the network.
+"""A directory as an object store (`file:///...`), for example on a cheaper disk or a network file system.
 
-An object is written beside its name, made durable, and renamed.
+An object is written under a temporary name, fsynced, and renamed.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ STREAMED_BYTES: Final = 1 << 20
 
 @final
 class DirectoryBucket:
-    """A `Bucket` whose objects are files below `directory`, which has to exist: an empty mount point is no store."""
+    """A `Bucket` whose objects are files under `directory`. The directory must exist, so that an unmounted volume is not used."""
 
     __slots__ = ("_directory", "_filesystem")
 
@@ -28,7 +28,6 @@ class DirectoryBucket:
         self._directory = directory.rstrip("/")
 
     def put(self, name: str, chunks: Iterator[bytes], size: int) -> None:
-        """As `Bucket.put`."""
         path = f"{self._directory}/{name}"
         unfinished = path + UNFINISHED_SUFFIX
         try:
@@ -45,21 +44,18 @@ class DirectoryBucket:
             raise self._failure(error) from error
 
     def size(self, name: str) -> int:
-        """As `Bucket.size`."""
         try:
             return self._filesystem.size(f"{self._directory}/{name}")
         except OSError as error:
             raise self._failure(error) from error
 
     def read(self, name: str, start: int, end: int) -> bytes:
-        """As `Bucket.read`."""
         try:
             return self._filesystem.open(f"{self._directory}/{name}").pread(end - start, start)
         except OSError as error:
             raise self._failure(error) from error
 
     def stream(self, name: str, start: int, end: int) -> Iterator[bytes]:
-        """As `Bucket.stream`."""
         try:
             file = self._filesystem.open(f"{self._directory}/{name}")
             for position in range(start, end, STREAMED_BYTES):
@@ -68,7 +64,7 @@ class DirectoryBucket:
             raise self._failure(error) from error
 
     def delete(self, names: Sequence[str]) -> None:
-        """As `Bucket.delete`. Folders stay."""
+        """Remove the objects, but not their folders."""
         try:
             self._check()
             for name in names:
@@ -78,7 +74,6 @@ class DirectoryBucket:
             raise self._failure(error) from error
 
     def objects(self) -> Iterator[StoredObject]:
-        """As `Bucket.objects`."""
         try:
             self._check()
             yield from self._below("")
@@ -99,7 +94,7 @@ class DirectoryBucket:
             raise StoreRefused(f"the remote store {self._directory} is no directory: create it, or mount it again")
 
     def _make_names_durable(self, name: str) -> None:
-        """The folders above an object may be new."""
+        """Sync all parent folders of an object, because they may be new."""
         folder = f"{self._directory}/{name}"
         while folder != self._directory:
             folder = folder.rpartition("/")[0]

@@ -1,8 +1,7 @@
 """S3 and compatible stores, Google Cloud Storage and Azure Blob Storage, through obstore (the `tiered` extra).
 
-The library tries again by itself what a store refuses for the moment (503, a connection that was reset); what comes out here has been tried
-for some seconds. Large objects go up in parts. What an upload that ended halfway has left is no object; a lifecycle rule of the bucket
-removes it.
+obstore retries transient failures (503, connection resets), so an error that surfaces here has already been retried for several seconds.
+Large objects use multipart uploads. An interrupted upload leaves parts but no object; a lifecycle rule on the bucket removes them.
 """
 
 from __future__ import annotations
@@ -24,29 +23,27 @@ from odradek.storage.tiered.store_response import reason
 if TYPE_CHECKING:
     from obstore.store import ObjectStore, S3Store
 
-# Parts of one upload that are under way at once; each waits in memory.
+# The number of concurrent parts per upload. Each is held in memory.
 PARTS_MAX: Final = 2
-# What is handed over at a time of an object that is streamed: joining more would copy it, and each of them is a call into Python.
+# The minimum chunk size of a streamed object. Larger chunks would require copying, and every chunk costs a call into Python.
 STREAMED_BYTES_MIN: Final = 64 << 10
 RETRY_TIMEOUT: Final = timedelta(seconds=15)
 RETRIES_MAX: Final = 5
 SIGNED_FOR: Final = timedelta(minutes=5)
 REQUEST_TIMEOUT: Final = "30s"
 CONNECT_TIMEOUT: Final = "5s"
-# How many objects one request deletes.
+# The maximum number of objects per delete request.
 DELETED_MAX: Final = 1000
 
 
 @final
 class ObjectBucket:
-    """A `Bucket` at `url`. `options` are those of obstore for the kind of store, such as `endpoint` or `access_key_id`."""
+    """A `Bucket` at `url`. `options` are obstore's options for that kind of store, such as `endpoint` or `access_key_id`."""
 
     __slots__ = ("_downloads", "_store", "_url")
 
     def __init__(self, url: str, options: Mapping[str, str]) -> None:
-        """Raises:
-        StoreRefused: obstore is missing, or does not know an option.
-        """
+        """Raises StoreRefused if obstore is not installed or does not know an option."""
         try:
             from obstore import exceptions
             from obstore.store import S3Store, from_url
@@ -54,7 +51,7 @@ class ObjectBucket:
             raise StoreRefused(f"{url} needs the library obstore: {install_command('tiered')}") from error
         options = _with_checksum(url, options)
         client_options = {"timeout": REQUEST_TIMEOUT, "connect_timeout": CONNECT_TIMEOUT}
-        # The address of a store without TLS may also stand in the key of a service account.
+        # A non-TLS endpoint can also appear inside a service account key.
         if any("http://" in value for value in options.values()):
             client_options["allow_http"] = "true"
         self._url = url
@@ -70,12 +67,11 @@ class ObjectBucket:
         except exceptions.BaseError as error:
             raise StoreRefused(f"{url} cannot be used: {reason(str(error))}") from error
         self._downloads: PlainDownloads | None = None
-        # The library goes through proxies, and whoever has set one may not let the node reach the store without it.
+        # obstore uses the configured proxies, and the store may be unreachable without them.
         if isinstance(self._store, S3Store) and options.get("endpoint", "").startswith("http://") and not getproxies():
             self._downloads = PlainDownloads(_signing(self._store))
 
     def put(self, name: str, chunks: Iterator[bytes], size: int) -> None:
-        """As `Bucket.put`."""
         import obstore
 
         is_large = size > CHUNK_BYTES
@@ -93,21 +89,18 @@ class ObjectBucket:
             raise StoreRefused(f"{self._url} takes no objects: there is no such bucket") from error
 
     def size(self, name: str) -> int:
-        """As `Bucket.size`."""
         import obstore
 
         with translated(self._url):
             return obstore.head(self._store, name)["size"]
 
     def read(self, name: str, start: int, end: int) -> memoryview:
-        """As `Bucket.read`."""
         import obstore
 
         with translated(self._url):
             return memoryview(obstore.get_range(self._store, name, start=start, end=end))
 
     def stream(self, name: str, start: int, end: int) -> Iterator[memoryview]:
-        """As `Bucket.stream`."""
         import obstore
 
         if self._downloads is not None:
@@ -121,7 +114,6 @@ class ObjectBucket:
                 yield memoryview(chunk)
 
     def delete(self, names: Sequence[str]) -> None:
-        """As `Bucket.delete`."""
         import obstore
 
         for first in range(0, len(names), DELETED_MAX):
@@ -129,11 +121,10 @@ class ObjectBucket:
                 with translated(self._url):
                     obstore.delete(self._store, list(names[first : first + DELETED_MAX]))
             except NotInStore:
-                # Some stores say so of one object, and leave the others.
+                # Some stores fail the whole request if one object is missing, without deleting the others.
                 self._delete_one_by_one(names[first : first + DELETED_MAX])
 
     def objects(self) -> Iterator[StoredObject]:
-        """As `Bucket.objects`."""
         import obstore
 
         with translated(self._url):
@@ -150,14 +141,14 @@ class ObjectBucket:
 
 
 def _signing(store: S3Store) -> Callable[[str], str]:
-    """Gives the address at which an object can be read for a while."""
+    """Return a function that creates a presigned GET URL for an object."""
     import obstore
 
     return lambda name: obstore.sign(store, "GET", name, SIGNED_FOR)
 
 
 def _with_checksum(url: str, options: Mapping[str, str]) -> dict[str, str]:
-    """S3 is sent a checksum of what it is to store, and compares. A store that does not know that needs `checksum_algorithm=none`."""
+    """Enable upload checksums for S3, which verifies them. A store that does not support them needs `checksum_algorithm=none`."""
     found = dict(options)
     if url.startswith("s3://") and found.setdefault("checksum_algorithm", "sha256") == "none":
         del found["checksum_algorithm"]

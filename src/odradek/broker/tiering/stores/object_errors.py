@@ -1,7 +1,7 @@
-"""What the library obstore raises, as errors of a store: not there, refused until somebody changes something, or away for the moment.
+"""Translates obstore's exceptions into store errors: not found, rejected until an operator intervenes, or temporarily unavailable.
 
-The library has kinds of errors for what befalls one object. What a store refuses when it is asked for a list, or to delete several objects,
-is of no kind, so its response is looked at: the status, and the code that it has in its XML.
+obstore has specific exception types for operations on a single object. Errors of listings and bulk deletes are generic, so they are
+classified by the response's status and the error code in its XML.
 """
 
 from __future__ import annotations
@@ -14,15 +14,15 @@ from typing import Final
 from odradek.storage.tiered.store import NotInStore, StoreError, StoreRefused, StoreUnavailable
 from odradek.storage.tiered.store_response import reason
 
-# S3 and Google say the first, Azure the second; the last stands in the response to one of several deletions.
+# S3 and Google return the first, and Azure the second. The third appears in the response to a bulk delete.
 _NO_BUCKET: Final = re.compile("NoSuchBucket|ContainerNotFound|The specified container does not exist")
-# Amazon tells with a 400 that credentials are too old.
+# Amazon reports expired credentials with status 400.
 _NO_RIGHT: Final = re.compile(r"status code: 40[13]\b|<Code>ExpiredToken</Code>")
 
 
 @contextmanager
 def translated(url: str) -> Iterator[None]:
-    """Errors of the library as those of the store at `url`."""
+    """Re-raise obstore's exceptions as errors of the store at `url`."""
     from obstore import exceptions
 
     try:
@@ -36,7 +36,7 @@ def translated(url: str) -> Iterator[None]:
 
 
 def store_error(url: str, text: str, *, is_missing: bool = False, is_denied: bool = False) -> StoreError:
-    """The error that the library has described in `text`, whose kind may have said already that something is missing or denied."""
+    """Classify obstore's error message `text`. `is_missing` and `is_denied` are set if the exception's type already indicates them."""
     if _NO_BUCKET.search(text):
         return StoreRefused(f"{url} cannot be used: there is no such bucket: {reason(text)}")
     if is_denied or _NO_RIGHT.search(text):

@@ -1,7 +1,7 @@
-"""How the objects of a copied segment are called: `TOPIC-TOPICID/PARTITION/OFFSET-SEGMENTID.SUFFIX`.
+"""The object names of a copied segment: `TOPIC-TOPICID/PARTITION/OFFSET-SEGMENTID.SUFFIX`.
 
-Each object is a file as a log directory has it, so whoever downloads them can look into them with `kafka-dump-log`. The ids make a name
-nobody else's: neither a topic that is made anew under the same name nor a second attempt to copy a segment meets the first.
+Each object has the same format as the file in a log directory, so `kafka-dump-log` can read a downloaded one. The ids make names unique:
+neither a recreated topic nor a second copy of a segment collides with the first.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from odradek.storage.tiered.store import IndexType
 
 LOG: Final = "log"
 SUFFIXES: Final = (LOG, *(index.value for index in IndexType))
-# The name of a topic is only for people; with its id behind it, it has to fit into the name of a directory.
+# The topic name is only for readability. Together with the topic id, it must fit into a directory name.
 TOPIC_LENGTH_MAX: Final = 200
 UUID_LENGTH: Final = 22
 
@@ -28,7 +28,7 @@ def object_name(segment: RemoteSegment, suffix: str) -> str:
 
 
 class Owner(NamedTuple):
-    """To which partition and segment an object belongs."""
+    """The partition and segment that an object belongs to."""
 
     topic_id: Uuid
     partition: int
@@ -36,7 +36,7 @@ class Owner(NamedTuple):
 
 
 def owner_of(name: str) -> Owner | None:
-    """Whose object has this name; None if it is no segment's."""
+    """Parse an object name. Return None if it does not belong to a segment."""
     folders, _, file_name = name.rpartition("/")
     stem, _, suffix = file_name.partition(".")
     topic, _, partition = folders.partition("/")

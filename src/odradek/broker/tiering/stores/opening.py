@@ -1,4 +1,4 @@
-"""From the address of a store to the store."""
+"""Opens a remote store by its address."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ from odradek.storage.files.filesystem import FileSystem
 
 
 def open_store(address: StoreAddress, filesystem: FileSystem) -> BucketStore:
-    """The store at `address`. It is not asked anything yet: one that is away for the moment does not keep a node from starting.
+    """Open the store at `address` without contacting it, so that an outage does not prevent the node from starting.
 
     Raises:
-        StoreRefused: what speaks to it is not installed, or does not know an option.
+        StoreRefused: the client library is not installed, or does not know an option.
     """
     return BucketStore(_bucket(address, filesystem))
 
@@ -21,7 +21,7 @@ def open_store(address: StoreAddress, filesystem: FileSystem) -> BucketStore:
 def _bucket(address: StoreAddress, filesystem: FileSystem) -> Bucket:
     if address.scheme == "file":
         return DirectoryBucket(filesystem, address.path)
-    # Loaded only where it is used: a node without such a store does without the library.
+    # Imported lazily, so that nodes without an object store do not need the library.
     from odradek.broker.tiering.stores.object_bucket import ObjectBucket
 
     return ObjectBucket(address.url, address.options)

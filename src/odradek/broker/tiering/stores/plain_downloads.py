@@ -1,10 +1,10 @@
-"""Objects straight from the socket of a store that is reached without TLS.
+"""Downloads objects directly from the socket of a store that does not use TLS.
 
-The library receives into memory of its own, and clears and fills new memory for Python: a third of what a megabyte of old records takes
-a node. Here the socket fills the very bytes that a consumer is sent, in memory that was used before. The library only signs the address.
+obstore receives into its own buffers, then zeroes and fills new memory for Python, which is a third of a node's cost per megabyte of remote
+reads. Here the socket fills reused buffers that are sent to the consumer as they are. obstore only signs the URL.
 
-Nobody is told of trouble here. Whatever is not as expected ends the stream early; the library gets the rest, tries again where that helps,
-and says what is wrong. For a while it is then asked alone.
+This module reports no errors. Anything unexpected ends the stream early, and obstore fetches the rest, retries where useful, and reports
+the error. Only obstore is then used for a while.
 """
 
 from __future__ import annotations
@@ -19,16 +19,16 @@ from urllib.parse import urlsplit
 from odradek.base.spare_buffers import SpareBuffers
 from odradek.storage.tiered.reading.pieces import CACHED_BYTES_MAX, PIECE_BYTES, PIECES_AHEAD_MAX
 
-# All pieces that are kept of segments, and those that are read meanwhile.
+# Enough buffers for all cached pieces and those being read ahead.
 SPARES_MAX: Final = CACHED_BYTES_MAX // PIECE_BYTES + PIECES_AHEAD_MAX
-# For the connection, and for each time that nothing comes.
+# The timeout for connecting and for each read.
 SILENCE_S_MAX: Final = 5.0
 PAUSE_S: Final = 60.0
 
 
 @final
 class PlainDownloads:
-    """`sign` gives the address at which an object can be read for a while, and may raise what it likes. May be used by several threads."""
+    """`sign` returns a presigned URL for an object, and may raise any exception. May be used by several threads."""
 
     __slots__ = ("_now_s", "_paused_until_s", "_sign", "_spares")
 
@@ -39,7 +39,7 @@ class PlainDownloads:
         self._paused_until_s = now_s()
 
     def stream(self, name: str, start: int, end: int) -> Iterator[memoryview]:
-        """The bytes of an object from `start` to before `end`, as far as they come without trouble."""
+        """Stream an object's bytes from `start` up to `end`, stopping early at any error."""
         if self._now_s() < self._paused_until_s:
             return
         try:
@@ -59,12 +59,12 @@ class PlainDownloads:
                     yield chunk[:received]
                     if received < len(chunk):
                         raise HTTPException("the response has ended early")
-        except Exception:  # the library meets the same, and says it
+        except Exception:  # obstore hits the same error and reports it
             self._paused_until_s = self._now_s() + PAUSE_S
 
 
 def _is_range(response: HTTPResponse, start: int, end: int) -> bool:
-    """Whether the response is the range itself. Servers may give the whole object instead, or less than was wanted."""
+    """Whether the response is exactly the requested range. A server may return the whole object, or less than requested."""
     if response.getheader("Content-Encoding", "identity") != "identity" or response.length != end - start:
         return False
     if response.status == 200:
