@@ -4,8 +4,8 @@ A `Setting` is both a table row and a typed key into `Settings`: the type checke
 Names and defaults appear only in the tables (`broker`, `topic`, `group`, `client_metrics`), which drive parsing, validation,
 DescribeConfigs and the reference page.
 
-`effect` defines what this version does with a non-default value. It ACTS on it, treats it as INERT (accepted, with a startup notice that it
-has no effect), or has it REFUSED because ignoring it would be dangerous.
+`effect` defines what this version does with a non-default value. With ACTS it takes effect. With INERT it is accepted, and a startup notice
+reports that it has no effect. With REFUSED it is rejected, because ignoring it would be dangerous.
 
 Precedence between sources is in `settings` and `broker.configs.dynamic`. The wire format is in `broker.configs.description`.
 """

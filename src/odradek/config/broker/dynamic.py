@@ -33,21 +33,21 @@ from odradek.config.settings import Settings
 LEADER_REPLICATION_THROTTLED_RATE = long(
     "leader.replication.throttled.rate",
     LONG_MAX,
-    "How many bytes a second this broker sends to followers of throttled replicas.",
+    "The maximum bytes per second that this broker sends to followers of throttled replicas.",
     scope=DynamicScope.CLUSTER_WIDE,
     minimum=0,
 )
 FOLLOWER_REPLICATION_THROTTLED_RATE = long(
     "follower.replication.throttled.rate",
     LONG_MAX,
-    "How many bytes a second this broker fetches for throttled replicas.",
+    "The maximum bytes per second that this broker fetches for throttled replicas.",
     scope=DynamicScope.CLUSTER_WIDE,
     minimum=0,
 )
 REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND = long(
     "replica.alter.log.dirs.io.max.bytes.per.second",
     LONG_MAX,
-    "How many bytes a second this broker moves between its log directories.",
+    "The maximum bytes per second that this broker moves between its log directories.",
     scope=DynamicScope.CLUSTER_WIDE,
     minimum=0,
 )

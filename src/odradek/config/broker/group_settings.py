@@ -12,7 +12,7 @@ from odradek.config.validators import Elements, OneOfAnyCase
 GROUP_COORDINATOR_REBALANCE_PROTOCOLS = listing(
     "group.coordinator.rebalance.protocols",
     ("classic", "consumer", "streams"),
-    "The group protocols the coordinator speaks.",
+    "The enabled rebalance protocols.",
     effect=INERT,
     validator=Elements(("consumer", "classic", "share", "streams"), is_empty_allowed=False),
 )
@@ -20,7 +20,7 @@ GROUP_COORDINATOR_REBALANCE_PROTOCOLS = listing(
 GROUP_COORDINATOR_THREADS = integer(
     "group.coordinator.threads",
     4,
-    "How many shards of the group coordinator run at once in a Java broker.",
+    "The number of group coordinator threads in a Java broker.",
     importance=HIGH,
     effect=INERT,
     minimum=1,
@@ -38,7 +38,7 @@ GROUP_COORDINATOR_BACKGROUND_THREADS = integer(
 GROUP_COORDINATOR_APPEND_LINGER_MS = integer(
     "group.coordinator.append.linger.ms",
     -1,
-    "How long the group coordinator gathers records before it writes them; -1 adapts to the load.",
+    "How long the group coordinator accumulates records before it writes them; -1 adapts to the load.",
     effect=INERT,
     minimum=-1,
 )
@@ -55,32 +55,32 @@ GROUP_COORDINATOR_CACHED_BUFFER_MAX_BYTES = integer(
 GROUP_INITIAL_REBALANCE_DELAY_MS = integer(
     "group.initial.rebalance.delay.ms",
     3000,
-    "How long the coordinator of a new classic group waits for more members before it lets them assign.",
+    "How long the coordinator waits for more members before the first rebalance of a new classic group.",
 )
 
 GROUP_MIN_SESSION_TIMEOUT_MS = integer(
-    "group.min.session.timeout.ms", 6000, "The shortest session timeout a member of a classic group may ask for."
+    "group.min.session.timeout.ms", 6000, "The minimum session timeout that a member of a classic group may request."
 )
 
 GROUP_MAX_SESSION_TIMEOUT_MS = integer(
-    "group.max.session.timeout.ms", 1_800_000, "The longest session timeout a member of a classic group may ask for."
+    "group.max.session.timeout.ms", 1_800_000, "The maximum session timeout that a member of a classic group may request."
 )
 
-GROUP_MAX_SIZE = integer("group.max.size", INT_MAX, "How many members a classic group may have.", minimum=1)
+GROUP_MAX_SIZE = integer("group.max.size", INT_MAX, "The maximum number of members in a classic group.", minimum=1)
 
 GROUP_CONSUMER_SESSION_TIMEOUT_MS = integer(
     "group.consumer.session.timeout.ms",
     45_000,
-    "A member of a consumer group that is silent for this long is removed.",
+    "A member of a consumer group that sends no heartbeat for this long is removed.",
     minimum=1,
 )
 
 GROUP_CONSUMER_MIN_SESSION_TIMEOUT_MS = integer(
-    "group.consumer.min.session.timeout.ms", 45_000, "The shortest session timeout a consumer group may be given.", minimum=1
+    "group.consumer.min.session.timeout.ms", 45_000, "The minimum session timeout that a consumer group can configure.", minimum=1
 )
 
 GROUP_CONSUMER_MAX_SESSION_TIMEOUT_MS = integer(
-    "group.consumer.max.session.timeout.ms", 60_000, "The longest session timeout a consumer group may be given.", minimum=1
+    "group.consumer.max.session.timeout.ms", 60_000, "The maximum session timeout that a consumer group can configure.", minimum=1
 )
 
 GROUP_CONSUMER_HEARTBEAT_INTERVAL_MS = integer(
@@ -90,18 +90,18 @@ GROUP_CONSUMER_HEARTBEAT_INTERVAL_MS = integer(
 GROUP_CONSUMER_MIN_HEARTBEAT_INTERVAL_MS = integer(
     "group.consumer.min.heartbeat.interval.ms",
     5000,
-    "The shortest heartbeat interval a consumer group may be given.",
+    "The minimum heartbeat interval that a consumer group can configure.",
     minimum=1,
 )
 
 GROUP_CONSUMER_MAX_HEARTBEAT_INTERVAL_MS = integer(
     "group.consumer.max.heartbeat.interval.ms",
     15_000,
-    "The longest heartbeat interval a consumer group may be given.",
+    "The maximum heartbeat interval that a consumer group can configure.",
     minimum=1,
 )
 
-GROUP_CONSUMER_MAX_SIZE = integer("group.consumer.max.size", INT_MAX, "How many members a consumer group may have.", minimum=1)
+GROUP_CONSUMER_MAX_SIZE = integer("group.consumer.max.size", INT_MAX, "The maximum number of members in a consumer group.", minimum=1)
 
 GROUP_CONSUMER_ASSIGNORS = listing(
     "group.consumer.assignors",
@@ -113,7 +113,7 @@ GROUP_CONSUMER_ASSIGNORS = listing(
 GROUP_CONSUMER_ASSIGNMENT_INTERVAL_MS = integer(
     "group.consumer.assignment.interval.ms",
     1000,
-    "The shortest time between two assignments of a consumer group.",
+    "The minimum time between two assignments of a consumer group.",
     scope=CLUSTER_WIDE,
     minimum=0,
 )
@@ -121,49 +121,49 @@ GROUP_CONSUMER_ASSIGNMENT_INTERVAL_MS = integer(
 GROUP_CONSUMER_MIN_ASSIGNMENT_INTERVAL_MS = integer(
     "group.consumer.min.assignment.interval.ms",
     0,
-    "The shortest assignment interval a consumer group may be given.",
+    "The minimum assignment interval that a consumer group can configure.",
     minimum=0,
 )
 
 GROUP_CONSUMER_MAX_ASSIGNMENT_INTERVAL_MS = integer(
     "group.consumer.max.assignment.interval.ms",
     15_000,
-    "The longest assignment interval a consumer group may be given.",
+    "The maximum assignment interval that a consumer group can configure.",
     minimum=0,
 )
 
 GROUP_CONSUMER_MIGRATION_POLICY = string(
     "group.consumer.migration.policy",
     "bidirectional",
-    "Whether groups may move between the classic and the consumer protocol while members are there.",
+    "The directions in which a non-empty group may migrate between the classic and the consumer protocol.",
     validator=OneOfAnyCase(("DISABLED", "DOWNGRADE", "UPGRADE", "BIDIRECTIONAL")),
 )
 
 GROUP_CONSUMER_REGEX_REFRESH_INTERVAL_MS = integer(
     "group.consumer.regex.refresh.interval.ms",
     600_000,
-    "How often the topics that match a regular expression are looked up again.",
+    "How often regex subscriptions are resolved again.",
     minimum=10_000,
     internal=True,
 )
 
 
 OFFSETS_TOPIC_NUM_PARTITIONS = integer(
-    "offsets.topic.num.partitions", 50, "How many partitions the topic of committed offsets has.", importance=HIGH, minimum=1
+    "offsets.topic.num.partitions", 50, "The number of partitions of the offsets topic.", importance=HIGH, minimum=1
 )
 
 OFFSETS_TOPIC_REPLICATION_FACTOR = short(
-    "offsets.topic.replication.factor", 3, "How many replicas the topic of committed offsets has.", importance=HIGH, minimum=1
+    "offsets.topic.replication.factor", 3, "The replication factor of the offsets topic.", importance=HIGH, minimum=1
 )
 
 OFFSETS_TOPIC_SEGMENT_BYTES = integer(
-    "offsets.topic.segment.bytes", 104_857_600, "The segment size of the topic of committed offsets.", importance=HIGH, minimum=1
+    "offsets.topic.segment.bytes", 104_857_600, "The segment size of the offsets topic.", importance=HIGH, minimum=1
 )
 
 OFFSETS_TOPIC_COMPRESSION_CODEC = integer(
     "offsets.topic.compression.codec",
     0,
-    "The compression of the topic of committed offsets: 0 none, 1 gzip, 2 snappy, 3 lz4, 4 zstd.",
+    "The compression codec of the offsets topic: 0 none, 1 gzip, 2 snappy, 3 lz4, 4 zstd.",
     importance=HIGH,
 )
 
@@ -176,7 +176,7 @@ OFFSETS_RETENTION_MINUTES = integer(
 )
 
 OFFSETS_RETENTION_CHECK_INTERVAL_MS = long(
-    "offsets.retention.check.interval.ms", 600_000, "How often offsets to forget are looked for.", importance=HIGH, minimum=1
+    "offsets.retention.check.interval.ms", 600_000, "How often the coordinator checks for expired offsets.", importance=HIGH, minimum=1
 )
 
 OFFSETS_COMMIT_TIMEOUT_MS = integer(
@@ -190,11 +190,11 @@ OFFSETS_COMMIT_TIMEOUT_MS = integer(
 OFFSETS_LOAD_BUFFER_SIZE = integer(
     "offsets.load.buffer.size",
     5_242_880,
-    "How many bytes are read at once when a coordinator loads its groups.",
+    "The read size in bytes when a coordinator loads its groups.",
     importance=HIGH,
     minimum=1,
 )
 
 OFFSET_METADATA_MAX_BYTES = integer(
-    "offset.metadata.max.bytes", 4096, "The longest text a consumer may leave with a committed offset.", importance=HIGH
+    "offset.metadata.max.bytes", 4096, "The maximum size of the metadata string in an offset commit.", importance=HIGH
 )

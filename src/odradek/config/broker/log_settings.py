@@ -30,7 +30,7 @@ from odradek.config.validators import Elements, GzipLevel, OneOf
 LOG_DIR = listing(
     "log.dir",
     ("/tmp/kafka-logs",),
-    "The directory of the partition logs, when log.dirs is not given.",
+    "The directory of the partition logs, used if log.dirs is not set.",
     importance=HIGH,
     validator=Elements(is_empty_allowed=False),
 )
@@ -43,7 +43,7 @@ ALL_LOG_DIRS = "*"
 CORDONED_LOG_DIRS = listing(
     "cordoned.log.dirs",
     (),
-    "Log directories in which no new partition is placed; * stands for all.",
+    "Log directories that receive no new partitions; * means all.",
     scope=PER_BROKER,
     validator=Elements(is_null_allowed=True),
 )
@@ -51,7 +51,7 @@ CORDONED_LOG_DIRS = listing(
 LOG_DIR_FAILURE_TIMEOUT_MS = long(
     "log.dir.failure.timeout.ms",
     30_000,
-    "A broker that could not tell the controller of a failed directory for this long stops.",
+    "A broker shuts down if it cannot report a failed log directory to the controller for this long.",
     importance=LOW,
     minimum=1,
 )
@@ -68,45 +68,50 @@ NUM_RECOVERY_THREADS_PER_DATA_DIR = integer(
 LOG_SEGMENT_BYTES = integer(
     "log.segment.bytes",
     1_073_741_824,
-    "A segment is closed when the next batch would make it larger than this.",
+    "A new segment is rolled when the next batch would make the active one larger than this.",
     importance=HIGH,
     scope=CLUSTER_WIDE,
     minimum=1_048_576,
 )
 
-LOG_ROLL_HOURS = integer("log.roll.hours", 168, "The same as log.roll.ms in hours; the milliseconds win.", importance=HIGH, minimum=1)
+LOG_ROLL_HOURS = integer(
+    "log.roll.hours", 168, "The same as log.roll.ms, in hours; log.roll.ms takes precedence.", importance=HIGH, minimum=1
+)
 
 LOG_ROLL_MS = optional_long(
     "log.roll.ms",
-    "A segment is closed when it is this old, even if it is not full.",
+    "A new segment is rolled when the active one is this old, even if it is not full.",
     importance=HIGH,
     scope=CLUSTER_WIDE,
     synonyms=(Synonym(LOG_ROLL_HOURS, HOUR_MS),),
 )
 
 LOG_ROLL_JITTER_HOURS = integer(
-    "log.roll.jitter.hours", 0, "The same as log.roll.jitter.ms in hours; the milliseconds win.", importance=HIGH, minimum=0
+    "log.roll.jitter.hours", 0, "The same as log.roll.jitter.ms, in hours; log.roll.jitter.ms takes precedence.", importance=HIGH, minimum=0
 )
 
 LOG_ROLL_JITTER_MS = optional_long(
     "log.roll.jitter.ms",
-    "The most that is taken off the age at which a segment is closed, drawn for each segment, so that not all are closed at once.",
+    "The maximum random jitter subtracted from a segment's roll time, so that segments do not all roll together.",
     importance=HIGH,
     scope=CLUSTER_WIDE,
     synonyms=(Synonym(LOG_ROLL_JITTER_HOURS, HOUR_MS),),
 )
 
 LOG_RETENTION_MINUTES = optional_integer(
-    "log.retention.minutes", "The same as log.retention.ms in minutes; the milliseconds win.", importance=HIGH
+    "log.retention.minutes", "The same as log.retention.ms, in minutes; log.retention.ms takes precedence.", importance=HIGH
 )
 
 LOG_RETENTION_HOURS = integer(
-    "log.retention.hours", 168, "The same as log.retention.ms in hours; minutes and milliseconds win.", importance=HIGH
+    "log.retention.hours",
+    168,
+    "The same as log.retention.ms, in hours; the settings in minutes and milliseconds take precedence.",
+    importance=HIGH,
 )
 
 LOG_RETENTION_MS = optional_long(
     "log.retention.ms",
-    "Segments whose newest record is older than this are deleted; -1 keeps them. The segment being written to is closed first.",
+    "Segments whose newest record is older than this are deleted; -1 is no limit. An expired active segment is rolled first.",
     importance=HIGH,
     scope=CLUSTER_WIDE,
     synonyms=(
@@ -118,19 +123,19 @@ LOG_RETENTION_MS = optional_long(
 LOG_RETENTION_BYTES = long(
     "log.retention.bytes",
     -1,
-    "The oldest segments of a partition are deleted as long as this many bytes are left; -1 is no limit.",
+    "The oldest segments of a partition are deleted as long as at least this many bytes remain; -1 is no limit.",
     importance=HIGH,
     scope=CLUSTER_WIDE,
 )
 
 LOG_RETENTION_CHECK_INTERVAL_MS = long(
-    "log.retention.check.interval.ms", 300_000, "How often segments that retention no longer keeps are looked for.", minimum=1
+    "log.retention.check.interval.ms", 300_000, "How often the broker checks for segments that are eligible for deletion.", minimum=1
 )
 
 LOG_INITIAL_TASK_DELAY_MS = long(
     "log.initial.task.delay.ms",
     30_000,
-    "How long after the start the first retention, and the first writing down of offsets, waits.",
+    "The delay after startup before the first retention check and the first offset checkpoint.",
     importance=LOW,
     minimum=0,
     internal=True,
@@ -147,7 +152,7 @@ LOG_CLEANUP_POLICY = listing(
 LOG_SEGMENT_DELETE_DELAY_MS = long(
     "log.segment.delete.delay.ms",
     60_000,
-    "How long a deleted segment stays on disk under another name.",
+    "How long the renamed files of a deleted segment stay on disk.",
     importance=HIGH,
     scope=CLUSTER_WIDE,
     minimum=0,
@@ -156,35 +161,33 @@ LOG_SEGMENT_DELETE_DELAY_MS = long(
 LOG_INDEX_SIZE_MAX_BYTES = integer(
     "log.index.size.max.bytes",
     10_485_760,
-    "The largest offset or time index of a segment; a full index closes the segment.",
+    "The maximum size of a segment's offset or time index; a full index rolls the segment.",
     scope=CLUSTER_WIDE,
     minimum=4,
 )
 
 LOG_INDEX_INTERVAL_BYTES = integer(
-    "log.index.interval.bytes", 4096, "After how many bytes of records the index gets another entry.", scope=CLUSTER_WIDE, minimum=0
+    "log.index.interval.bytes", 4096, "The number of record bytes between two index entries.", scope=CLUSTER_WIDE, minimum=0
 )
 
-LOG_PREALLOCATE = boolean(
-    "log.preallocate", False, "The file of a new segment is made in its full size at once.", scope=CLUSTER_WIDE, effect=INERT
-)
+LOG_PREALLOCATE = boolean("log.preallocate", False, "Whether the file of a new segment is preallocated.", scope=CLUSTER_WIDE, effect=INERT)
 
 LOG_FLUSH_INTERVAL_MESSAGES = long(
     "log.flush.interval.messages",
     LONG_MAX,
-    "After how many records a log is flushed to disk.",
+    "The number of records after which a log is flushed to disk.",
     importance=HIGH,
     scope=CLUSTER_WIDE,
     minimum=1,
 )
 
 LOG_FLUSH_SCHEDULER_INTERVAL_MS = long(
-    "log.flush.scheduler.interval.ms", LONG_MAX, "How often logs that are due to be flushed are looked for.", importance=HIGH
+    "log.flush.scheduler.interval.ms", LONG_MAX, "How often the broker checks for logs that need to be flushed.", importance=HIGH
 )
 
 LOG_FLUSH_INTERVAL_MS = optional_long(
     "log.flush.interval.ms",
-    "How long a record may stay unflushed; when it is absent, log.flush.scheduler.interval.ms.",
+    "How long a record may stay unflushed; defaults to log.flush.scheduler.interval.ms.",
     importance=HIGH,
     scope=CLUSTER_WIDE,
     synonyms=(Synonym(LOG_FLUSH_SCHEDULER_INTERVAL_MS),),
@@ -193,7 +196,7 @@ LOG_FLUSH_INTERVAL_MS = optional_long(
 LOG_FLUSH_OFFSET_CHECKPOINT_INTERVAL_MS = integer(
     "log.flush.offset.checkpoint.interval.ms",
     60_000,
-    "How often the offset up to which each log is flushed is written down.",
+    "How often the recovery point of each log is checkpointed.",
     importance=HIGH,
     minimum=0,
 )
@@ -201,7 +204,7 @@ LOG_FLUSH_OFFSET_CHECKPOINT_INTERVAL_MS = integer(
 LOG_FLUSH_START_OFFSET_CHECKPOINT_INTERVAL_MS = integer(
     "log.flush.start.offset.checkpoint.interval.ms",
     60_000,
-    "How often the first offset of each log is written down.",
+    "How often the start offset of each log is checkpointed.",
     importance=HIGH,
     minimum=0,
 )
@@ -209,54 +212,62 @@ LOG_FLUSH_START_OFFSET_CHECKPOINT_INTERVAL_MS = integer(
 LOG_MESSAGE_TIMESTAMP_TYPE = string(
     "log.message.timestamp.type",
     "CreateTime",
-    "Whether records keep the time their producer gave them or get the time they were appended.",
+    "Whether records keep the producer's timestamp or get the log append time.",
     scope=CLUSTER_WIDE,
     validator=OneOf(("CreateTime", "LogAppendTime")),
 )
 
 LOG_MESSAGE_TIMESTAMP_BEFORE_MAX_MS = long(
-    "log.message.timestamp.before.max.ms", LONG_MAX, "How far a record's time may lie in the past.", scope=CLUSTER_WIDE, minimum=0
+    "log.message.timestamp.before.max.ms", LONG_MAX, "How far in the past a record's timestamp may be.", scope=CLUSTER_WIDE, minimum=0
 )
 
 LOG_MESSAGE_TIMESTAMP_AFTER_MAX_MS = long(
-    "log.message.timestamp.after.max.ms", 3_600_000, "How far a record's time may lie in the future.", scope=CLUSTER_WIDE, minimum=0
+    "log.message.timestamp.after.max.ms", 3_600_000, "How far in the future a record's timestamp may be.", scope=CLUSTER_WIDE, minimum=0
 )
 
 MESSAGE_MAX_BYTES = integer(
-    "message.max.bytes", 1_048_588, "The largest batch of records, as it is compressed.", importance=HIGH, scope=CLUSTER_WIDE, minimum=0
+    "message.max.bytes", 1_048_588, "The maximum size of a record batch, after compression.", importance=HIGH, scope=CLUSTER_WIDE, minimum=0
 )
 
 COMPRESSION_TYPE = string(
     "compression.type",
     "producer",
-    "How batches are compressed on disk; producer leaves them as they came.",
+    "The compression codec of stored batches; producer keeps the producer's codec.",
     importance=HIGH,
     scope=CLUSTER_WIDE,
     validator=OneOf(("uncompressed", "zstd", "lz4", "snappy", "gzip", "producer")),
 )
 
 COMPRESSION_GZIP_LEVEL = integer(
-    "compression.gzip.level", -1, "How hard gzip tries, 1 to 9; -1 is the library's own choice.", scope=CLUSTER_WIDE, validator=GzipLevel()
+    "compression.gzip.level",
+    -1,
+    "The gzip compression level, 1 to 9; -1 is the library's default.",
+    scope=CLUSTER_WIDE,
+    validator=GzipLevel(),
 )
 
-COMPRESSION_LZ4_LEVEL = integer("compression.lz4.level", 9, "How hard lz4 tries, 1 to 17.", scope=CLUSTER_WIDE, minimum=1, maximum=17)
+COMPRESSION_LZ4_LEVEL = integer(
+    "compression.lz4.level", 9, "The lz4 compression level, 1 to 17.", scope=CLUSTER_WIDE, minimum=1, maximum=17
+)
 
 COMPRESSION_ZSTD_LEVEL = integer(
-    "compression.zstd.level", 3, "How hard zstd tries, -131072 to 22.", scope=CLUSTER_WIDE, minimum=-131_072, maximum=22
+    "compression.zstd.level", 3, "The zstd compression level, -131072 to 22.", scope=CLUSTER_WIDE, minimum=-131_072, maximum=22
 )
 
 MIN_INSYNC_REPLICAS = integer(
     "min.insync.replicas",
     1,
-    "How many replicas have to be in sync before a write with acks=all is taken.",
+    "The minimum ISR size for a write with acks=all to be accepted.",
     importance=HIGH,
     scope=CLUSTER_WIDE,
     minimum=1,
 )
 
-LOG_CLEANER_ENABLE = boolean("log.cleaner.enable", True, "Logs with the policy compact are compacted.")
+LOG_CLEANER_ENABLE = boolean("log.cleaner.enable", True, "Whether the log cleaner runs. It compacts logs with the cleanup policy compact.")
 
-LOG_CLEANER_THREADS = integer("log.cleaner.threads", 1, "How many logs are compacted at once.", scope=CLUSTER_WIDE, minimum=0)
+LOG_CLEANER_THREADS = integer(
+    "log.cleaner.threads", 1, "The number of logs that are compacted concurrently.", scope=CLUSTER_WIDE, minimum=0
+)
 
 LOG_CLEANER_DEDUPE_BUFFER_SIZE = long(
     "log.cleaner.dedupe.buffer.size",
@@ -276,21 +287,21 @@ LOG_CLEANER_IO_BUFFER_SIZE = integer(
 LOG_CLEANER_IO_BUFFER_LOAD_FACTOR = double(
     "log.cleaner.io.buffer.load.factor",
     0.9,
-    "How full the table of keys may get before a pass of compaction ends.",
+    "How full the deduplication buffer may get before a compaction pass ends.",
     scope=CLUSTER_WIDE,
 )
 
 LOG_CLEANER_IO_MAX_BYTES_PER_SECOND = double(
     "log.cleaner.io.max.bytes.per.second",
     DOUBLE_MAX,
-    "How many bytes compaction reads and writes in a second.",
+    "The maximum bytes per second that the log cleaner reads and writes.",
     scope=CLUSTER_WIDE,
 )
 
 LOG_CLEANER_BACKOFF_MS = long(
     "log.cleaner.backoff.ms",
     15_000,
-    "How long compaction rests when there is nothing to compact.",
+    "How long the log cleaner sleeps when there is nothing to compact.",
     scope=CLUSTER_WIDE,
     minimum=0,
 )
@@ -298,7 +309,7 @@ LOG_CLEANER_BACKOFF_MS = long(
 LOG_CLEANER_MIN_CLEANABLE_RATIO = double(
     "log.cleaner.min.cleanable.ratio",
     0.5,
-    "A log is compacted when at least this part of it is not yet compacted.",
+    "A log is compacted when at least this fraction of it is not compacted yet.",
     scope=CLUSTER_WIDE,
     minimum=0,
     maximum=1,
@@ -307,7 +318,7 @@ LOG_CLEANER_MIN_CLEANABLE_RATIO = double(
 LOG_CLEANER_DELETE_RETENTION_MS = long(
     "log.cleaner.delete.retention.ms",
     86_400_000,
-    "How long a compacted log keeps the mark that a key was deleted.",
+    "How long a compacted log retains tombstones.",
     scope=CLUSTER_WIDE,
     minimum=0,
 )
@@ -319,7 +330,7 @@ LOG_CLEANER_MIN_COMPACTION_LAG_MS = long(
 LOG_CLEANER_MAX_COMPACTION_LAG_MS = long(
     "log.cleaner.max.compaction.lag.ms",
     LONG_MAX,
-    "A record that could be compacted is, before it is older than this.",
+    "The maximum time that a record remains uncompacted.",
     scope=CLUSTER_WIDE,
     minimum=1,
 )
@@ -327,7 +338,7 @@ LOG_CLEANER_MAX_COMPACTION_LAG_MS = long(
 LOG_LOCAL_RETENTION_MS = long(
     "log.local.retention.ms",
     -2,
-    "How long segments stay on the local disk after they were copied to remote storage; -2 takes log.retention.ms.",
+    "The local retention time of segments that were copied to remote storage; -2 uses log.retention.ms.",
     scope=CLUSTER_WIDE,
     minimum=-2,
 )
@@ -335,7 +346,7 @@ LOG_LOCAL_RETENTION_MS = long(
 LOG_LOCAL_RETENTION_BYTES = long(
     "log.local.retention.bytes",
     -2,
-    "How many bytes stay on the local disk after they were copied to remote storage; -2 takes log.retention.bytes.",
+    "The local retention size of segments that were copied to remote storage; -2 uses log.retention.bytes.",
     scope=CLUSTER_WIDE,
     minimum=-2,
 )
@@ -343,7 +354,7 @@ LOG_LOCAL_RETENTION_BYTES = long(
 PRODUCER_ID_EXPIRATION_MS = integer(
     "producer.id.expiration.ms",
     86_400_000,
-    "A producer that has written nothing for this long is forgotten.",
+    "A producer id expires after this long without a write.",
     importance=LOW,
     scope=CLUSTER_WIDE,
     minimum=1,
@@ -352,7 +363,7 @@ PRODUCER_ID_EXPIRATION_MS = integer(
 PRODUCER_ID_EXPIRATION_CHECK_INTERVAL_MS = integer(
     "producer.id.expiration.check.interval.ms",
     600_000,
-    "How often producers to forget are looked for.",
+    "How often the broker checks for expired producer ids.",
     importance=LOW,
     minimum=1,
     internal=True,
@@ -361,7 +372,7 @@ PRODUCER_ID_EXPIRATION_CHECK_INTERVAL_MS = integer(
 TRANSACTION_PARTITION_VERIFICATION_ENABLE = boolean(
     "transaction.partition.verification.enable",
     True,
-    "A partition checks with the coordinator that a transaction it is written to is running.",
+    "Whether a leader verifies with the coordinator that its partition is in the transaction before a transactional write.",
     importance=LOW,
     scope=CLUSTER_WIDE,
 )

@@ -24,18 +24,18 @@ from odradek.config.validators import Elements
 NODE_ID = integer(
     "node.id",
     -1,
-    "The number of this node, unique among the brokers and controllers of the cluster.",
+    "The id of this node, unique among the brokers and controllers of the cluster.",
     importance=HIGH,
     minimum=0,
     required=True,
 )
 
-BROKER_ID = integer("broker.id", -1, "The older name of node.id; when both are given they are equal.", importance=HIGH)
+BROKER_ID = integer("broker.id", -1, "The older name of node.id; if both are set, they must be equal.", importance=HIGH)
 
 PROCESS_ROLES = listing(
     "process.roles",
     (),
-    "What this process is: a broker, a controller, or both.",
+    "The roles of this process: broker, controller, or both.",
     importance=HIGH,
     validator=Elements(("broker", "controller"), is_empty_allowed=False),
     required=True,
@@ -43,13 +43,13 @@ PROCESS_ROLES = listing(
 
 BROKER_RACK = optional_string(
     "broker.rack",
-    "The rack, zone or machine this broker stands in; replicas are spread over racks and consumers may read from their own.",
+    "The rack or zone of this broker. Replicas are spread across racks, and consumers can fetch from their own rack.",
 )
 
 CONTROLLER_LISTENER_NAMES = listing(
     "controller.listener.names",
     (),
-    "The listeners on which controllers are spoken to; the first one is the one this node uses to reach them.",
+    "The listeners used by controllers; this node connects to controllers with the first one.",
     importance=HIGH,
     validator=Elements(is_empty_allowed=False),
     required=True,
@@ -58,7 +58,7 @@ CONTROLLER_LISTENER_NAMES = listing(
 CONTROLLER_QUORUM_VOTERS = listing(
     "controller.quorum.voters",
     (),
-    "The controllers of a quorum with fixed members, each as id@host:port.",
+    "The voters of a static KRaft quorum, each as id@host:port.",
     importance=HIGH,
     validator=QuorumVoters(),
 )
@@ -66,7 +66,7 @@ CONTROLLER_QUORUM_VOTERS = listing(
 CONTROLLER_QUORUM_BOOTSTRAP_SERVERS = listing(
     "controller.quorum.bootstrap.servers",
     (),
-    "Addresses at which a node finds the controllers of a quorum whose members can change.",
+    "The addresses used to discover the controllers of a dynamic KRaft quorum.",
     importance=HIGH,
     validator=HostsAndPorts(),
 )
@@ -81,7 +81,7 @@ CONTROLLER_QUORUM_AUTO_JOIN_ENABLE = boolean(
 CONTROLLER_QUORUM_ELECTION_TIMEOUT_MS = integer(
     "controller.quorum.election.timeout.ms",
     1000,
-    "A candidate that has not won after this long stands for election again.",
+    "A candidate that has not won after this long starts a new election.",
     importance=HIGH,
     minimum=0,
 )
@@ -89,7 +89,7 @@ CONTROLLER_QUORUM_ELECTION_TIMEOUT_MS = integer(
 CONTROLLER_QUORUM_ELECTION_BACKOFF_MAX_MS = integer(
     "controller.quorum.election.backoff.max.ms",
     1000,
-    "The longest random pause between two candidacies, so that rivals do not keep splitting the votes.",
+    "The maximum random backoff between elections, which prevents repeated split votes.",
     importance=HIGH,
     effect=INERT,
     minimum=0,
@@ -110,7 +110,7 @@ CONTROLLER_QUORUM_REQUEST_TIMEOUT_MS = integer(
 CONTROLLER_QUORUM_RETRY_BACKOFF_MS = integer(
     "controller.quorum.retry.backoff.ms",
     20,
-    "The pause before a quorum request that failed is sent again.",
+    "The backoff before a failed quorum request is retried.",
     importance=LOW,
     minimum=0,
 )
@@ -118,7 +118,7 @@ CONTROLLER_QUORUM_RETRY_BACKOFF_MS = integer(
 CONTROLLER_QUORUM_APPEND_LINGER_MS = integer(
     "controller.quorum.append.linger.ms",
     25,
-    "How long the leader gathers records before it writes them to the metadata log.",
+    "How long the leader accumulates records before it writes them to the metadata log.",
     effect=INERT,
     minimum=0,
 )
@@ -126,7 +126,7 @@ CONTROLLER_QUORUM_APPEND_LINGER_MS = integer(
 CONTROLLER_QUORUM_FETCH_MAX_BYTES = integer(
     "controller.quorum.fetch.max.bytes",
     1_048_576,
-    "The most bytes of the metadata log one fetch of a follower returns.",
+    "The maximum bytes in one fetch from the metadata log.",
     importance=LOW,
     effect=INERT,
     minimum=1,
@@ -135,7 +135,7 @@ CONTROLLER_QUORUM_FETCH_MAX_BYTES = integer(
 CONTROLLER_QUORUM_FETCH_SNAPSHOT_MAX_BYTES = integer(
     "controller.quorum.fetch.snapshot.max.bytes",
     1_048_576,
-    "The most bytes of a metadata snapshot one FetchSnapshot response carries.",
+    "The maximum bytes in one FetchSnapshot response.",
     importance=LOW,
     effect=INERT,
     minimum=1,
@@ -166,19 +166,19 @@ CONTROLLER_SOCKET_TIMEOUT_MS = integer(
 BROKER_HEARTBEAT_INTERVAL_MS = integer(
     "broker.heartbeat.interval.ms",
     2000,
-    "How often a broker tells the controller that it is alive.",
+    "How often a broker sends a heartbeat to the controller.",
 )
 
 BROKER_SESSION_TIMEOUT_MS = integer(
     "broker.session.timeout.ms",
     9000,
-    "A broker whose heartbeats stay away for this long is fenced and loses its leaderships.",
+    "A broker that sends no heartbeat for this long is fenced and loses its leaderships.",
 )
 
 INITIAL_BROKER_REGISTRATION_TIMEOUT_MS = integer(
     "initial.broker.registration.timeout.ms",
     60_000,
-    "A broker that could not register with the controller for this long gives up its start.",
+    "A starting broker exits if it cannot register with the controller within this time.",
 )
 
 CONTROLLED_SHUTDOWN_ENABLE = boolean(
@@ -188,7 +188,7 @@ CONTROLLED_SHUTDOWN_ENABLE = boolean(
 SERVER_MAX_STARTUP_TIME_MS = long(
     "server.max.startup.time.ms",
     LONG_MAX,
-    "A node that is not serving after this long ends itself.",
+    "A node exits if it is not serving after this long.",
     effect=INERT,
     minimum=0,
     internal=True,
@@ -203,25 +203,25 @@ EARLY_START_LISTENERS = optional_listing(
 )
 
 METADATA_LOG_DIR = optional_string(
-    "metadata.log.dir", "The directory of the metadata log; when it is absent, the first log directory.", importance=HIGH
+    "metadata.log.dir", "The directory of the metadata log; defaults to the first log directory.", importance=HIGH
 )
 
 METADATA_LOG_SEGMENT_BYTES = integer(
     "metadata.log.segment.bytes",
     1_073_741_824,
-    "A segment of the metadata log is closed when it has this size.",
+    "The size at which a metadata log segment is rolled.",
     importance=HIGH,
     minimum=8_388_608,
 )
 
 METADATA_LOG_SEGMENT_MS = long(
-    "metadata.log.segment.ms", 604_800_000, "A segment of the metadata log is closed when it is this old.", importance=HIGH
+    "metadata.log.segment.ms", 604_800_000, "The age at which a metadata log segment is rolled.", importance=HIGH
 )
 
 METADATA_LOG_MAX_RECORD_BYTES_BETWEEN_SNAPSHOTS = long(
     "metadata.log.max.record.bytes.between.snapshots",
     20_971_520,
-    "A new metadata snapshot is written when this many bytes of records came after the last one.",
+    "A new metadata snapshot is written after this many bytes of new records.",
     importance=HIGH,
     minimum=1,
 )
@@ -229,7 +229,7 @@ METADATA_LOG_MAX_RECORD_BYTES_BETWEEN_SNAPSHOTS = long(
 METADATA_LOG_MAX_SNAPSHOT_INTERVAL_MS = long(
     "metadata.log.max.snapshot.interval.ms",
     3_600_000,
-    "A new metadata snapshot is written when the last is this old and records came since; 0 turns this off.",
+    "A new metadata snapshot is written when the last one is this old and there are new records; 0 disables this.",
     importance=HIGH,
     minimum=0,
 )
@@ -237,7 +237,7 @@ METADATA_LOG_MAX_SNAPSHOT_INTERVAL_MS = long(
 METADATA_MAX_IDLE_INTERVAL_MS = integer(
     "metadata.max.idle.interval.ms",
     500,
-    "How often an idle controller writes a record without content, so that followers see progress; 0 turns this off.",
+    "How often an idle controller writes a no-op record, so that followers see progress; 0 disables this.",
     importance=LOW,
     minimum=0,
 )
@@ -255,7 +255,7 @@ METADATA_MAX_RETENTION_MS = long(
 
 INTERNAL_METADATA_LOG_SEGMENT_BYTES = optional_integer(
     "internal.metadata.log.segment.bytes",
-    "A smaller segment size of the metadata log than is allowed, for tests.",
+    "Overrides the metadata log segment size below its minimum, for tests.",
     importance=LOW,
     effect=INERT,
     internal=True,
@@ -273,29 +273,29 @@ INTERNAL_METADATA_DELETE_DELAY_MILLIS = long(
 INTERNAL_METADATA_MAX_BATCH_SIZE_IN_BYTES = integer(
     "internal.metadata.max.batch.size.in.bytes",
     8_388_608,
-    "The most bytes of metadata records in one batch.",
+    "The maximum size of a batch of metadata records.",
     importance=LOW,
     effect=INERT,
     internal=True,
 )
 
 AUTO_CREATE_TOPICS_ENABLE = boolean(
-    "auto.create.topics.enable", True, "A topic that a client asks for and that does not exist is created.", importance=HIGH
+    "auto.create.topics.enable", True, "Whether a missing topic is created automatically when a client requests it.", importance=HIGH
 )
 
-DELETE_TOPIC_ENABLE = boolean("delete.topic.enable", True, "Topics can be deleted.", importance=HIGH)
+DELETE_TOPIC_ENABLE = boolean("delete.topic.enable", True, "Whether topics can be deleted.", importance=HIGH)
 
 AUTO_LEADER_REBALANCE_ENABLE = boolean(
     "auto.leader.rebalance.enable",
     True,
-    "The controller moves leadership back to the preferred replicas from time to time.",
+    "Whether the controller periodically moves leadership back to the preferred replicas.",
     importance=HIGH,
 )
 
 LEADER_IMBALANCE_CHECK_INTERVAL_SECONDS = long(
     "leader.imbalance.check.interval.seconds",
     300,
-    "How often the controller looks for partitions that are not led by their preferred replica.",
+    "How often the controller checks for partitions that are not led by their preferred replica.",
     importance=HIGH,
     minimum=1,
 )
@@ -303,7 +303,7 @@ LEADER_IMBALANCE_CHECK_INTERVAL_SECONDS = long(
 UNCLEAN_LEADER_ELECTION_ENABLE = boolean(
     "unclean.leader.election.enable",
     False,
-    "A replica that is not in sync may become leader when no other is left, at the price of losing acknowledged records.",
+    "Whether a replica outside the ISR may become leader as a last resort, which can lose acknowledged records.",
     importance=HIGH,
     scope=CLUSTER_WIDE,
 )
@@ -311,17 +311,17 @@ UNCLEAN_LEADER_ELECTION_ENABLE = boolean(
 UNCLEAN_LEADER_ELECTION_INTERVAL_MS = long(
     "unclean.leader.election.interval.ms",
     300_000,
-    "How often the controller looks for partitions that only an unclean election can revive.",
+    "How often the controller checks for partitions that need an unclean leader election.",
     minimum=1,
     internal=True,
 )
 
-NUM_PARTITIONS = integer("num.partitions", 1, "How many partitions a topic gets that is created without a number.", minimum=1)
+NUM_PARTITIONS = integer("num.partitions", 1, "The default number of partitions of a new topic.", minimum=1)
 
 DEFAULT_REPLICATION_FACTOR = integer(
     "default.replication.factor",
     1,
-    "How many replicas a topic gets that is created without a number.",
+    "The default replication factor of a new topic.",
 )
 
 CREATE_TOPIC_POLICY_CLASS_NAME = class_name(
@@ -335,7 +335,7 @@ ALTER_CONFIG_POLICY_CLASS_NAME = class_name(
 CONFIG_PROVIDERS = listing(
     "config.providers",
     (),
-    "Names of Java classes that fetch values of settings from outside.",
+    "The names of Java config providers, which load setting values from external sources.",
     importance=LOW,
     scope=CLUSTER_WIDE,
     effect=REFUSED,
@@ -344,7 +344,7 @@ CONFIG_PROVIDERS = listing(
 UNSTABLE_API_VERSIONS_ENABLE = boolean(
     "unstable.api.versions.enable",
     False,
-    "Versions of APIs that Kafka has not released yet are offered.",
+    "Whether unreleased API versions are enabled.",
     importance=HIGH,
     effect=INERT,
     internal=True,
@@ -353,7 +353,7 @@ UNSTABLE_API_VERSIONS_ENABLE = boolean(
 UNSTABLE_FEATURE_VERSIONS_ENABLE = boolean(
     "unstable.feature.versions.enable",
     False,
-    "Feature levels that Kafka has not released yet are allowed.",
+    "Whether unreleased feature levels are enabled.",
     importance=HIGH,
     effect=INERT,
     internal=True,
@@ -362,7 +362,7 @@ UNSTABLE_FEATURE_VERSIONS_ENABLE = boolean(
 REQUEST_TIMEOUT_MS = integer(
     "request.timeout.ms",
     30_000,
-    "How long a broker waits for the response to a request it sends or parks for others.",
+    "How long a broker waits for the response to a request.",
     importance=HIGH,
     effect=INERT,
 )
@@ -370,7 +370,7 @@ REQUEST_TIMEOUT_MS = integer(
 BACKGROUND_THREADS = integer(
     "background.threads",
     10,
-    "Threads for tasks in the background of a Java broker; this node runs them on its event loop and one pool.",
+    "Threads for background tasks in a Java broker; Odradek uses its event loop and one pool.",
     importance=HIGH,
     scope=CLUSTER_WIDE,
     effect=INERT,
@@ -380,7 +380,7 @@ BACKGROUND_THREADS = integer(
 NUM_IO_THREADS = integer(
     "num.io.threads",
     8,
-    "Threads that carry out requests in a Java broker; this node has one event loop.",
+    "Threads that handle requests in a Java broker; Odradek has one event loop.",
     importance=HIGH,
     scope=CLUSTER_WIDE,
     effect=INERT,

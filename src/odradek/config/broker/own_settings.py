@@ -14,7 +14,7 @@ from odradek.config.setting import Setting
 LEADER_IMBALANCE_PER_BROKER_PERCENTAGE = integer(
     "leader.imbalance.per.broker.percentage",
     0,
-    "A broker gets its leaderships back when more than this part of them, in percent, is elsewhere. Kafka had it until 4.0.",
+    "A broker's preferred leaderships are restored when other brokers hold more than this percentage of them. Kafka removed it in 4.0.",
     minimum=0,
     maximum=100,
 )
@@ -22,7 +22,7 @@ LEADER_IMBALANCE_PER_BROKER_PERCENTAGE = integer(
 FENCE_ENDED_BROKERS = boolean(
     "odradek.fence.ended.brokers",
     True,
-    "A broker whose process has ended is fenced at once; without it, when its session has ended (broker.session.timeout.ms).",
+    "Whether a broker whose process has exited is fenced immediately instead of after broker.session.timeout.ms.",
 )
 
 UNCLEAN_RECOVERY_TIMEOUT_MS = integer(
@@ -44,8 +44,8 @@ AUTOMATIC_REPLICATION_SETTINGS = listing(
 CONTROLLER_ADDRESSES = listing(
     "odradek.controller.addresses",
     (),
-    "Where controllers listen now, each as id@host:port, whatever the metadata log says. For a quorum whose voters can change and have all "
-    "moved at once: none of them would find another to write it down.",
+    "Overrides the controller addresses in the metadata log, each as id@host:port. Use it when all voters of a dynamic quorum have moved "
+    "at the same time and cannot find each other.",
     validator=QuorumVoters(),
 )
 
@@ -58,116 +58,116 @@ REMOTE_STORE_URL = optional_string(
 SUPER_USERS = string(
     "super.users",
     "",
-    "Who may do everything, whatever the access control lists say: principals such as User:admin, separated by semicolons. Kafka's "
-    "authorizer has it too.",
+    "Principals that are allowed every operation regardless of ACLs, such as User:admin, separated by semicolons. Kafka's authorizer has "
+    "the same setting.",
 )
 
 ALLOW_EVERYONE_IF_NO_ACL_FOUND = boolean(
     "allow.everyone.if.no.acl.found",
     False,
-    "Everybody may do everything with what no access control list is about. Kafka's authorizer has it too.",
+    "Whether every user may access a resource that has no ACLs. Kafka's authorizer has the same setting.",
 )
 
 AUDIT_FILE = string(
     "odradek.audit.file",
     "",
-    "A file to which the authorizer adds a JSON object a line: who did what to which resource from where, and whether he was allowed to.",
+    "The audit log file. Each line is a JSON object with the principal, operation, resource, client address and result.",
 )
 
 AUDIT_TOPIC = string(
-    "odradek.audit.topic", "", "A topic to which the same is written. It has to exist; nobody but operators should read it."
+    "odradek.audit.topic", "", "A topic for the audit log. It must exist, and only operators should be allowed to read it."
 )
 
 AUDIT_ALLOWED_PER_SECOND = integer(
     "odradek.audit.allowed.per.second",
     10,
-    "How many lines a second say that somebody was allowed to read, write or see something. All refusals and all changes are written.",
+    "The maximum audit entries per second for allowed read, write and describe operations. Denials and changes are always logged.",
     minimum=0,
 )
 
 ICEBERG_WAREHOUSE = string(
     "odradek.iceberg.warehouse",
     "",
-    "Where the Iceberg tables of topics with odradek.iceberg.enable lie: a directory, or s3://BUCKET/PATH.",
+    "The location of the Iceberg tables of topics with odradek.iceberg.enable: a directory, or s3://BUCKET/PATH.",
 )
 
 ICEBERG_CATALOG = string(
     "odradek.iceberg.catalog",
     "",
-    "The catalog of these tables: the address of a REST catalog, or a database as SQLAlchemy names it; else a file in the warehouse.",
+    "The Iceberg catalog: a REST catalog URL or a SQLAlchemy database URL; defaults to a file in the warehouse.",
 )
 
-ICEBERG_NAMESPACE = string("odradek.iceberg.namespace", "kafka", "The namespace of these tables, which bear the names of their topics.")
+ICEBERG_NAMESPACE = string("odradek.iceberg.namespace", "kafka", "The namespace of the Iceberg tables, which are named after their topics.")
 
 ICEBERG_COMMIT_INTERVAL_MS = integer(
     "odradek.iceberg.commit.interval.ms",
     60_000,
-    "How often new records are added to these tables. Each time makes a file for each topic.",
+    "How often new records are committed to the Iceberg tables. Each commit creates a file per topic.",
     minimum=100,
 )
 
 ICEBERG_REGISTRY = string(
     "odradek.iceberg.registry",
     "",
-    "The address of the schema registry that knows the values in these topics: their fields become columns.",
+    "The URL of the schema registry for topics with Iceberg tables; the fields of their values become columns.",
 )
 
 LOGIN_MAX_MS = integer(
     "odradek.login.max.ms",
     60_000,
-    "How long a client may take to agree on TLS and to log in, together, before it is disconnected; -1 is as long as it likes.",
+    "The time limit for the TLS handshake and authentication together, after which the client is disconnected; -1 is no limit.",
     minimum=-1,
 )
 
 REQUEST_MAX_MS = integer(
     "odradek.request.max.ms",
     300_000,
-    "How long a request may take from its first byte to its last before its client is disconnected; -1 is as long as it likes.",
+    "The time limit for receiving a request from its first byte to its last, after which the client is disconnected; -1 is no limit.",
     minimum=-1,
 )
 
 REQUEST_MAX_NAMES = integer(
     "odradek.request.max.names",
     100_000,
-    "How many topics, groups or others one request may name; a client that names more is disconnected.",
+    "The maximum number of topics, groups or other names in one request; a client that sends more is disconnected.",
     minimum=1,
 )
 
 UNSENT_RESPONSES_MAX_BYTES = integer(
     "odradek.unsent.responses.max.bytes",
     256 << 20,
-    "How many bytes of responses may wait in memory for clients that do not read them. Beyond that, the client with the most of them is "
-    "disconnected; -1 is no limit.",
+    "The maximum total bytes of unread responses in memory. Above it, the client with the most unread bytes is disconnected; -1 is no "
+    "limit.",
     minimum=-1,
 )
 
 AUTO_CREATE_TOPICS_MAX = integer(
     "odradek.auto.create.topics.max",
     20_000,
-    "A cluster with so many topics gets another one only from those who create it, not from auto.create.topics.enable.",
+    "Automatic topic creation stops when the cluster has this many topics. Explicit creation is not affected.",
     minimum=0,
 )
 
 GROUPS_PER_PARTITION_MAX = integer(
     "odradek.groups.per.partition.max",
     10_000,
-    "How many groups one partition of __consumer_offsets may keep; a new one beyond that is refused with GROUP_MAX_SIZE_REACHED.",
+    "The maximum number of groups per partition of __consumer_offsets; further groups are rejected with GROUP_MAX_SIZE_REACHED.",
     minimum=1,
 )
 
 SETTLING_HEARTBEAT_INTERVAL_MS = integer(
     "odradek.group.consumer.settling.heartbeat.interval.ms",
     1_000,
-    "How often members of a consumer group send a heartbeat while partitions change hands, if that is more often than "
-    "group.consumer.heartbeat.interval.ms. librdkafka gives up on a heartbeat that takes longer than this.",
+    "The heartbeat interval of a consumer group during a rebalance, if it is shorter than group.consumer.heartbeat.interval.ms. "
+    "librdkafka times out a heartbeat that takes longer than this.",
     minimum=1,
 )
 
 OPENED_BATCH_MAX_BYTES = integer(
     "odradek.opened.batch.max.bytes",
     128 << 20,
-    "What the records of a compressed batch may take in memory where the node has to look at each: in compacted topics, and in "
-    "topics with a compression.type of their own. A larger one is refused with MESSAGE_TOO_LARGE.",
+    "The memory limit for decompressing a batch whose records must be validated, as in compacted topics and topics that set "
+    "compression.type. A larger batch is rejected with MESSAGE_TOO_LARGE.",
     minimum=1 << 20,
 )
 

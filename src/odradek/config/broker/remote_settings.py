@@ -10,46 +10,48 @@ from odradek.config.declaration import CLUSTER_WIDE, INERT, LOW, boolean, double
 from odradek.config.validators import NonEmptyText
 
 REMOTE_LOG_STORAGE_SYSTEM_ENABLE = boolean(
-    "remote.log.storage.system.enable", False, "Closed segments are copied to a remote store, where topics ask for it."
+    "remote.log.storage.system.enable",
+    False,
+    "Whether tiered storage is enabled, so that topics can copy closed segments to a remote store.",
 )
 
 REMOTE_LOG_STORAGE_MANAGER_CLASS_NAME = optional_string(
-    "remote.log.storage.manager.class.name", "The Java class that speaks to the remote store.", effect=INERT, validator=NonEmptyText()
+    "remote.log.storage.manager.class.name", "The Java class of the remote storage manager.", effect=INERT, validator=NonEmptyText()
 )
 
 REMOTE_LOG_STORAGE_MANAGER_CLASS_PATH = optional_string(
-    "remote.log.storage.manager.class.path", "Where that class is loaded from.", effect=INERT
+    "remote.log.storage.manager.class.path", "The class path of the remote storage manager.", effect=INERT
 )
 
 REMOTE_LOG_STORAGE_MANAGER_IMPL_PREFIX = string(
     "remote.log.storage.manager.impl.prefix",
     "rsm.config.",
-    "Settings that begin like this are handed to that class.",
+    "The prefix of the settings for the remote store.",
     validator=NonEmptyText(),
 )
 
 REMOTE_LOG_METADATA_MANAGER_CLASS_NAME = string(
     "remote.log.metadata.manager.class.name",
     "org.apache.kafka.server.log.remote.metadata.storage.TopicBasedRemoteLogMetadataManager",
-    "The Java class that remembers what was copied.",
+    "The Java class of the remote log metadata manager.",
     effect=INERT,
     validator=NonEmptyText(),
 )
 
 REMOTE_LOG_METADATA_MANAGER_CLASS_PATH = optional_string(
-    "remote.log.metadata.manager.class.path", "Where that class is loaded from.", effect=INERT
+    "remote.log.metadata.manager.class.path", "The class path of the remote log metadata manager.", effect=INERT
 )
 
 REMOTE_LOG_METADATA_MANAGER_IMPL_PREFIX = string(
     "remote.log.metadata.manager.impl.prefix",
     "rlmm.config.",
-    "Settings that begin like this are handed to that class.",
+    "The prefix of the settings for the remote log metadata topic.",
     validator=NonEmptyText(),
 )
 
 REMOTE_LOG_METADATA_MANAGER_LISTENER_NAME = optional_string(
     "remote.log.metadata.manager.listener.name",
-    "The listener over which that class reaches the cluster.",
+    "The listener that the remote log metadata manager connects to.",
     effect=INERT,
     validator=NonEmptyText(),
 )
@@ -57,7 +59,7 @@ REMOTE_LOG_METADATA_MANAGER_LISTENER_NAME = optional_string(
 REMOTE_LOG_METADATA_CUSTOM_METADATA_MAX_BYTES = integer(
     "remote.log.metadata.custom.metadata.max.bytes",
     128,
-    "The most bytes a remote store may add to what is remembered of a segment.",
+    "The maximum size of the custom metadata of a remote segment.",
     importance=LOW,
     effect=INERT,
     minimum=0,
@@ -86,13 +88,13 @@ REMOTE_LOG_MANAGER_THREAD_POOL_SIZE = integer(
 )
 
 REMOTE_LOG_MANAGER_COPIER_THREAD_POOL_SIZE = integer(
-    "remote.log.manager.copier.thread.pool.size", 10, "How many segments are copied at once.", scope=CLUSTER_WIDE, minimum=1
+    "remote.log.manager.copier.thread.pool.size", 10, "The number of segments that are copied concurrently.", scope=CLUSTER_WIDE, minimum=1
 )
 
 REMOTE_LOG_MANAGER_EXPIRATION_THREAD_POOL_SIZE = integer(
     "remote.log.manager.expiration.thread.pool.size",
     10,
-    "How many partitions delete remote segments at once.",
+    "The number of partitions that delete remote segments concurrently.",
     scope=CLUSTER_WIDE,
     minimum=1,
 )
@@ -100,7 +102,7 @@ REMOTE_LOG_MANAGER_EXPIRATION_THREAD_POOL_SIZE = integer(
 REMOTE_LOG_MANAGER_FOLLOWER_THREAD_POOL_SIZE = integer(
     "remote.log.manager.follower.thread.pool.size",
     2,
-    "How many followers catch up with remote state at once.",
+    "The number of followers that read remote state concurrently.",
     scope=CLUSTER_WIDE,
     effect=INERT,
     minimum=1,
@@ -109,7 +111,7 @@ REMOTE_LOG_MANAGER_FOLLOWER_THREAD_POOL_SIZE = integer(
 REMOTE_LOG_MANAGER_TASK_INTERVAL_MS = long(
     "remote.log.manager.task.interval.ms",
     30_000,
-    "How often each partition looks for segments to copy or delete.",
+    "How often each partition checks for segments to copy or delete.",
     importance=LOW,
     minimum=1,
 )
@@ -117,7 +119,7 @@ REMOTE_LOG_MANAGER_TASK_INTERVAL_MS = long(
 REMOTE_LOG_MANAGER_TASK_RETRY_BACKOFF_MS = long(
     "remote.log.manager.task.retry.backoff.ms",
     500,
-    "The first pause after such a task failed.",
+    "The initial backoff after a remote copy or delete fails.",
     importance=LOW,
     minimum=1,
     internal=True,
@@ -126,7 +128,7 @@ REMOTE_LOG_MANAGER_TASK_RETRY_BACKOFF_MS = long(
 REMOTE_LOG_MANAGER_TASK_RETRY_BACKOFF_MAX_MS = long(
     "remote.log.manager.task.retry.backoff.max.ms",
     30_000,
-    "The longest pause after such a task failed.",
+    "The maximum backoff after a remote copy or delete fails.",
     importance=LOW,
     minimum=1,
     internal=True,
@@ -135,7 +137,7 @@ REMOTE_LOG_MANAGER_TASK_RETRY_BACKOFF_MAX_MS = long(
 REMOTE_LOG_MANAGER_TASK_RETRY_JITTER = double(
     "remote.log.manager.task.retry.jitter",
     0.2,
-    "The random part of that pause.",
+    "The random jitter of the backoff after a remote copy or delete fails.",
     importance=LOW,
     minimum=0,
     maximum=0.5,
@@ -145,39 +147,41 @@ REMOTE_LOG_MANAGER_TASK_RETRY_JITTER = double(
 REMOTE_LOG_MANAGER_COPY_MAX_BYTES_PER_SECOND = long(
     "remote.log.manager.copy.max.bytes.per.second",
     LONG_MAX,
-    "How many bytes are copied to the remote store in a second.",
+    "The maximum bytes per second copied to the remote store.",
     scope=CLUSTER_WIDE,
     minimum=1,
 )
 
 REMOTE_LOG_MANAGER_COPY_QUOTA_WINDOW_NUM = integer(
-    "remote.log.manager.copy.quota.window.num", 11, "How many windows the quota on copying remembers.", minimum=1
+    "remote.log.manager.copy.quota.window.num", 11, "The number of sample windows for the remote copy quota.", minimum=1
 )
 
 REMOTE_LOG_MANAGER_COPY_QUOTA_WINDOW_SIZE_SECONDS = integer(
-    "remote.log.manager.copy.quota.window.size.seconds", 1, "How long one window of the quota on copying is.", minimum=1
+    "remote.log.manager.copy.quota.window.size.seconds", 1, "The length of a sample window for the remote copy quota.", minimum=1
 )
 
 REMOTE_LOG_MANAGER_FETCH_MAX_BYTES_PER_SECOND = long(
     "remote.log.manager.fetch.max.bytes.per.second",
     LONG_MAX,
-    "How many bytes are read from the remote store in a second.",
+    "The maximum bytes per second read from the remote store.",
     scope=CLUSTER_WIDE,
     minimum=1,
 )
 
 REMOTE_LOG_MANAGER_FETCH_QUOTA_WINDOW_NUM = integer(
-    "remote.log.manager.fetch.quota.window.num", 11, "How many windows the quota on reading remembers.", minimum=1
+    "remote.log.manager.fetch.quota.window.num", 11, "The number of sample windows for the remote fetch quota.", minimum=1
 )
 
 REMOTE_LOG_MANAGER_FETCH_QUOTA_WINDOW_SIZE_SECONDS = integer(
-    "remote.log.manager.fetch.quota.window.size.seconds", 1, "How long one window of the quota on reading is.", minimum=1
+    "remote.log.manager.fetch.quota.window.size.seconds", 1, "The length of a sample window for the remote fetch quota.", minimum=1
 )
 
-REMOTE_LOG_READER_THREADS = integer("remote.log.reader.threads", 10, "How many remote reads run at once.", scope=CLUSTER_WIDE, minimum=1)
+REMOTE_LOG_READER_THREADS = integer(
+    "remote.log.reader.threads", 10, "The number of concurrent remote reads.", scope=CLUSTER_WIDE, minimum=1
+)
 
 REMOTE_LOG_READER_MAX_PENDING_TASKS = integer(
-    "remote.log.reader.max.pending.tasks", 100, "How many remote reads may wait; more are refused.", minimum=1
+    "remote.log.reader.max.pending.tasks", 100, "The maximum number of queued remote reads; more are rejected.", minimum=1
 )
 
 REMOTE_FETCH_MAX_WAIT_MS = integer(

@@ -7,7 +7,7 @@ from odradek.config.declaration import CLUSTER_WIDE, HIGH, INERT, boolean, integ
 NUM_REPLICA_FETCHERS = integer(
     "num.replica.fetchers",
     1,
-    "How many connections a broker fetches over from each leader.",
+    "The number of fetcher connections to each leader.",
     importance=HIGH,
     scope=CLUSTER_WIDE,
     effect=INERT,
@@ -16,7 +16,7 @@ NUM_REPLICA_FETCHERS = integer(
 
 NUM_REPLICA_ALTER_LOG_DIRS_THREADS = optional_integer(
     "num.replica.alter.log.dirs.threads",
-    "How many moves between log directories run at once; when it is absent, one for each directory.",
+    "The number of concurrent moves between log directories; defaults to one per directory.",
     importance=HIGH,
     effect=INERT,
 )
@@ -28,7 +28,7 @@ REPLICA_FETCH_BACKOFF_MS = integer(
 REPLICA_FETCH_MAX_BYTES = integer(
     "replica.fetch.max.bytes",
     1_048_576,
-    "The most bytes of one partition a follower fetches at once, apart from a first batch that is larger.",
+    "The maximum bytes per partition in a follower fetch, unless the first batch is larger.",
     minimum=0,
 )
 
@@ -37,7 +37,7 @@ REPLICA_FETCH_MIN_BYTES = integer("replica.fetch.min.bytes", 1, "How many bytes 
 REPLICA_FETCH_RESPONSE_MAX_BYTES = integer(
     "replica.fetch.response.max.bytes",
     10_485_760,
-    "The most bytes a follower fetches at once, apart from a first batch that is larger.",
+    "The maximum bytes in a follower fetch, unless the first batch is larger.",
     minimum=0,
 )
 
@@ -46,14 +46,14 @@ REPLICA_FETCH_WAIT_MAX_MS = integer("replica.fetch.wait.max.ms", 500, "How long 
 REPLICA_HIGH_WATERMARK_CHECKPOINT_INTERVAL_MS = long(
     "replica.high.watermark.checkpoint.interval.ms",
     5000,
-    "How often the high watermark of each partition is written down.",
+    "How often the high watermark of each partition is checkpointed.",
     importance=HIGH,
 )
 
 REPLICA_LAG_TIME_MAX_MS = long(
     "replica.lag.time.max.ms",
     30_000,
-    "A follower that has not caught up with its leader for this long leaves the in-sync set.",
+    "A follower that has not caught up with its leader for this long is removed from the ISR.",
     importance=HIGH,
 )
 
@@ -77,6 +77,6 @@ REPLICA_SOCKET_TIMEOUT_MS = integer(
 FOLLOWER_FETCH_LAST_TIERED_OFFSET_ENABLE = boolean(
     "follower.fetch.last.tiered.offset.enable",
     False,
-    "A new follower begins where the remote copy of the log ends.",
+    "Whether a new follower starts replicating after the last tiered offset.",
     scope=CLUSTER_WIDE,
 )

@@ -29,7 +29,7 @@ from odradek.config.validators import NonNull, OneOf, OneOfAnyCase
 AUTHORIZER_CLASS_NAME = string(
     "authorizer.class.name",
     "",
-    "With org.apache.kafka.metadata.authorizer.StandardAuthorizer access control lists say who may do what; empty lets everybody do all.",
+    "Set it to org.apache.kafka.metadata.authorizer.StandardAuthorizer to enforce ACLs; if empty, every operation is allowed.",
     importance=LOW,
     validator=NonNull(),
 )
@@ -40,14 +40,16 @@ STANDARD_AUTHORIZER = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
 PRINCIPAL_BUILDER_CLASS = class_name(
     "principal.builder.class",
     "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder",
-    "The Java class that names the user of a connection.",
+    "The Java class that builds the principal of a connection.",
     scope=PER_BROKER,
     effect=REFUSED,
 )
 
 SECURITY_PROVIDERS = optional_string("security.providers", "Java classes that add security algorithms.", importance=LOW, effect=REFUSED)
 
-DELEGATION_TOKEN_SECRET_KEY = password("delegation.token.secret.key", "The secret that signs delegation tokens; without it there are none.")
+DELEGATION_TOKEN_SECRET_KEY = password(
+    "delegation.token.secret.key", "The secret that signs delegation tokens; they are disabled if it is not set."
+)
 
 DELEGATION_TOKEN_EXPIRY_TIME_MS = long(
     "delegation.token.expiry.time.ms",
@@ -63,7 +65,7 @@ DELEGATION_TOKEN_MAX_LIFETIME_MS = long(
 DELEGATION_TOKEN_EXPIRY_CHECK_INTERVAL_MS = long(
     "delegation.token.expiry.check.interval.ms",
     3_600_000,
-    "How often expired delegation tokens are looked for.",
+    "How often expired delegation tokens are removed.",
     importance=LOW,
     minimum=1,
 )
@@ -73,19 +75,19 @@ SASL_ENABLED_MECHANISMS = listing("sasl.enabled.mechanisms", ("GSSAPI",), "The S
 SASL_MECHANISM_CONTROLLER_PROTOCOL = string(
     "sasl.mechanism.controller.protocol",
     "GSSAPI",
-    "The SASL mechanism with which nodes log in to controllers.",
+    "The SASL mechanism that nodes use to authenticate to controllers.",
     importance=HIGH,
 )
 
 SASL_MECHANISM_INTER_BROKER_PROTOCOL = string(
     "sasl.mechanism.inter.broker.protocol",
     "GSSAPI",
-    "The SASL mechanism with which brokers log in to each other.",
+    "The SASL mechanism that brokers use to authenticate to each other.",
     scope=PER_BROKER,
 )
 
 SASL_JAAS_CONFIG = password(
-    "sasl.jaas.config", "Who may log in, or as whom this node logs in, in the notation of Java's JAAS.", scope=PER_BROKER
+    "sasl.jaas.config", "The JAAS configuration: the accepted users, and this node's own credentials.", scope=PER_BROKER
 )
 
 SASL_CLIENT_CALLBACK_HANDLER_CLASS = class_name(
@@ -97,53 +99,57 @@ SASL_SERVER_CALLBACK_HANDLER_CLASS = class_name(
 )
 
 SASL_SERVER_MAX_RECEIVE_SIZE = integer(
-    "sasl.server.max.receive.size", 524_288, "The largest SASL message that is read before a client has logged in."
+    "sasl.server.max.receive.size", 524_288, "The maximum size of a SASL message before the client has authenticated."
 )
 
-SASL_LOGIN_CLASS = class_name("sasl.login.class", None, "The Java class that logs this node in.", effect=REFUSED)
+SASL_LOGIN_CLASS = class_name("sasl.login.class", None, "The Java class that implements the SASL login.", effect=REFUSED)
 
 SASL_LOGIN_CALLBACK_HANDLER_CLASS = class_name(
-    "sasl.login.callback.handler.class", None, "The Java class that gives this node its credentials when it logs in.", effect=REFUSED
+    "sasl.login.callback.handler.class", None, "The Java class that provides this node's SASL login credentials.", effect=REFUSED
 )
 
 SASL_LOGIN_CONNECT_TIMEOUT_MS = optional_integer(
-    "sasl.login.connect.timeout.ms", "How long reaching the server that issues tokens may take.", importance=LOW, effect=REFUSED
+    "sasl.login.connect.timeout.ms", "The connection timeout for the token endpoint.", importance=LOW, effect=REFUSED
 )
 
 SASL_LOGIN_READ_TIMEOUT_MS = optional_integer(
-    "sasl.login.read.timeout.ms", "How long the response of the server that issues tokens may take.", importance=LOW, effect=REFUSED
+    "sasl.login.read.timeout.ms", "The read timeout for the token endpoint.", importance=LOW, effect=REFUSED
 )
 
 SASL_LOGIN_REFRESH_WINDOW_FACTOR = double(
-    "sasl.login.refresh.window.factor", 0.8, "After which part of a token's lifetime it is renewed.", scope=PER_BROKER, effect=REFUSED
+    "sasl.login.refresh.window.factor",
+    0.8,
+    "The fraction of a token's lifetime after which it is refreshed.",
+    scope=PER_BROKER,
+    effect=REFUSED,
 )
 
 SASL_LOGIN_REFRESH_WINDOW_JITTER = double(
-    "sasl.login.refresh.window.jitter", 0.05, "The random part of that time.", scope=PER_BROKER, effect=REFUSED
+    "sasl.login.refresh.window.jitter", 0.05, "The random jitter of the token refresh time.", scope=PER_BROKER, effect=REFUSED
 )
 
 SASL_LOGIN_REFRESH_MIN_PERIOD_SECONDS = short(
-    "sasl.login.refresh.min.period.seconds", 60, "The shortest time between two renewals of a token.", scope=PER_BROKER, effect=REFUSED
+    "sasl.login.refresh.min.period.seconds", 60, "The minimum time between two renewals of a token.", scope=PER_BROKER, effect=REFUSED
 )
 
 SASL_LOGIN_REFRESH_BUFFER_SECONDS = short(
     "sasl.login.refresh.buffer.seconds",
     300,
-    "How long before it expires a token is renewed at the latest.",
+    "A token is refreshed at least this long before it expires.",
     scope=PER_BROKER,
     effect=REFUSED,
 )
 
 SASL_LOGIN_RETRY_BACKOFF_MS = long(
-    "sasl.login.retry.backoff.ms", 100, "The first pause after a login failed.", importance=LOW, effect=REFUSED
+    "sasl.login.retry.backoff.ms", 100, "The initial backoff after a failed login.", importance=LOW, effect=REFUSED
 )
 
 SASL_LOGIN_RETRY_BACKOFF_MAX_MS = long(
-    "sasl.login.retry.backoff.max.ms", 10_000, "The longest pause after a login failed.", importance=LOW, effect=REFUSED
+    "sasl.login.retry.backoff.max.ms", 10_000, "The maximum backoff after a failed login.", importance=LOW, effect=REFUSED
 )
 
 SASL_KERBEROS_SERVICE_NAME = optional_string(
-    "sasl.kerberos.service.name", "The first part of the principal under which nodes of this cluster run.", scope=PER_BROKER
+    "sasl.kerberos.service.name", "The Kerberos service name: the first part of the nodes' principal.", scope=PER_BROKER
 )
 
 SASL_KERBEROS_KINIT_CMD = string(
@@ -153,7 +159,7 @@ SASL_KERBEROS_KINIT_CMD = string(
 SASL_KERBEROS_MIN_TIME_BEFORE_RELOGIN = long(
     "sasl.kerberos.min.time.before.relogin",
     60_000,
-    "The shortest time between two renewals of a Kerberos ticket.",
+    "The minimum time between two renewals of a Kerberos ticket.",
     scope=PER_BROKER,
     effect=REFUSED,
 )
@@ -161,7 +167,7 @@ SASL_KERBEROS_MIN_TIME_BEFORE_RELOGIN = long(
 SASL_KERBEROS_TICKET_RENEW_JITTER = double(
     "sasl.kerberos.ticket.renew.jitter",
     0.05,
-    "The random part of the time at which a Kerberos ticket is renewed.",
+    "The random jitter of the Kerberos ticket renewal time.",
     scope=PER_BROKER,
     effect=REFUSED,
 )
@@ -169,7 +175,7 @@ SASL_KERBEROS_TICKET_RENEW_JITTER = double(
 SASL_KERBEROS_TICKET_RENEW_WINDOW_FACTOR = double(
     "sasl.kerberos.ticket.renew.window.factor",
     0.8,
-    "After which part of its lifetime a Kerberos ticket is renewed.",
+    "The fraction of a Kerberos ticket's lifetime after which it is renewed.",
     scope=PER_BROKER,
     effect=REFUSED,
 )
@@ -177,7 +183,7 @@ SASL_KERBEROS_TICKET_RENEW_WINDOW_FACTOR = double(
 SASL_KERBEROS_PRINCIPAL_TO_LOCAL_RULES = listing(
     "sasl.kerberos.principal.to.local.rules",
     ("DEFAULT",),
-    "Rules that make short user names of Kerberos principals.",
+    "Rules that map Kerberos principals to short user names.",
     scope=PER_BROKER,
 )
 
@@ -194,9 +200,11 @@ SASL_OAUTHBEARER_JWT_VALIDATOR_CLASS = class_name(
     "The class that validates tokens. Only DefaultJwtValidator and BrokerJwtValidator are supported.",
 )
 
-SASL_OAUTHBEARER_TOKEN_ENDPOINT_URL = optional_string("sasl.oauthbearer.token.endpoint.url", "Where tokens are fetched.", effect=REFUSED)
+SASL_OAUTHBEARER_TOKEN_ENDPOINT_URL = optional_string(
+    "sasl.oauthbearer.token.endpoint.url", "The URL of the OAuth token endpoint.", effect=REFUSED
+)
 
-SASL_OAUTHBEARER_SCOPE = optional_string("sasl.oauthbearer.scope", "The scope that is asked for with a token.", effect=REFUSED)
+SASL_OAUTHBEARER_SCOPE = optional_string("sasl.oauthbearer.scope", "The scope to request with a token.", effect=REFUSED)
 
 SASL_OAUTHBEARER_SCOPE_CLAIM_NAME = string(
     "sasl.oauthbearer.scope.claim.name", "scope", "The claim of a token that holds its scope.", importance=LOW, effect=INERT
@@ -221,16 +229,18 @@ SASL_OAUTHBEARER_EXPECTED_ISSUER = optional_string(
     "sasl.oauthbearer.expected.issuer", "The issuer a token has to come from.", importance=HIGH
 )
 
-SASL_OAUTHBEARER_JWKS_ENDPOINT_URL = optional_string("sasl.oauthbearer.jwks.endpoint.url", "Where the keys that sign tokens are published.")
+SASL_OAUTHBEARER_JWKS_ENDPOINT_URL = optional_string(
+    "sasl.oauthbearer.jwks.endpoint.url", "The URL of the JWKS, which has the keys that verify tokens."
+)
 
 SASL_OAUTHBEARER_JWKS_ENDPOINT_REFRESH_MS = long(
-    "sasl.oauthbearer.jwks.endpoint.refresh.ms", 3_600_000, "How often the published keys are fetched again.", importance=LOW
+    "sasl.oauthbearer.jwks.endpoint.refresh.ms", 3_600_000, "How often the JWKS is refreshed.", importance=LOW
 )
 
 SASL_OAUTHBEARER_JWKS_ENDPOINT_RETRY_BACKOFF_MS = long(
     "sasl.oauthbearer.jwks.endpoint.retry.backoff.ms",
     100,
-    "The first pause after fetching the keys failed.",
+    "The initial backoff after a failed JWKS request.",
     importance=LOW,
     effect=REFUSED,
 )
@@ -238,23 +248,23 @@ SASL_OAUTHBEARER_JWKS_ENDPOINT_RETRY_BACKOFF_MS = long(
 SASL_OAUTHBEARER_JWKS_ENDPOINT_RETRY_BACKOFF_MAX_MS = long(
     "sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms",
     10_000,
-    "The longest pause after fetching the keys failed.",
+    "The maximum backoff after a failed JWKS request.",
     importance=LOW,
     effect=REFUSED,
 )
 
 SASL_OAUTHBEARER_CLIENT_CREDENTIALS_CLIENT_ID = optional_string(
-    "sasl.oauthbearer.client.credentials.client.id", "The name under which this node asks for tokens.", effect=REFUSED
+    "sasl.oauthbearer.client.credentials.client.id", "The OAuth client id of this node.", effect=REFUSED
 )
 
 SASL_OAUTHBEARER_CLIENT_CREDENTIALS_CLIENT_SECRET = password(
-    "sasl.oauthbearer.client.credentials.client.secret", "The secret with which this node asks for tokens.", effect=REFUSED
+    "sasl.oauthbearer.client.credentials.client.secret", "The OAuth client secret of this node.", effect=REFUSED
 )
 
 SASL_OAUTHBEARER_ASSERTION_ALGORITHM = string(
     "sasl.oauthbearer.assertion.algorithm",
     "RS256",
-    "The algorithm that signs the assertion with which a token is asked for.",
+    "The algorithm that signs the assertion in a token request.",
     effect=REFUSED,
     validator=OneOfAnyCase(("ES256", "RS256")),
 )
@@ -278,13 +288,13 @@ SASL_OAUTHBEARER_ASSERTION_CLAIM_ISS = optional_string(
 )
 
 SASL_OAUTHBEARER_ASSERTION_CLAIM_JTI_INCLUDE = boolean(
-    "sasl.oauthbearer.assertion.claim.jti.include", False, "The assertion carries an id of its own.", effect=REFUSED
+    "sasl.oauthbearer.assertion.claim.jti.include", False, "Whether the assertion includes a unique id (jti).", effect=REFUSED
 )
 
 SASL_OAUTHBEARER_ASSERTION_CLAIM_NBF_SECONDS = integer(
     "sasl.oauthbearer.assertion.claim.nbf.seconds",
     60,
-    "How long before now the assertion begins to be valid.",
+    "How long before its creation the assertion becomes valid (nbf).",
     importance=LOW,
     effect=REFUSED,
     minimum=0,
@@ -295,14 +305,16 @@ SASL_OAUTHBEARER_ASSERTION_CLAIM_SUB = optional_string(
     "sasl.oauthbearer.assertion.claim.sub", "The subject claim of the assertion.", effect=REFUSED
 )
 
-SASL_OAUTHBEARER_ASSERTION_FILE = optional_string("sasl.oauthbearer.assertion.file", "A file that holds a ready assertion.", effect=REFUSED)
+SASL_OAUTHBEARER_ASSERTION_FILE = optional_string(
+    "sasl.oauthbearer.assertion.file", "A file that contains a pre-generated assertion.", effect=REFUSED
+)
 
 SASL_OAUTHBEARER_ASSERTION_PRIVATE_KEY_FILE = optional_string(
     "sasl.oauthbearer.assertion.private.key.file", "The private key that signs the assertion.", effect=REFUSED
 )
 
 SASL_OAUTHBEARER_ASSERTION_PRIVATE_KEY_PASSPHRASE = password(
-    "sasl.oauthbearer.assertion.private.key.passphrase", "The passphrase of that private key.", effect=REFUSED
+    "sasl.oauthbearer.assertion.private.key.passphrase", "The passphrase of the assertion's private key.", effect=REFUSED
 )
 
 SASL_OAUTHBEARER_ASSERTION_TEMPLATE_FILE = optional_string(
@@ -312,16 +324,18 @@ SASL_OAUTHBEARER_ASSERTION_TEMPLATE_FILE = optional_string(
 SSL_CLIENT_AUTH = string(
     "ssl.client.auth",
     "none",
-    "Whether clients have to show a certificate.",
+    "Whether clients must present a certificate (mTLS).",
     scope=PER_BROKER,
     validator=OneOf(("required", "requested", "none")),
 )
 
-SSL_KEYSTORE_LOCATION = optional_string("ssl.keystore.location", "The file of this node's key and certificate.", scope=PER_BROKER)
+SSL_KEYSTORE_LOCATION = optional_string(
+    "ssl.keystore.location", "The keystore file with this node's key and certificate.", scope=PER_BROKER
+)
 
-SSL_KEYSTORE_PASSWORD = password("ssl.keystore.password", "The password of that file.", scope=PER_BROKER)
+SSL_KEYSTORE_PASSWORD = password("ssl.keystore.password", "The password of the keystore.", scope=PER_BROKER)
 
-SSL_KEYSTORE_TYPE = string("ssl.keystore.type", "JKS", "The format of that file.", scope=PER_BROKER)
+SSL_KEYSTORE_TYPE = string("ssl.keystore.type", "JKS", "The file format of the keystore.", scope=PER_BROKER)
 
 SSL_KEYSTORE_KEY = password("ssl.keystore.key", "This node's private key, in PEM.", scope=PER_BROKER)
 
@@ -329,11 +343,13 @@ SSL_KEYSTORE_CERTIFICATE_CHAIN = password("ssl.keystore.certificate.chain", "Thi
 
 SSL_KEY_PASSWORD = password("ssl.key.password", "The password of the private key.", scope=PER_BROKER)
 
-SSL_TRUSTSTORE_LOCATION = optional_string("ssl.truststore.location", "The file of the certificates this node trusts.", scope=PER_BROKER)
+SSL_TRUSTSTORE_LOCATION = optional_string(
+    "ssl.truststore.location", "The truststore file with the certificates that this node trusts.", scope=PER_BROKER
+)
 
-SSL_TRUSTSTORE_PASSWORD = password("ssl.truststore.password", "The password of that file.", scope=PER_BROKER)
+SSL_TRUSTSTORE_PASSWORD = password("ssl.truststore.password", "The password of the truststore.", scope=PER_BROKER)
 
-SSL_TRUSTSTORE_TYPE = string("ssl.truststore.type", "JKS", "The format of that file.", scope=PER_BROKER)
+SSL_TRUSTSTORE_TYPE = string("ssl.truststore.type", "JKS", "The file format of the truststore.", scope=PER_BROKER)
 
 SSL_TRUSTSTORE_CERTIFICATES = password("ssl.truststore.certificates", "The certificates this node trusts, in PEM.", scope=PER_BROKER)
 
@@ -342,7 +358,7 @@ SSL_PROTOCOL = string("ssl.protocol", "TLSv1.3", "With TLSv1.2, connections that
 SSL_ENABLED_PROTOCOLS = listing("ssl.enabled.protocols", ("TLSv1.2", "TLSv1.3"), "The TLS versions a connection may use.", scope=PER_BROKER)
 
 SSL_CIPHER_SUITES = listing(
-    "ssl.cipher.suites", (), "The cipher suites a connection may use, by Java's names; empty is the choice of OpenSSL.", scope=PER_BROKER
+    "ssl.cipher.suites", (), "The enabled cipher suites, by Java's names; empty uses OpenSSL's defaults.", scope=PER_BROKER
 )
 
 SSL_PROVIDER = optional_string("ssl.provider", "The Java security provider of TLS.", scope=PER_BROKER, effect=REFUSED)
@@ -372,13 +388,17 @@ SSL_ENDPOINT_IDENTIFICATION_ALGORITHM = string(
 )
 
 SSL_PRINCIPAL_MAPPING_RULES = string(
-    "ssl.principal.mapping.rules", "DEFAULT", "Rules that make user names of certificate subjects.", importance=LOW
+    "ssl.principal.mapping.rules", "DEFAULT", "Rules that map certificate subjects to user names.", importance=LOW
 )
 
 SSL_ALLOW_DN_CHANGES = boolean(
-    "ssl.allow.dn.changes", False, "A certificate loaded while running may have another subject.", importance=LOW, effect=INERT
+    "ssl.allow.dn.changes", False, "Whether a reloaded certificate may have a different subject.", importance=LOW, effect=INERT
 )
 
 SSL_ALLOW_SAN_CHANGES = boolean(
-    "ssl.allow.san.changes", False, "A certificate loaded while running may have other alternative names.", importance=LOW, effect=INERT
+    "ssl.allow.san.changes",
+    False,
+    "Whether a reloaded certificate may have different subject alternative names.",
+    importance=LOW,
+    effect=INERT,
 )

@@ -6,17 +6,21 @@ from odradek.config.declaration import CLUSTER_WIDE, HIGH, INERT, LOW, integer, 
 from odradek.config.validators import Elements
 
 GROUP_SHARE_SESSION_TIMEOUT_MS = integer(
-    "group.share.session.timeout.ms", 45_000, "A member of a share group that is silent for this long is removed.", effect=INERT, minimum=1
+    "group.share.session.timeout.ms",
+    45_000,
+    "A member of a share group that sends no heartbeat for this long is removed.",
+    effect=INERT,
+    minimum=1,
 )
 
 
 GROUP_SHARE_MIN_SESSION_TIMEOUT_MS = integer(
-    "group.share.min.session.timeout.ms", 45_000, "The shortest session timeout a share group may be given.", effect=INERT, minimum=1
+    "group.share.min.session.timeout.ms", 45_000, "The minimum session timeout that a share group can configure.", effect=INERT, minimum=1
 )
 
 
 GROUP_SHARE_MAX_SESSION_TIMEOUT_MS = integer(
-    "group.share.max.session.timeout.ms", 60_000, "The longest session timeout a share group may be given.", effect=INERT, minimum=1
+    "group.share.max.session.timeout.ms", 60_000, "The maximum session timeout that a share group can configure.", effect=INERT, minimum=1
 )
 
 
@@ -26,17 +30,25 @@ GROUP_SHARE_HEARTBEAT_INTERVAL_MS = integer(
 
 
 GROUP_SHARE_MIN_HEARTBEAT_INTERVAL_MS = integer(
-    "group.share.min.heartbeat.interval.ms", 5000, "The shortest heartbeat interval a share group may be given.", effect=INERT, minimum=1
+    "group.share.min.heartbeat.interval.ms",
+    5000,
+    "The minimum heartbeat interval that a share group can configure.",
+    effect=INERT,
+    minimum=1,
 )
 
 
 GROUP_SHARE_MAX_HEARTBEAT_INTERVAL_MS = integer(
-    "group.share.max.heartbeat.interval.ms", 15_000, "The longest heartbeat interval a share group may be given.", effect=INERT, minimum=1
+    "group.share.max.heartbeat.interval.ms",
+    15_000,
+    "The maximum heartbeat interval that a share group can configure.",
+    effect=INERT,
+    minimum=1,
 )
 
 
 GROUP_SHARE_MAX_SIZE = integer(
-    "group.share.max.size", 200, "How many members a share group may have.", effect=INERT, minimum=1, maximum=1000
+    "group.share.max.size", 200, "The maximum number of members in a share group.", effect=INERT, minimum=1, maximum=1000
 )
 
 
@@ -48,7 +60,7 @@ GROUP_SHARE_ASSIGNORS = listing(
 GROUP_SHARE_ASSIGNMENT_INTERVAL_MS = integer(
     "group.share.assignment.interval.ms",
     1000,
-    "The shortest time between two assignments of a share group.",
+    "The minimum time between two assignments of a share group.",
     scope=CLUSTER_WIDE,
     effect=INERT,
     minimum=0,
@@ -56,19 +68,27 @@ GROUP_SHARE_ASSIGNMENT_INTERVAL_MS = integer(
 
 
 GROUP_SHARE_MIN_ASSIGNMENT_INTERVAL_MS = integer(
-    "group.share.min.assignment.interval.ms", 0, "The shortest assignment interval a share group may be given.", effect=INERT, minimum=0
+    "group.share.min.assignment.interval.ms",
+    0,
+    "The minimum assignment interval that a share group can configure.",
+    effect=INERT,
+    minimum=0,
 )
 
 
 GROUP_SHARE_MAX_ASSIGNMENT_INTERVAL_MS = integer(
-    "group.share.max.assignment.interval.ms", 15_000, "The longest assignment interval a share group may be given.", effect=INERT, minimum=0
+    "group.share.max.assignment.interval.ms",
+    15_000,
+    "The maximum assignment interval that a share group can configure.",
+    effect=INERT,
+    minimum=0,
 )
 
 
 GROUP_SHARE_DELIVERY_COUNT_LIMIT = integer(
     "group.share.delivery.count.limit",
     5,
-    "How often a record of a share group is delivered before it counts as undeliverable.",
+    "The maximum number of delivery attempts for a record in a share group.",
     effect=INERT,
     minimum=2,
     maximum=10,
@@ -76,14 +96,19 @@ GROUP_SHARE_DELIVERY_COUNT_LIMIT = integer(
 
 
 GROUP_SHARE_MIN_DELIVERY_COUNT_LIMIT = integer(
-    "group.share.min.delivery.count.limit", 2, "The smallest delivery limit a share group may be given.", effect=INERT, minimum=2, maximum=5
+    "group.share.min.delivery.count.limit",
+    2,
+    "The minimum delivery limit that a share group can configure.",
+    effect=INERT,
+    minimum=2,
+    maximum=5,
 )
 
 
 GROUP_SHARE_MAX_DELIVERY_COUNT_LIMIT = integer(
     "group.share.max.delivery.count.limit",
     10,
-    "The largest delivery limit a share group may be given.",
+    "The maximum delivery limit that a share group can configure.",
     effect=INERT,
     minimum=5,
     maximum=25,
@@ -93,7 +118,7 @@ GROUP_SHARE_MAX_DELIVERY_COUNT_LIMIT = integer(
 GROUP_SHARE_RECORD_LOCK_DURATION_MS = integer(
     "group.share.record.lock.duration.ms",
     30_000,
-    "How long a consumer of a share group holds a record before it goes to another.",
+    "How long a share consumer holds the lock on a record before the record is redelivered.",
     effect=INERT,
     minimum=1000,
     maximum=3_600_000,
@@ -103,7 +128,7 @@ GROUP_SHARE_RECORD_LOCK_DURATION_MS = integer(
 GROUP_SHARE_MIN_RECORD_LOCK_DURATION_MS = integer(
     "group.share.min.record.lock.duration.ms",
     15_000,
-    "The shortest record lock a share group may be given.",
+    "The minimum record lock duration that a share group can configure.",
     effect=INERT,
     minimum=1000,
     maximum=30_000,
@@ -113,7 +138,7 @@ GROUP_SHARE_MIN_RECORD_LOCK_DURATION_MS = integer(
 GROUP_SHARE_MAX_RECORD_LOCK_DURATION_MS = integer(
     "group.share.max.record.lock.duration.ms",
     60_000,
-    "The longest record lock a share group may be given.",
+    "The maximum record lock duration that a share group can configure.",
     effect=INERT,
     minimum=30_000,
     maximum=3_600_000,
@@ -123,7 +148,7 @@ GROUP_SHARE_MAX_RECORD_LOCK_DURATION_MS = integer(
 GROUP_SHARE_PARTITION_MAX_RECORD_LOCKS = integer(
     "group.share.partition.max.record.locks",
     2000,
-    "How many records of one partition a share group may hold at once.",
+    "The maximum number of locked records per partition in a share group.",
     effect=INERT,
     minimum=100,
     maximum=10_000,
@@ -133,7 +158,7 @@ GROUP_SHARE_PARTITION_MAX_RECORD_LOCKS = integer(
 GROUP_SHARE_MIN_PARTITION_MAX_RECORD_LOCKS = integer(
     "group.share.min.partition.max.record.locks",
     100,
-    "The smallest number of record locks a share group may be given.",
+    "The minimum number of record locks that a share group can configure.",
     effect=INERT,
     minimum=100,
     maximum=2000,
@@ -143,7 +168,7 @@ GROUP_SHARE_MIN_PARTITION_MAX_RECORD_LOCKS = integer(
 GROUP_SHARE_MAX_PARTITION_MAX_RECORD_LOCKS = integer(
     "group.share.max.partition.max.record.locks",
     4000,
-    "The largest number of record locks a share group may be given.",
+    "The maximum number of record locks that a share group can configure.",
     effect=INERT,
     minimum=2000,
     maximum=10_000,
@@ -151,14 +176,14 @@ GROUP_SHARE_MAX_PARTITION_MAX_RECORD_LOCKS = integer(
 
 
 GROUP_SHARE_MAX_SHARE_SESSIONS = integer(
-    "group.share.max.share.sessions", 2000, "How many share sessions the node remembers.", effect=INERT, minimum=1
+    "group.share.max.share.sessions", 2000, "The maximum number of share sessions per broker.", effect=INERT, minimum=1
 )
 
 
 GROUP_SHARE_INITIALIZE_RETRY_INTERVAL_MS = integer(
     "group.share.initialize.retry.interval.ms",
     30_000,
-    "How long the coordinator waits before it tries again to set up the state of a shared partition.",
+    "The backoff before the coordinator retries initializing a share partition.",
     importance=LOW,
     effect=INERT,
     minimum=1,
@@ -176,14 +201,14 @@ GROUP_SHARE_PERSISTER_CLASS_NAME = string(
 
 
 SHARE_COORDINATOR_THREADS = integer(
-    "share.coordinator.threads", 1, "How many shards of the share coordinator run at once in a Java broker.", effect=INERT, minimum=1
+    "share.coordinator.threads", 1, "The number of share coordinator threads in a Java broker.", effect=INERT, minimum=1
 )
 
 
 SHARE_COORDINATOR_APPEND_LINGER_MS = integer(
     "share.coordinator.append.linger.ms",
     -1,
-    "How long the share coordinator gathers records before it writes them; -1 adapts to the load.",
+    "How long the share coordinator accumulates records before it writes them; -1 adapts to the load.",
     effect=INERT,
     minimum=-1,
 )
@@ -202,7 +227,7 @@ SHARE_COORDINATOR_CACHED_BUFFER_MAX_BYTES = integer(
 SHARE_COORDINATOR_LOAD_BUFFER_SIZE = integer(
     "share.coordinator.load.buffer.size",
     5_242_880,
-    "How many bytes are read at once when the share coordinator loads its state.",
+    "The read size in bytes when the share coordinator loads its state.",
     importance=HIGH,
     effect=INERT,
     minimum=1,
@@ -222,7 +247,7 @@ SHARE_COORDINATOR_WRITE_TIMEOUT_MS = integer(
 SHARE_COORDINATOR_COLD_PARTITION_SNAPSHOT_INTERVAL_MS = integer(
     "share.coordinator.cold.partition.snapshot.interval.ms",
     300_000,
-    "How often the state of a shared partition that nobody uses is written whole.",
+    "How often a snapshot of an idle share partition is written.",
     importance=LOW,
     effect=INERT,
     minimum=1,
@@ -233,7 +258,7 @@ SHARE_COORDINATOR_COLD_PARTITION_SNAPSHOT_INTERVAL_MS = integer(
 SHARE_COORDINATOR_SNAPSHOT_UPDATE_RECORDS_PER_SNAPSHOT = integer(
     "share.coordinator.snapshot.update.records.per.snapshot",
     500,
-    "How many changes of a shared partition's state are written before it is written whole.",
+    "The number of update records between two snapshots of a share partition.",
     effect=INERT,
     minimum=0,
     maximum=500,
@@ -243,7 +268,7 @@ SHARE_COORDINATOR_SNAPSHOT_UPDATE_RECORDS_PER_SNAPSHOT = integer(
 SHARE_COORDINATOR_STATE_TOPIC_NUM_PARTITIONS = integer(
     "share.coordinator.state.topic.num.partitions",
     50,
-    "How many partitions the topic of share group state has.",
+    "The number of partitions of the share group state topic.",
     importance=HIGH,
     minimum=1,
 )
@@ -252,21 +277,21 @@ SHARE_COORDINATOR_STATE_TOPIC_NUM_PARTITIONS = integer(
 SHARE_COORDINATOR_STATE_TOPIC_REPLICATION_FACTOR = short(
     "share.coordinator.state.topic.replication.factor",
     3,
-    "How many replicas the topic of share group state has.",
+    "The replication factor of the share group state topic.",
     importance=HIGH,
     minimum=1,
 )
 
 
 SHARE_COORDINATOR_STATE_TOPIC_MIN_ISR = short(
-    "share.coordinator.state.topic.min.isr", 2, "The min.insync.replicas of the topic of share group state.", importance=HIGH, minimum=1
+    "share.coordinator.state.topic.min.isr", 2, "The min.insync.replicas of the share group state topic.", importance=HIGH, minimum=1
 )
 
 
 SHARE_COORDINATOR_STATE_TOPIC_SEGMENT_BYTES = integer(
     "share.coordinator.state.topic.segment.bytes",
     104_857_600,
-    "The segment size of the topic of share group state.",
+    "The segment size of the share group state topic.",
     importance=HIGH,
     minimum=1,
 )
@@ -275,7 +300,7 @@ SHARE_COORDINATOR_STATE_TOPIC_SEGMENT_BYTES = integer(
 SHARE_COORDINATOR_STATE_TOPIC_COMPRESSION_CODEC = integer(
     "share.coordinator.state.topic.compression.codec",
     0,
-    "The compression of the topic of share group state, as in offsets.topic.compression.codec.",
+    "The compression of the share group state topic, as in offsets.topic.compression.codec.",
     importance=HIGH,
     effect=INERT,
 )

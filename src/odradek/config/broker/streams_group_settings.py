@@ -8,19 +8,27 @@ from odradek.config.declaration import CLUSTER_WIDE, INERT, integer
 GROUP_STREAMS_SESSION_TIMEOUT_MS = integer(
     "group.streams.session.timeout.ms",
     45_000,
-    "A member of a streams group that is silent for this long is removed.",
+    "A member of a streams group that sends no heartbeat for this long is removed.",
     effect=INERT,
     minimum=1,
 )
 
 
 GROUP_STREAMS_MIN_SESSION_TIMEOUT_MS = integer(
-    "group.streams.min.session.timeout.ms", 45_000, "The shortest session timeout a streams group may be given.", effect=INERT, minimum=1
+    "group.streams.min.session.timeout.ms",
+    45_000,
+    "The minimum session timeout that a streams group can configure.",
+    effect=INERT,
+    minimum=1,
 )
 
 
 GROUP_STREAMS_MAX_SESSION_TIMEOUT_MS = integer(
-    "group.streams.max.session.timeout.ms", 60_000, "The longest session timeout a streams group may be given.", effect=INERT, minimum=1
+    "group.streams.max.session.timeout.ms",
+    60_000,
+    "The maximum session timeout that a streams group can configure.",
+    effect=INERT,
+    minimum=1,
 )
 
 
@@ -32,7 +40,7 @@ GROUP_STREAMS_HEARTBEAT_INTERVAL_MS = integer(
 GROUP_STREAMS_MIN_HEARTBEAT_INTERVAL_MS = integer(
     "group.streams.min.heartbeat.interval.ms",
     5000,
-    "The shortest heartbeat interval a streams group may be given.",
+    "The minimum heartbeat interval that a streams group can configure.",
     effect=INERT,
     minimum=1,
 )
@@ -41,19 +49,21 @@ GROUP_STREAMS_MIN_HEARTBEAT_INTERVAL_MS = integer(
 GROUP_STREAMS_MAX_HEARTBEAT_INTERVAL_MS = integer(
     "group.streams.max.heartbeat.interval.ms",
     15_000,
-    "The longest heartbeat interval a streams group may be given.",
+    "The maximum heartbeat interval that a streams group can configure.",
     effect=INERT,
     minimum=1,
 )
 
 
-GROUP_STREAMS_MAX_SIZE = integer("group.streams.max.size", INT_MAX, "How many members a streams group may have.", effect=INERT, minimum=1)
+GROUP_STREAMS_MAX_SIZE = integer(
+    "group.streams.max.size", INT_MAX, "The maximum number of members in a streams group.", effect=INERT, minimum=1
+)
 
 
 GROUP_STREAMS_ASSIGNMENT_INTERVAL_MS = integer(
     "group.streams.assignment.interval.ms",
     1000,
-    "The shortest time between two assignments of a streams group.",
+    "The minimum time between two assignments of a streams group.",
     scope=CLUSTER_WIDE,
     effect=INERT,
     minimum=0,
@@ -61,33 +71,41 @@ GROUP_STREAMS_ASSIGNMENT_INTERVAL_MS = integer(
 
 
 GROUP_STREAMS_MIN_ASSIGNMENT_INTERVAL_MS = integer(
-    "group.streams.min.assignment.interval.ms", 0, "The shortest assignment interval a streams group may be given.", effect=INERT, minimum=0
+    "group.streams.min.assignment.interval.ms",
+    0,
+    "The minimum assignment interval that a streams group can configure.",
+    effect=INERT,
+    minimum=0,
 )
 
 
 GROUP_STREAMS_MAX_ASSIGNMENT_INTERVAL_MS = integer(
     "group.streams.max.assignment.interval.ms",
     15_000,
-    "The longest assignment interval a streams group may be given.",
+    "The maximum assignment interval that a streams group can configure.",
     effect=INERT,
     minimum=0,
 )
 
 
 GROUP_STREAMS_NUM_STANDBY_REPLICAS = integer(
-    "group.streams.num.standby.replicas", 0, "How many standby copies of each task's state a streams group keeps.", effect=INERT, minimum=0
+    "group.streams.num.standby.replicas", 0, "The number of standby replicas per task in a streams group.", effect=INERT, minimum=0
 )
 
 
 GROUP_STREAMS_MAX_STANDBY_REPLICAS = integer(
-    "group.streams.max.standby.replicas", 2, "The most standby copies a streams group may be given.", effect=INERT, minimum=0
+    "group.streams.max.standby.replicas",
+    2,
+    "The maximum number of standby replicas that a streams group can configure.",
+    effect=INERT,
+    minimum=0,
 )
 
 
 GROUP_STREAMS_INITIAL_REBALANCE_DELAY_MS = integer(
     "group.streams.initial.rebalance.delay.ms",
     3000,
-    "How long the coordinator of a new streams group waits for more members before it assigns.",
+    "How long the coordinator waits for more members before the first rebalance of a new streams group.",
     effect=INERT,
     minimum=0,
 )

@@ -10,7 +10,7 @@ from odradek.config.declaration import HIGH, LOW, boolean, integer, short
 TRANSACTIONAL_ID_EXPIRATION_MS = integer(
     "transactional.id.expiration.ms",
     604_800_000,
-    "A transactional id that was not used for this long is forgotten.",
+    "A transactional id expires after this long without use.",
     importance=HIGH,
     minimum=1,
 )
@@ -18,7 +18,7 @@ TRANSACTIONAL_ID_EXPIRATION_MS = integer(
 TRANSACTION_MAX_TIMEOUT_MS = integer(
     "transaction.max.timeout.ms",
     900_000,
-    "The longest transaction timeout a producer may ask for.",
+    "The maximum transaction timeout that a producer may request.",
     importance=HIGH,
     minimum=1,
 )
@@ -26,7 +26,7 @@ TRANSACTION_MAX_TIMEOUT_MS = integer(
 TRANSACTION_ABORT_TIMED_OUT_TRANSACTION_CLEANUP_INTERVAL_MS = integer(
     "transaction.abort.timed.out.transaction.cleanup.interval.ms",
     10_000,
-    "How often transactions that ran out of time are looked for.",
+    "How often the coordinator aborts transactions that have timed out.",
     importance=LOW,
     minimum=1,
 )
@@ -34,31 +34,31 @@ TRANSACTION_ABORT_TIMED_OUT_TRANSACTION_CLEANUP_INTERVAL_MS = integer(
 TRANSACTION_REMOVE_EXPIRED_TRANSACTION_CLEANUP_INTERVAL_MS = integer(
     "transaction.remove.expired.transaction.cleanup.interval.ms",
     3_600_000,
-    "How often transactional ids to forget are looked for.",
+    "How often the coordinator removes expired transactional ids.",
     importance=LOW,
     minimum=1,
 )
 
 TRANSACTION_STATE_LOG_NUM_PARTITIONS = integer(
-    "transaction.state.log.num.partitions", 50, "How many partitions the topic of transaction state has.", importance=HIGH, minimum=1
+    "transaction.state.log.num.partitions", 50, "The number of partitions of the transaction state topic.", importance=HIGH, minimum=1
 )
 
 TRANSACTION_STATE_LOG_REPLICATION_FACTOR = short(
-    "transaction.state.log.replication.factor", 3, "How many replicas the topic of transaction state has.", importance=HIGH, minimum=1
+    "transaction.state.log.replication.factor", 3, "The replication factor of the transaction state topic.", importance=HIGH, minimum=1
 )
 
 TRANSACTION_STATE_LOG_MIN_ISR = integer(
-    "transaction.state.log.min.isr", 2, "The min.insync.replicas of the topic of transaction state.", importance=HIGH, minimum=1
+    "transaction.state.log.min.isr", 2, "The min.insync.replicas of the transaction state topic.", importance=HIGH, minimum=1
 )
 
 TRANSACTION_STATE_LOG_SEGMENT_BYTES = integer(
-    "transaction.state.log.segment.bytes", 104_857_600, "The segment size of the topic of transaction state.", importance=HIGH, minimum=1
+    "transaction.state.log.segment.bytes", 104_857_600, "The segment size of the transaction state topic.", importance=HIGH, minimum=1
 )
 
 TRANSACTION_STATE_LOG_LOAD_BUFFER_SIZE = integer(
     "transaction.state.log.load.buffer.size",
     5_242_880,
-    "How many bytes are read at once when a coordinator loads its transactions.",
+    "The read size in bytes when a coordinator loads its transactions.",
     importance=HIGH,
     minimum=1,
 )
@@ -66,14 +66,14 @@ TRANSACTION_STATE_LOG_LOAD_BUFFER_SIZE = integer(
 TRANSACTION_TWO_PHASE_COMMIT_ENABLE = boolean(
     "transaction.two.phase.commit.enable",
     False,
-    "Producers may keep a transaction prepared for longer than any timeout.",
+    "Whether producers may use two-phase commit, whose transactions never time out.",
     importance=LOW,
 )
 
 ADD_PARTITIONS_TO_TXN_RETRY_BACKOFF_MS = integer(
     "add.partitions.to.txn.retry.backoff.ms",
     20,
-    "The first pause before the broker asks again whether a partition belongs to a transaction.",
+    "The initial backoff before the broker retries adding a partition to a transaction.",
     importance=HIGH,
     minimum=1,
 )
@@ -81,7 +81,7 @@ ADD_PARTITIONS_TO_TXN_RETRY_BACKOFF_MS = integer(
 ADD_PARTITIONS_TO_TXN_RETRY_BACKOFF_MAX_MS = integer(
     "add.partitions.to.txn.retry.backoff.max.ms",
     100,
-    "The longest time the broker keeps asking whether a partition belongs to a transaction.",
+    "How long the broker keeps retrying to add a partition to a transaction.",
     importance=HIGH,
     minimum=0,
 )

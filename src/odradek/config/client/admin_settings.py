@@ -6,16 +6,20 @@ from odradek.config.client.common_settings import COMMON_SETTINGS
 from odradek.config.declaration import HIGH, INERT, LOW, REFUSED, integer, listing
 from odradek.config.setting import Setting
 
-DEFAULT_API_TIMEOUT_MS = integer(
-    "default.api.timeout.ms", 60_000, "How long an operation may take, with all that is tried again.", minimum=0
-)
+DEFAULT_API_TIMEOUT_MS = integer("default.api.timeout.ms", 60_000, "The timeout of an operation, including retries.", minimum=0)
 
 ADMIN_SETTINGS: dict[str, Setting[object]] = {
     setting.name: setting
     for setting in (
         *COMMON_SETTINGS,
         DEFAULT_API_TIMEOUT_MS,
-        listing("bootstrap.controllers", (), "Ask a broker: it passes on what only controllers decide.", importance=HIGH, effect=REFUSED),
-        integer("retries", 2_147_483_647, "Only `default.api.timeout.ms` ends the trying.", importance=LOW, effect=INERT, minimum=0),
+        listing(
+            "bootstrap.controllers",
+            (),
+            "Connect to a broker instead; it forwards requests to the controller.",
+            importance=HIGH,
+            effect=REFUSED,
+        ),
+        integer("retries", 2_147_483_647, "Retries are limited only by `default.api.timeout.ms`.", importance=LOW, effect=INERT, minimum=0),
     )
 }

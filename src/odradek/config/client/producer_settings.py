@@ -10,26 +10,30 @@ from odradek.config.validators import GzipLevel, NonEmptyText, OneOf
 ACKS = string(
     "acks",
     "all",
-    "Who has to hold a record before it counts: all replicas in sync, the leader alone (1), or nobody (0).",
+    "The acknowledgments that a write needs: all in-sync replicas (all), the leader only (1), or none (0).",
     importance=LOW,
     validator=OneOf(("all", "-1", "0", "1")),
 )
-BATCH_SIZE = integer("batch.size", 16_384, "How many bytes of records for one partition go together at most.", minimum=0)
-BUFFER_MEMORY = long("buffer.memory", 33_554_432, "How many bytes may wait for being sent.", importance=HIGH, minimum=0)
+BATCH_SIZE = integer("batch.size", 16_384, "The maximum size of a batch for one partition, in bytes.", minimum=0)
+BUFFER_MEMORY = long("buffer.memory", 33_554_432, "The maximum bytes of records waiting to be sent.", importance=HIGH, minimum=0)
 COMPRESSION_TYPE = string(
     "compression.type", "none", "How batches are compressed.", importance=HIGH, validator=OneOf(("none", "gzip", "snappy", "lz4", "zstd"))
 )
-COMPRESSION_GZIP_LEVEL = integer("compression.gzip.level", -1, "The effort of gzip; -1 leaves it to the library.", validator=GzipLevel())
-COMPRESSION_LZ4_LEVEL = integer("compression.lz4.level", 9, "The effort of lz4.", minimum=1, maximum=17)
-COMPRESSION_ZSTD_LEVEL = integer("compression.zstd.level", 3, "The effort of zstd.", minimum=-131_072, maximum=22)
-DELIVERY_TIMEOUT_MS = integer("delivery.timeout.ms", 120_000, "How long a record is tried to be delivered, waiting included.", minimum=0)
-ENABLE_IDEMPOTENCE = boolean("enable.idempotence", True, "A record that is sent again is written once, and in order.", importance=LOW)
-LINGER_MS = long("linger.ms", 5, "How long a batch that is not full waits for more records.", minimum=0)
-MAX_BLOCK_MS = long("max.block.ms", 60_000, "How long a call waits for room, for metadata or for the transaction coordinator.", minimum=0)
-MAX_IN_FLIGHT = integer(
-    "max.in.flight.requests.per.connection", 5, "How many requests may be on their way to one broker.", importance=LOW, minimum=1
+COMPRESSION_GZIP_LEVEL = integer(
+    "compression.gzip.level", -1, "The gzip compression level; -1 is the library's default.", validator=GzipLevel()
 )
-MAX_REQUEST_SIZE = integer("max.request.size", 1_048_576, "How many bytes a record, or a request, may have.", minimum=0)
+COMPRESSION_LZ4_LEVEL = integer("compression.lz4.level", 9, "The lz4 compression level.", minimum=1, maximum=17)
+COMPRESSION_ZSTD_LEVEL = integer("compression.zstd.level", 3, "The zstd compression level.", minimum=-131_072, maximum=22)
+DELIVERY_TIMEOUT_MS = integer(
+    "delivery.timeout.ms", 120_000, "The time limit for delivering a record, including queueing and retries.", minimum=0
+)
+ENABLE_IDEMPOTENCE = boolean("enable.idempotence", True, "Whether retried records are written exactly once and in order.", importance=LOW)
+LINGER_MS = long("linger.ms", 5, "How long a batch that is not full waits for more records.", minimum=0)
+MAX_BLOCK_MS = long("max.block.ms", 60_000, "How long a call waits for buffer space, metadata or the transaction coordinator.", minimum=0)
+MAX_IN_FLIGHT = integer(
+    "max.in.flight.requests.per.connection", 5, "The maximum number of in-flight requests per broker.", importance=LOW, minimum=1
+)
+MAX_REQUEST_SIZE = integer("max.request.size", 1_048_576, "The maximum size of a record or a request, in bytes.", minimum=0)
 METADATA_MAX_IDLE_MS = long(
     "metadata.max.idle.ms",
     300_000,
@@ -38,14 +42,16 @@ METADATA_MAX_IDLE_MS = long(
     minimum=5_000,
 )
 ADAPTIVE_PARTITIONING = boolean(
-    "partitioner.adaptive.partitioning.enable", True, "Records without a key go less often to brokers that are behind.", importance=LOW
+    "partitioner.adaptive.partitioning.enable", True, "Whether fewer records without a key are sent to slower brokers.", importance=LOW
 )
-PARTITIONER_IGNORE_KEYS = boolean("partitioner.ignore.keys", False, "Keys do not choose the partition.")
-PARTITIONER_CLASS = class_name("partitioner.class", None, "Only Kafka's RoundRobinPartitioner; pass `partitioner` for one of your own.")
-RETRIES = integer("retries", 2_147_483_647, "How often a batch is sent again.", importance=HIGH, minimum=0)
-TRANSACTION_TIMEOUT_MS = integer("transaction.timeout.ms", 60_000, "After how long brokers abort an open transaction.", importance=LOW)
+PARTITIONER_IGNORE_KEYS = boolean("partitioner.ignore.keys", False, "Whether the partitioner ignores record keys.")
+PARTITIONER_CLASS = class_name("partitioner.class", None, "Only Kafka's RoundRobinPartitioner; pass `partitioner` for a custom one.")
+RETRIES = integer("retries", 2_147_483_647, "The maximum number of retries per batch.", importance=HIGH, minimum=0)
+TRANSACTION_TIMEOUT_MS = integer(
+    "transaction.timeout.ms", 60_000, "The time after which the coordinator aborts an open transaction.", importance=LOW
+)
 TRANSACTIONAL_ID = optional_string(
-    "transactional.id", "The name under which this producer has transactions, across restarts.", importance=LOW, validator=NonEmptyText()
+    "transactional.id", "The id that identifies this transactional producer across restarts.", importance=LOW, validator=NonEmptyText()
 )
 
 PRODUCER_SETTINGS: dict[str, Setting[object]] = {
@@ -74,9 +80,7 @@ PRODUCER_SETTINGS: dict[str, Setting[object]] = {
         class_name("key.serializer", None, "A Java class; pass `key_serializer` instead.", importance=HIGH, effect=REFUSED),
         class_name("value.serializer", None, "A Java class; pass `value_serializer` instead.", importance=HIGH, effect=REFUSED),
         METADATA_MAX_IDLE_MS,
-        long(
-            "partitioner.availability.timeout.ms", 0, "Brokers that take nothing are avoided after this long.", importance=LOW, effect=INERT
-        ),
+        long("partitioner.availability.timeout.ms", 0, "Unresponsive brokers are avoided after this long.", importance=LOW, effect=INERT),
         boolean("transaction.two.phase.commit.enable", False, "Transactions without a timeout.", importance=LOW, effect=REFUSED),
     )
 }

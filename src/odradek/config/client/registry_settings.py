@@ -12,27 +12,29 @@ from odradek.config.setting import Setting
 from odradek.config.validators import OneOfAnyCase
 
 SCHEMA_REGISTRY_URL = listing(
-    "schema.registry.url", (), "Where the registry is found; several are tried in turn.", importance=HIGH, required=True
+    "schema.registry.url", (), "The URLs of the schema registry, which are tried in order.", importance=HIGH, required=True
 )
 BASIC_AUTH_USER_INFO = password("basic.auth.user.info", "User and password, as `user:password`.", importance=HIGH)
 BASIC_AUTH_CREDENTIALS_SOURCE = string(
     "basic.auth.credentials.source",
     "URL",
-    "Where user and password come from. `basic.auth.user.info` counts whenever it is given.",
+    "The source of the user and password. `basic.auth.user.info` is always used if it is set.",
     importance=LOW,
     validator=OneOfAnyCase(("URL", "USER_INFO")),
 )
 BEARER_AUTH_TOKEN = password("bearer.auth.token", "A token; pass `token`, a function, for tokens that expire.", importance=HIGH)
 BEARER_AUTH_LOGICAL_CLUSTER = optional_string("bearer.auth.logical.cluster", "The registry that a token is for, in a cloud with many.")
 BEARER_AUTH_IDENTITY_POOL_ID = optional_string("bearer.auth.identity.pool.id", "The identity pool that a token belongs to.")
-HTTP_CONNECT_TIMEOUT_MS = integer("http.connect.timeout.ms", 10_000, "How long opening a connection may take.", minimum=1)
-HTTP_READ_TIMEOUT_MS = integer("http.read.timeout.ms", 30_000, "How long the registry may take for a response.", minimum=1)
-MAX_RETRIES = integer("max.retries", 3, "How often a request is sent again when the registry cannot serve it now.", minimum=0, maximum=100)
-RETRIES_WAIT_MS = integer("retries.wait.ms", 1_000, "The first pause before that at most; it doubles each time.", minimum=0)
-RETRIES_MAX_WAIT_MS = integer("retries.max.wait.ms", 20_000, "The longest pause.", minimum=0)
-MAX_SCHEMAS_PER_SUBJECT = integer("max.schemas.per.subject", 1_000, "How many schemas are remembered, of each kind of question.", minimum=1)
-LATEST_CACHE_SIZE = integer("latest.cache.size", 1_000, "Of how many subjects the latest version is remembered.", minimum=1)
-LATEST_CACHE_TTL_SEC = integer("latest.cache.ttl.sec", -1, "How long a latest version is taken for the latest; -1: for ever.", minimum=-1)
+HTTP_CONNECT_TIMEOUT_MS = integer("http.connect.timeout.ms", 10_000, "The timeout for opening a connection.", minimum=1)
+HTTP_READ_TIMEOUT_MS = integer("http.read.timeout.ms", 30_000, "How long the client waits for a response.", minimum=1)
+MAX_RETRIES = integer(
+    "max.retries", 3, "The maximum number of retries when the registry is temporarily unavailable.", minimum=0, maximum=100
+)
+RETRIES_WAIT_MS = integer("retries.wait.ms", 1_000, "The upper bound of the first retry backoff; it doubles with each retry.", minimum=0)
+RETRIES_MAX_WAIT_MS = integer("retries.max.wait.ms", 20_000, "The maximum retry backoff.", minimum=0)
+MAX_SCHEMAS_PER_SUBJECT = integer("max.schemas.per.subject", 1_000, "The number of cached schemas per kind of lookup.", minimum=1)
+LATEST_CACHE_SIZE = integer("latest.cache.size", 1_000, "The number of subjects whose latest version is cached.", minimum=1)
+LATEST_CACHE_TTL_SEC = integer("latest.cache.ttl.sec", -1, "How long a subject's latest version is cached; -1 is no limit.", minimum=-1)
 
 REGISTRY_SETTINGS: Mapping[str, Setting[object]] = {
     row.name: row

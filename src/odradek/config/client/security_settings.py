@@ -21,7 +21,7 @@ from odradek.config.declaration import (
 from odradek.config.validators import OneOfAnyCase
 
 _OF_BROKERS = "Brokers check tokens."
-_OF_KERBEROS = "`kinit` or a keytab (KRB5_CLIENT_KTNAME) sees to tickets."
+_OF_KERBEROS = "Tickets come from `kinit` or a keytab (KRB5_CLIENT_KTNAME)."
 
 SECURITY_PROTOCOL = string(
     "security.protocol",
@@ -32,7 +32,7 @@ SECURITY_PROTOCOL = string(
 SSL_TRUSTSTORE_LOCATION = optional_string(
     "ssl.truststore.location", "A PEM file with the trusted certificates. It replaces the system's CAs.", importance=HIGH
 )
-SSL_TRUSTSTORE_CERTIFICATES = password("ssl.truststore.certificates", "The same as text.", importance=HIGH)
+SSL_TRUSTSTORE_CERTIFICATES = password("ssl.truststore.certificates", "The trusted certificates as PEM text.", importance=HIGH)
 SSL_KEYSTORE_LOCATION = optional_string("ssl.keystore.location", "A PEM file with this client's key and certificates.", importance=HIGH)
 SSL_KEYSTORE_CERTIFICATE_CHAIN = password("ssl.keystore.certificate.chain", "This client's certificates as text.", importance=HIGH)
 SSL_KEYSTORE_KEY = password("ssl.keystore.key", "This client's key as text.", importance=HIGH)
@@ -40,27 +40,27 @@ SSL_KEY_PASSWORD = password("ssl.key.password", "The password of the key.", impo
 SSL_ENDPOINT_IDENTIFICATION_ALGORITHM = string(
     "ssl.endpoint.identification.algorithm",
     "https",
-    "Whether a broker's certificate has to name its host; empty: no.",
+    "Enables host name verification of broker certificates; empty disables it.",
     importance=LOW,
 )
 SSL_CIPHER_SUITES = listing("ssl.cipher.suites", (), "The allowed cipher suites, by Java's names; empty: OpenSSL's.", importance=LOW)
 SSL_ENABLED_PROTOCOLS = listing("ssl.enabled.protocols", ("TLSv1.2", "TLSv1.3"), "The allowed TLS versions.")
-SASL_MECHANISM = string(
-    "sasl.mechanism", "GSSAPI", "How this client proves who it is: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER, GSSAPI."
-)
+SASL_MECHANISM = string("sasl.mechanism", "GSSAPI", "The SASL mechanism: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER or GSSAPI.")
 SASL_KERBEROS_SERVICE_NAME = optional_string(
     "sasl.kerberos.service.name", "The first part of the brokers' principal; `kafka` unless it is set."
 )
-SASL_JAAS_CONFIG = password("sasl.jaas.config", "User and password in Java's notation.")
+SASL_JAAS_CONFIG = password("sasl.jaas.config", "The user and password in JAAS format.")
 # The names that librdkafka and the clients built on it use.
 SASL_USERNAME = optional_string("sasl.username", "The user, for PLAIN and SCRAM.")
 SASL_PASSWORD = password("sasl.password", "The user's password.")
-SASL_OAUTHBEARER_TOKEN_ENDPOINT_URL = optional_string("sasl.oauthbearer.token.endpoint.url", "Where tokens come from (client credentials).")
-SASL_OAUTHBEARER_CLIENT_ID = optional_string("sasl.oauthbearer.client.credentials.client.id", "This client's id there.")
-SASL_OAUTHBEARER_CLIENT_SECRET = password("sasl.oauthbearer.client.credentials.client.secret", "Its secret.")
-SASL_OAUTHBEARER_SCOPE = optional_string("sasl.oauthbearer.scope", "What a token is asked for.")
+SASL_OAUTHBEARER_TOKEN_ENDPOINT_URL = optional_string(
+    "sasl.oauthbearer.token.endpoint.url", "The URL of the OAuth token endpoint (client credentials grant)."
+)
+SASL_OAUTHBEARER_CLIENT_ID = optional_string("sasl.oauthbearer.client.credentials.client.id", "The OAuth client id.")
+SASL_OAUTHBEARER_CLIENT_SECRET = password("sasl.oauthbearer.client.credentials.client.secret", "The OAuth client secret.")
+SASL_OAUTHBEARER_SCOPE = optional_string("sasl.oauthbearer.scope", "The scope to request with a token.")
 
-_OF_JAVA = "Java's; Python's own is used."
+_OF_JAVA = "Only for the Java client."
 SECURITY_SETTINGS = (
     SECURITY_PROTOCOL,
     SSL_TRUSTSTORE_LOCATION,
@@ -80,13 +80,13 @@ SECURITY_SETTINGS = (
     SASL_OAUTHBEARER_CLIENT_SECRET,
     SASL_OAUTHBEARER_SCOPE,
     # The store format is detected from the content, and PEM files have no store password.
-    string("ssl.truststore.type", "JKS", "Seen from the file.", effect=INERT),
-    string("ssl.keystore.type", "JKS", "Seen from the file.", effect=INERT),
+    string("ssl.truststore.type", "JKS", "Detected from the file.", effect=INERT),
+    string("ssl.keystore.type", "JKS", "Detected from the file.", effect=INERT),
     password("ssl.truststore.password", "PEM files have none.", importance=HIGH, effect=INERT),
     password("ssl.keystore.password", "PEM files have none; see ssl.key.password.", importance=HIGH, effect=INERT),
     SSL_CIPHER_SUITES,
     SSL_ENABLED_PROTOCOLS,
-    string("ssl.protocol", "TLSv1.3", "The newest that both sides know.", effect=INERT),
+    string("ssl.protocol", "TLSv1.3", "The newest version that both sides support is used.", effect=INERT),
     string("ssl.keymanager.algorithm", "SunX509", _OF_JAVA, importance=LOW, effect=INERT),
     string("ssl.trustmanager.algorithm", "PKIX", _OF_JAVA, importance=LOW, effect=INERT),
     optional_string("ssl.provider", _OF_JAVA, effect=INERT),
@@ -99,24 +99,24 @@ SECURITY_SETTINGS = (
     long("sasl.kerberos.min.time.before.relogin", 60_000, _OF_KERBEROS, importance=LOW, effect=INERT),
     double("sasl.kerberos.ticket.renew.jitter", 0.05, _OF_KERBEROS, importance=LOW, effect=INERT),
     double("sasl.kerberos.ticket.renew.window.factor", 0.8, _OF_KERBEROS, importance=LOW, effect=INERT),
-    integer("sasl.login.connect.timeout.ms", 0, "Tokens are asked for within `request.timeout.ms`.", importance=LOW, effect=INERT),
-    integer("sasl.login.read.timeout.ms", 0, "As above.", importance=LOW, effect=INERT),
+    integer("sasl.login.connect.timeout.ms", 0, "Token requests use `request.timeout.ms`.", importance=LOW, effect=INERT),
+    integer("sasl.login.read.timeout.ms", 0, "Token requests use `request.timeout.ms`.", importance=LOW, effect=INERT),
     short("sasl.login.refresh.buffer.seconds", 300, "Every connection has a fresh token.", importance=LOW, effect=INERT),
-    short("sasl.login.refresh.min.period.seconds", 60, "As above.", importance=LOW, effect=INERT),
-    double("sasl.login.refresh.window.factor", 0.8, "As above.", importance=LOW, effect=INERT),
-    double("sasl.login.refresh.window.jitter", 0.05, "As above.", importance=LOW, effect=INERT),
-    long("sasl.login.retry.backoff.ms", 100, "`retry.backoff.ms` holds here too.", importance=LOW, effect=INERT),
-    long("sasl.login.retry.backoff.max.ms", 10_000, "As above.", importance=LOW, effect=INERT),
+    short("sasl.login.refresh.min.period.seconds", 60, "Every connection has a fresh token.", importance=LOW, effect=INERT),
+    double("sasl.login.refresh.window.factor", 0.8, "Every connection has a fresh token.", importance=LOW, effect=INERT),
+    double("sasl.login.refresh.window.jitter", 0.05, "Every connection has a fresh token.", importance=LOW, effect=INERT),
+    long("sasl.login.retry.backoff.ms", 100, "`retry.backoff.ms` applies instead.", importance=LOW, effect=INERT),
+    long("sasl.login.retry.backoff.max.ms", 10_000, "`retry.backoff.ms` applies instead.", importance=LOW, effect=INERT),
     # Applications that sign assertions or get tokens in another way pass `token`.
     *(
         optional_string(f"sasl.oauthbearer.assertion.{name}", "Pass `token` instead: a function that returns one.", effect=REFUSED)
         for name in ("claim.aud", "claim.iss", "claim.sub", "file", "private.key.file", "template.file")
     ),
     password("sasl.oauthbearer.assertion.private.key.passphrase", "Pass `token` instead: a function that returns one.", effect=REFUSED),
-    string("sasl.oauthbearer.assertion.algorithm", "RS256", "Of assertions.", effect=INERT),
-    integer("sasl.oauthbearer.assertion.claim.exp.seconds", 300, "Of assertions.", importance=LOW, effect=INERT),
-    integer("sasl.oauthbearer.assertion.claim.nbf.seconds", 60, "Of assertions.", importance=LOW, effect=INERT),
-    boolean("sasl.oauthbearer.assertion.claim.jti.include", False, "Of assertions.", effect=INERT),
+    string("sasl.oauthbearer.assertion.algorithm", "RS256", "Only for assertions.", effect=INERT),
+    integer("sasl.oauthbearer.assertion.claim.exp.seconds", 300, "Only for assertions.", importance=LOW, effect=INERT),
+    integer("sasl.oauthbearer.assertion.claim.nbf.seconds", 60, "Only for assertions.", importance=LOW, effect=INERT),
+    boolean("sasl.oauthbearer.assertion.claim.jti.include", False, "Only for assertions.", effect=INERT),
     boolean("sasl.oauthbearer.header.urlencode", False, "Id and secret are sent as they are.", importance=LOW, effect=INERT),
     class_name(
         "sasl.oauthbearer.jwt.retriever.class",

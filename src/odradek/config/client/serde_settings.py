@@ -14,49 +14,59 @@ AUTO_REGISTER_SCHEMAS = boolean(
     importance=HIGH,
 )
 USE_LATEST_VERSION = boolean("use.latest.version", False, "Write, and read, with the newest version of the subject.", importance=HIGH)
-USE_LATEST_WITH_METADATA = optional_string("use.latest.with.metadata", "With the newest that has these properties: `major=2,team=shop`.")
+USE_LATEST_WITH_METADATA = optional_string(
+    "use.latest.with.metadata", "Use the latest version that has these metadata properties, such as `major=2,team=shop`."
+)
 USE_SCHEMA_ID = integer("use.schema.id", -1, "Write with the schema that has this id.", minimum=-1)
 USE_SCHEMA_GUID = optional_string("use.schema.guid", "Write with the schema that has this GUID.")
-NORMALIZE_SCHEMAS = boolean("normalize.schemas", False, "Whether schemas that differ in the order of their parts are one.")
+NORMALIZE_SCHEMAS = boolean("normalize.schemas", False, "Whether schemas are normalized, so that the order of their parts does not matter.")
 KEY_SUBJECT_NAME_STRATEGY = string(
     "key.subject.name.strategy", "AssociatedNameStrategy", "How the subject of keys is named: by topic, record or both."
 )
 VALUE_SUBJECT_NAME_STRATEGY = string("value.subject.name.strategy", "AssociatedNameStrategy", "How the subject of values is named.")
-KAFKA_CLUSTER_ID = string("subject.name.strategy.kafka.cluster.id", "-", "In which cluster a topic's associated subject is looked for.")
+KAFKA_CLUSTER_ID = string("subject.name.strategy.kafka.cluster.id", "-", "The cluster id used to look up a topic's associated subject.")
 FALLBACK_TYPE = string("subject.name.strategy.fallback.type", "TOPIC", "The strategy for topics without an associated subject.")
 KEY_SCHEMA_ID_SERIALIZER = string(
-    "key.schema.id.serializer", "PrefixSchemaIdSerializer", "Where the id of a key's schema stands: before the key, or in a header."
+    "key.schema.id.serializer", "PrefixSchemaIdSerializer", "Where a key's schema id is written: before the key, or in a header."
 )
-VALUE_SCHEMA_ID_SERIALIZER = string("value.schema.id.serializer", "PrefixSchemaIdSerializer", "The same for values.")
+VALUE_SCHEMA_ID_SERIALIZER = string(
+    "value.schema.id.serializer", "PrefixSchemaIdSerializer", "Where a value's schema id is written: before the value, or in a header."
+)
 KEY_SCHEMA_ID_DESERIALIZER = string(
     "key.schema.id.deserializer",
     "DualSchemaIdDeserializer",
-    "Where it is looked for: in the header and then before the key, or only there.",
+    "Where a key's schema id is read: from the header and then the prefix, or only from the prefix.",
 )
-VALUE_SCHEMA_ID_DESERIALIZER = string("value.schema.id.deserializer", "DualSchemaIdDeserializer", "The same for values.")
+VALUE_SCHEMA_ID_DESERIALIZER = string(
+    "value.schema.id.deserializer",
+    "DualSchemaIdDeserializer",
+    "Where a value's schema id is read: from the header and then the prefix, or only from the prefix.",
+)
 
-VALIDATE_STRICT = boolean("validate.strict", True, "Avro: whether a value with fields that the schema lacks is refused.")
-AVRO_REMOVE_JAVA_PROPERTIES = boolean("avro.remove.java.properties", False, "Register schemas without `avro.java.string` and its kind.")
+VALIDATE_STRICT = boolean("validate.strict", True, "Avro: whether a value with fields that the schema lacks is rejected.")
+AVRO_REMOVE_JAVA_PROPERTIES = boolean(
+    "avro.remove.java.properties", False, "Register schemas without `avro.java.string` and similar properties."
+)
 VALIDATE = boolean("validate", True, "JSON Schema: whether values are checked when they are written and read.")
-JSON_FAIL_INVALID_SCHEMA = boolean("json.fail.invalid.schema", True, "The same by Java's name.")
+JSON_FAIL_INVALID_SCHEMA = boolean("json.fail.invalid.schema", True, "The Java client's name for `validate`.")
 REFERENCE_SUBJECT_NAME_STRATEGY = string(
     "reference.subject.name.strategy",
     "DefaultReferenceSubjectNameStrategy",
-    "Protobuf: the subject of an imported file is its name; with QualifiedReferenceSubjectNameStrategy dots take the place of slashes.",
+    "Protobuf: the subject of an imported file is its name; QualifiedReferenceSubjectNameStrategy replaces slashes with dots.",
 )
 REFERENCE_LOOKUP_ONLY = boolean("reference.lookup.only", False, "Protobuf: never register imported files.")
-SKIP_KNOWN_TYPES = boolean("skip.known.types", True, "Protobuf: leave out imports that every registry knows.")
+SKIP_KNOWN_TYPES = boolean("skip.known.types", True, "Protobuf: omit imports of well-known types.")
 
 # Accepted so that a configuration can be shared with other clients.
 _WITHOUT_USE = (
-    boolean("specific.avro.reader", False, "Give the class instead.", importance=LOW, effect=INERT),
+    boolean("specific.avro.reader", False, "Pass the class instead.", importance=LOW, effect=INERT),
     boolean("avro.use.logical.type.converters", True, "Dates, decimals and UUIDs are always Python's own.", importance=LOW, effect=INERT),
     boolean("latest.compatibility.strict", True, "Every value is checked against the schema it is written with.", effect=INERT),
-    boolean("id.compatibility.strict", True, "As above.", effect=INERT),
+    boolean("id.compatibility.strict", True, "Every value is checked against the schema it is written with.", effect=INERT),
     boolean("json.fail.unknown.properties", True, "Classes decide about fields that they lack.", effect=INERT),
-    string("schema.format", "", "Schemas are asked for in the form that is needed.", importance=LOW, effect=INERT),
+    string("schema.format", "", "The client requests schemas in the format that it needs.", importance=LOW, effect=INERT),
     boolean("propagate.schema.tags", False, "Tags are the registry's.", importance=LOW, effect=INERT),
-    boolean("use.deprecated.format", False, "Message indexes of long ago are understood, and not written.", effect=REFUSED),
+    boolean("use.deprecated.format", False, "The deprecated message index format is read but never written.", effect=REFUSED),
 )
 
 SERDE_SETTINGS: Mapping[str, Setting[object]] = {

@@ -12,7 +12,7 @@ from odradek.config.validators import OneOf
 CONSUMER_ASSIGNMENT_INTERVAL_MS = inherited(
     "consumer.assignment.interval.ms",
     broker.GROUP_CONSUMER_ASSIGNMENT_INTERVAL_MS,
-    "The shortest time between two assignments of this consumer group.",
+    "The minimum time between two assignments of this consumer group.",
 )
 
 CONSUMER_HEARTBEAT_INTERVAL_MS = inherited(
@@ -24,19 +24,19 @@ CONSUMER_HEARTBEAT_INTERVAL_MS = inherited(
 CONSUMER_SESSION_TIMEOUT_MS = inherited(
     "consumer.session.timeout.ms",
     broker.GROUP_CONSUMER_SESSION_TIMEOUT_MS,
-    "A member of this consumer group that is silent for this long is removed.",
+    "A member of this consumer group that sends no heartbeat for this long is removed.",
 )
 
 SHARE_ASSIGNMENT_INTERVAL_MS = inherited(
     "share.assignment.interval.ms",
     broker_share.GROUP_SHARE_ASSIGNMENT_INTERVAL_MS,
-    "The shortest time between two assignments of this share group.",
+    "The minimum time between two assignments of this share group.",
 )
 
 SHARE_AUTO_OFFSET_RESET = string(
     "share.auto.offset.reset",
     "latest",
-    "Where this share group begins: earliest, latest, or by_duration:PnDTnHnMn.nS before now.",
+    "Where this share group starts reading: earliest, latest, or by_duration:PnDTnHnMn.nS before now.",
     effect=INERT,
     validator=OffsetResetStrategy(),
 )
@@ -44,7 +44,7 @@ SHARE_AUTO_OFFSET_RESET = string(
 SHARE_DELIVERY_COUNT_LIMIT = inherited(
     "share.delivery.count.limit",
     broker_share.GROUP_SHARE_DELIVERY_COUNT_LIMIT,
-    "How often a record is delivered to this share group before it counts as undeliverable.",
+    "The maximum number of delivery attempts for a record in this share group.",
     minimum=2,
 )
 
@@ -57,7 +57,7 @@ SHARE_HEARTBEAT_INTERVAL_MS = inherited(
 SHARE_ISOLATION_LEVEL = string(
     "share.isolation.level",
     "read_uncommitted",
-    "Whether this share group is given records of transactions that are open or were aborted.",
+    "Whether this share group reads records of open and aborted transactions.",
     effect=INERT,
     validator=OneOf(("read_committed", "read_uncommitted")),
 )
@@ -65,31 +65,31 @@ SHARE_ISOLATION_LEVEL = string(
 SHARE_PARTITION_MAX_RECORD_LOCKS = inherited(
     "share.partition.max.record.locks",
     broker_share.GROUP_SHARE_PARTITION_MAX_RECORD_LOCKS,
-    "How many records of one partition this share group may hold at once.",
+    "The maximum number of locked records per partition in this share group.",
     minimum=100,
 )
 
 SHARE_RECORD_LOCK_DURATION_MS = inherited(
     "share.record.lock.duration.ms",
     broker_share.GROUP_SHARE_RECORD_LOCK_DURATION_MS,
-    "How long a consumer of this share group holds a record before it goes to another.",
+    "How long a consumer of this share group holds the lock on a record before the record is redelivered.",
     minimum=1000,
 )
 
 SHARE_RENEW_ACKNOWLEDGE_ENABLE = boolean(
-    "share.renew.acknowledge.enable", True, "Whether a consumer of this share group may hold a record for longer by asking.", effect=INERT
+    "share.renew.acknowledge.enable", True, "Whether a consumer of this share group may renew its record locks.", effect=INERT
 )
 
 SHARE_SESSION_TIMEOUT_MS = inherited(
     "share.session.timeout.ms",
     broker_share.GROUP_SHARE_SESSION_TIMEOUT_MS,
-    "A member of this share group that is silent for this long is removed.",
+    "A member of this share group that sends no heartbeat for this long is removed.",
 )
 
 STREAMS_ASSIGNMENT_INTERVAL_MS = inherited(
     "streams.assignment.interval.ms",
     broker_streams.GROUP_STREAMS_ASSIGNMENT_INTERVAL_MS,
-    "The shortest time between two assignments of this streams group.",
+    "The minimum time between two assignments of this streams group.",
 )
 
 STREAMS_HEARTBEAT_INTERVAL_MS = inherited(
@@ -107,11 +107,11 @@ STREAMS_INITIAL_REBALANCE_DELAY_MS = inherited(
 STREAMS_NUM_STANDBY_REPLICAS = inherited(
     "streams.num.standby.replicas",
     broker_streams.GROUP_STREAMS_NUM_STANDBY_REPLICAS,
-    "How many standby copies of each task's state this streams group keeps.",
+    "The number of standby replicas per task in this streams group.",
 )
 
 STREAMS_SESSION_TIMEOUT_MS = inherited(
     "streams.session.timeout.ms",
     broker_streams.GROUP_STREAMS_SESSION_TIMEOUT_MS,
-    "A member of this streams group that is silent for this long is removed.",
+    "A member of this streams group that sends no heartbeat for this long is removed.",
 )

@@ -10,7 +10,7 @@ from odradek.config.topic.throttled_replicas import ThrottledReplicas
 CLEANUP_POLICY = inherited(
     "cleanup.policy",
     log.LOG_CLEANUP_POLICY,
-    "What happens to old records: delete removes whole segments, compact keeps the last record of each key; nothing keeps all.",
+    "What happens to old records: delete removes whole segments, compact keeps the last record of each key, and an empty list keeps all.",
 )
 
 COMPRESSION_TYPE = inherited("compression.type", log.COMPRESSION_TYPE)
@@ -32,7 +32,7 @@ FLUSH_MS = inherited("flush.ms", log.LOG_FLUSH_INTERVAL_MS, "How long a record m
 FOLLOWER_REPLICATION_THROTTLED_REPLICAS = listing(
     "follower.replication.throttled.replicas",
     (),
-    "Replicas whose fetching is throttled, each as partition:broker, or * for all.",
+    "Replicas that are throttled on the follower side, each as partition:broker, or * for all.",
     validator=ThrottledReplicas(),
 )
 
@@ -45,20 +45,20 @@ INTERNAL_SEGMENT_BYTES = optional_integer(
 LEADER_REPLICATION_THROTTLED_REPLICAS = listing(
     "leader.replication.throttled.replicas",
     (),
-    "Replicas whose serving of followers is throttled, each as partition:broker, or * for all.",
+    "Replicas that are throttled on the leader side, each as partition:broker, or * for all.",
     validator=ThrottledReplicas(),
 )
 
 LOCAL_RETENTION_BYTES = inherited(
     "local.retention.bytes",
     log.LOG_LOCAL_RETENTION_BYTES,
-    "How many bytes stay on the local disk after they were copied to remote storage; -2 takes retention.bytes.",
+    "The local retention size of segments that were copied to remote storage; -2 uses retention.bytes.",
 )
 
 LOCAL_RETENTION_MS = inherited(
     "local.retention.ms",
     log.LOG_LOCAL_RETENTION_MS,
-    "How long segments stay on the local disk after they were copied to remote storage; -2 takes retention.ms.",
+    "The local retention time of segments that were copied to remote storage; -2 uses retention.ms.",
 )
 
 MAX_COMPACTION_LAG_MS = inherited("max.compaction.lag.ms", log.LOG_CLEANER_MAX_COMPACTION_LAG_MS)
@@ -81,19 +81,21 @@ MIN_INSYNC_REPLICAS = inherited("min.insync.replicas", log.MIN_INSYNC_REPLICAS)
 ODRADEK_ICEBERG_ENABLE = boolean(
     "odradek.iceberg.enable",
     False,
-    "An Iceberg table of the topic's records is kept current; odradek.iceberg.warehouse says where.",
+    "Whether the topic's records are written to an Iceberg table in odradek.iceberg.warehouse.",
     internal=True,
 )
 
 PREALLOCATE = inherited("preallocate", log.LOG_PREALLOCATE)
 
 REMOTE_LOG_COPY_DISABLE = boolean(
-    "remote.log.copy.disable", False, "Nothing more is copied to remote storage; what is there stays readable."
+    "remote.log.copy.disable", False, "Whether copying to remote storage is stopped; existing remote segments stay readable."
 )
 
-REMOTE_LOG_DELETE_ON_DISABLE = boolean("remote.log.delete.on.disable", False, "Turning remote storage off deletes what is there.")
+REMOTE_LOG_DELETE_ON_DISABLE = boolean(
+    "remote.log.delete.on.disable", False, "Whether disabling remote storage deletes the remote segments."
+)
 
-REMOTE_STORAGE_ENABLE = boolean("remote.storage.enable", False, "Closed segments are copied to a remote store.")
+REMOTE_STORAGE_ENABLE = boolean("remote.storage.enable", False, "Whether closed segments are copied to the remote store.")
 
 RETENTION_BYTES = inherited("retention.bytes", log.LOG_RETENTION_BYTES)
 
