@@ -96,9 +96,7 @@ class ConfluentHttpSink(SinkConnector[ConfluentHttpSettings]):
         problems = tls_problems(settings, settings.stores, [settings.http_api_url])
         parts = urlsplit(settings.http_api_url)
         if parts.scheme not in ("http", "https") or "${" in parts.netloc or "${" in _PLACEHOLDER.sub("", settings.http_api_url):
-            problems["http.api.url"] = (
-                "http.api.url must be an HTTP URL; only ${topic} and ${key} are replaced, after the host"
-            )
+            problems["http.api.url"] = "http.api.url must be an HTTP URL; only ${topic} and ${key} are replaced, after the host"
         for name, check in (("headers", _headers), ("retry.on.status.codes", _retried_statuses)):
             try:
                 check(settings)
