@@ -101,7 +101,7 @@ def test_topic_has_remote_storage_only_where_the_cluster_has() -> None:
 def test_node_without_the_library_for_its_store_says_how_to_get_it(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(__import__("sys").modules, "obstore.store", None)
 
-    with pytest.raises(StartRefused, match="install .*obstore"):
+    with pytest.raises(StartRefused, match=r"install .*obstore"):
         NodeInProcess(TIERED | {"odradek.remote.store.url": "s3://archive"}).__enter__()
 
 

@@ -121,7 +121,9 @@ class ConfluentHttpSink(SinkConnector[ConfluentHttpSettings]):
                 retries=settings.max_retries, pause_s=settings.retry_backoff_ms / 1_000,
             ),
             headers=_headers(settings),
-            login=(settings.connection_user, str.__str__(settings.connection_password or "")) if settings.auth_type.upper() == "BASIC" else None,
+            login=(settings.connection_user, str.__str__(settings.connection_password or ""))
+            if settings.auth_type.upper() == "BASIC"
+            else None,
             tls=tls_of(settings, settings.stores, [settings.http_api_url]),
             proxy=f"http://{settings.http_proxy_host}:{settings.http_proxy_port}" if settings.http_proxy_host else None,
             # An expired token needs a new one, not a retry.
