@@ -68,6 +68,7 @@ TASKS: Final[Mapping[str, Failure]] = {
     "remote log metadata": Failure(GIVEN_UP, "what one broker leads of __remote_log_metadata is read with the next look"),
     "tables": Failure(AGAIN, "Iceberg tables of topics are brought up to date a second later"),
     "audit": Failure(AGAIN, "lines that were about to be written are missing, and the next one does not say so"),
+    "re-authentication": Failure(GIVEN_UP, "one request to another node times out, and the connection is reopened"),
     "response": Failure(GIVEN_UP, "one request has no response"),
     "transaction": Failure(GIVEN_UP, "one step of a transaction, which its client or its timeout takes again"),
     "metrics": Failure(GIVEN_UP, "one look at the metrics"),

@@ -13,7 +13,6 @@ from typing import Final
 
 from odradek.base.interpreted import compilation_note, hot_modules, is_compiled, stale_modules
 from odradek.cli.entry import Entry
-from odradek.cli.output.report import add_output_argument
 from odradek.cli.problems import ExitCode
 
 UNKNOWN_VERSION = "unknown"
@@ -26,6 +25,9 @@ COMMAND: Final = Entry(
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
+    # Imported here because `odradek --help` loads this module for its entry alone.
+    from odradek.cli.output.report import add_output_argument
+
     add_output_argument(parser)
     parser.add_argument(
         "-v", "--verbose", action="store_true", help="list every module that can run compiled, and the result of the install"

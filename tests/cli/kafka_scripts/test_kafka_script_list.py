@@ -23,7 +23,7 @@ def test_help_of_a_script_is_short_and_its_examples_are_understood(name: str, ca
     assert len(capsys.readouterr().out.splitlines()) <= HELP_LINES_MAX
     for example in script.examples:
         command, *words = shlex.split(example.partition(" < ")[0].partition(" > ")[0])
-        used = import_module(f"odradek.cli.kafka_scripts.{command.removeprefix('kafka-').replace('-', '_')}").SCRIPT
+        used = import_module(SCRIPTS[command].module).SCRIPT
         assert used.options.read(words).given(used.options.declared)
 
 

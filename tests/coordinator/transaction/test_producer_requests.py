@@ -110,7 +110,7 @@ def test_a_join_is_read_and_its_response_written_as_by_the_codec(
     )
 
 
-@pytest.mark.parametrize("name", [b"\x00", b"\x81\x80\x02" + bytes(0x8000)], ids=["null", "too long for a record"])
+@pytest.mark.parametrize("name", [b"\x00", b"\x80\x80\x02" + bytes(0x7FFF)], ids=["null", "too long for a record"])
 def test_a_name_that_no_record_can_hold_is_left_to_the_codec(name: bytes) -> None:
     """The codec does not write such names: they replace another one here."""
     topics = [AddPartitionsToTxnTopic("#", [0])]

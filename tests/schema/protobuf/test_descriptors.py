@@ -113,7 +113,13 @@ message M {
     [
         (FileDescriptorProto(message_type=[DescriptorProto(name="A {} message B")]), "has names that no .proto file can have"),
         (FileDescriptorProto(syntax="proto4"), 'has the syntax "proto4"'),
-        (FileDescriptorProto(dependency=["gone.proto"]), '"gone.proto" is imported, but no reference has this name'),
+        (
+            FileDescriptorProto(
+                dependency=["gone.proto"],
+                message_type=[{"name": "A", "field": [{"name": "b", "number": 1, "type": "TYPE_MESSAGE", "type_name": ".gone.B"}]}],
+            ),
+            '"gone.proto" is imported, but no reference has this name',
+        ),
     ],
 )
 def test_descriptor_is_refused_when_no_file_can_say_the_same(descriptor: FileDescriptorProto, message: str) -> None:

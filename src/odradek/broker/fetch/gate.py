@@ -8,6 +8,8 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from typing import TYPE_CHECKING
 
+from mypy_extensions import mypyc_attr
+
 from odradek.broker.fetch.plan import PartitionFetch, PartitionResult
 from odradek.broker.fetch.request import FetchFrame
 
@@ -15,6 +17,7 @@ if TYPE_CHECKING:
     from odradek.broker.requests.context import RequestContext
 
 
+@mypyc_attr(allow_interpreted_subclasses=True)
 class FetchGate(ABC):
     """Removes the partitions that must not be read for a request."""
 
