@@ -49,6 +49,7 @@ from odradek.broker.replicas.replication_throttle import rate_of
 from odradek.broker.requests.frame_path import FramePath
 from odradek.broker.requests.purgatory import Purgatory
 from odradek.broker.server import Server
+from odradek.broker.share_state.coordinator import ShareCoordinator
 from odradek.broker.spare_memory import SpareMemory
 from odradek.broker.tables.keeper_process import KeeperProcess
 from odradek.broker.tiering.missing_store import MissingStoreReporter, require_no_tiered_topics
@@ -389,7 +390,10 @@ class NodeRun:
         )
         node.groups = GroupCoordinator(parts)
         node.transactions = TransactionCoordinator(parts, node.producer_ids, node.groups.runner_at)
+        node.share_coordinator = ShareCoordinator(parts)
+        node.brokers = self._brokers
         self._publisher.add(node.auto_topics)
+        self._publisher.add(node.share_coordinator)
         self._publisher.add(node.groups)
         self._publisher.add(node.transactions)
         # A caller that supplies the pool also controls time, so conversions must not sleep.
@@ -464,6 +468,7 @@ class NodeRun:
         self._metrics.close()
         foundation.node.groups.close()
         foundation.node.transactions.close()
+        foundation.node.share_coordinator.close()
         log.info("stopping", extra={"node": self._settings[setting.NODE_ID]})
         await self._server.drain()
         self._publisher.add(Farewell(self._settings[setting.NODE_ID], self._server.fall_silent))

@@ -26,11 +26,14 @@ if TYPE_CHECKING:
     from odradek.broker.fetch.remote_times import RemoteTimes
     from odradek.broker.groups.coordinator import GroupCoordinator
     from odradek.broker.logs.replica_moves import ReplicaMoves
+    from odradek.broker.quorum.broker_peers import BrokerPeers
     from odradek.broker.quorum.controller_channel import ControllerChannel
     from odradek.broker.quorum.metadata_publisher import MetadataPublisher
     from odradek.broker.quorum.producer_ids import ProducerIdSource
     from odradek.broker.quorum.raft_driver import RaftDriver
     from odradek.broker.replicas.registry import PartitionRegistry
+    from odradek.broker.share_state.coordinator import ShareCoordinator
+    from odradek.broker.share_state.persister import StatePersister
     from odradek.broker.tiering.tiered_storage import TieredStorage
     from odradek.broker.transactions.coordinator import TransactionCoordinator
     from odradek.metadata.image import MetadataImage
@@ -56,6 +59,9 @@ class Node:
     # Set when the broker starts serving.
     groups: GroupCoordinator = field(init=False)
     transactions: TransactionCoordinator = field(init=False)
+    share_coordinator: ShareCoordinator = field(init=False)
+    # The other brokers.
+    brokers: BrokerPeers = field(init=False)
     moves: ReplicaMoves = field(init=False)
     # None without `remote.log.storage.system.enable`.
     tiered: TieredStorage | None = field(init=False, default=None)
@@ -75,3 +81,8 @@ class Node:
     def image(self) -> MetadataImage:
         """The newest committed metadata that this node has applied."""
         return self.metadata.image
+
+    @property
+    def share_state(self) -> StatePersister:
+        """The client of the share coordinators."""
+        return self.share_coordinator.persister

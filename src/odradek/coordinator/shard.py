@@ -67,6 +67,16 @@ class Result:
     __slots__ = ()
 
 
+@final
+class Payload(Result):
+    """A result of a shard that is not compiled, and therefore cannot subclass `Result`."""
+
+    __slots__ = ("value",)
+
+    def __init__(self, value: object) -> None:
+        self.value = value
+
+
 Response = Message | Refusal | Accepted | Result
 
 

@@ -271,7 +271,7 @@ CASES = [
         for code in UNAVAILABLE
         if (api, code) != ("Heartbeat", ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
     ),
-    _case("FindCoordinator", "a_share_partition", ErrorCode.COORDINATOR_NOT_AVAILABLE, 6, SHARE),
+    _case("FindCoordinator", "a_share_partition", ErrorCode.INVALID_REQUEST, 6, SHARE),
     _case("FindCoordinator", "a_share_partition", ErrorCode.INVALID_REQUEST, 5, SHARE),
     _case("FindCoordinator", "an_unknown_kind", ErrorCode.INVALID_REQUEST, 6, UNKNOWN_KIND),
     _case("SyncGroup", "one_who_names_no_protocol", ErrorCode.INCONSISTENT_GROUP_PROTOCOL, 5, NO_PROTOCOL),

@@ -114,6 +114,7 @@ def _settings_of(configuration: DynamicConfiguration) -> Callable[[], GroupSetti
             consumer_heartbeat_interval_ms=configuration[setting.GROUP_CONSUMER_HEARTBEAT_INTERVAL_MS],
             consumer_assignment_interval_ms=configuration[setting.GROUP_CONSUMER_ASSIGNMENT_INTERVAL_MS],
             consumer_settling_heartbeat_interval_ms=configuration[SETTLING_HEARTBEAT_INTERVAL_MS],
+            broker=configuration.current,
             bounds_of_one={
                 "consumer.session.timeout.ms": (
                     configuration[setting.GROUP_CONSUMER_MIN_SESSION_TIMEOUT_MS],

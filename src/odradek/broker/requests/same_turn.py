@@ -31,6 +31,8 @@ PROMPT_APIS: Final = frozenset(
         api_keys.END_TXN,
         api_keys.TXN_OFFSET_COMMIT,
         api_keys.CONSUMER_GROUP_HEARTBEAT,
+        api_keys.SHARE_GROUP_HEARTBEAT,
+        api_keys.WRITE_SHARE_GROUP_STATE,
     }
 )
 

@@ -9,23 +9,22 @@ GROUP_SHARE_SESSION_TIMEOUT_MS = integer(
     "group.share.session.timeout.ms",
     45_000,
     "A member of a share group that sends no heartbeat for this long is removed.",
-    effect=INERT,
     minimum=1,
 )
 
 
 GROUP_SHARE_MIN_SESSION_TIMEOUT_MS = integer(
-    "group.share.min.session.timeout.ms", 45_000, "The minimum session timeout that a share group can configure.", effect=INERT, minimum=1
+    "group.share.min.session.timeout.ms", 45_000, "The minimum session timeout that a share group can configure.", minimum=1
 )
 
 
 GROUP_SHARE_MAX_SESSION_TIMEOUT_MS = integer(
-    "group.share.max.session.timeout.ms", 60_000, "The maximum session timeout that a share group can configure.", effect=INERT, minimum=1
+    "group.share.max.session.timeout.ms", 60_000, "The maximum session timeout that a share group can configure.", minimum=1
 )
 
 
 GROUP_SHARE_HEARTBEAT_INTERVAL_MS = integer(
-    "group.share.heartbeat.interval.ms", 5000, "How often members of a share group send a heartbeat.", effect=INERT, minimum=1
+    "group.share.heartbeat.interval.ms", 5000, "How often members of a share group send a heartbeat.", minimum=1
 )
 
 
@@ -33,7 +32,6 @@ GROUP_SHARE_MIN_HEARTBEAT_INTERVAL_MS = integer(
     "group.share.min.heartbeat.interval.ms",
     5000,
     "The minimum heartbeat interval that a share group can configure.",
-    effect=INERT,
     minimum=1,
 )
 
@@ -42,14 +40,11 @@ GROUP_SHARE_MAX_HEARTBEAT_INTERVAL_MS = integer(
     "group.share.max.heartbeat.interval.ms",
     15_000,
     "The maximum heartbeat interval that a share group can configure.",
-    effect=INERT,
     minimum=1,
 )
 
 
-GROUP_SHARE_MAX_SIZE = integer(
-    "group.share.max.size", 200, "The maximum number of members in a share group.", effect=INERT, minimum=1, maximum=1000
-)
+GROUP_SHARE_MAX_SIZE = integer("group.share.max.size", 200, "The maximum number of members in a share group.", minimum=1, maximum=1000)
 
 
 GROUP_SHARE_ASSIGNORS = listing(
@@ -62,7 +57,6 @@ GROUP_SHARE_ASSIGNMENT_INTERVAL_MS = integer(
     1000,
     "The minimum time between two assignments of a share group.",
     scope=CLUSTER_WIDE,
-    effect=INERT,
     minimum=0,
 )
 
@@ -71,7 +65,6 @@ GROUP_SHARE_MIN_ASSIGNMENT_INTERVAL_MS = integer(
     "group.share.min.assignment.interval.ms",
     0,
     "The minimum assignment interval that a share group can configure.",
-    effect=INERT,
     minimum=0,
 )
 
@@ -80,7 +73,6 @@ GROUP_SHARE_MAX_ASSIGNMENT_INTERVAL_MS = integer(
     "group.share.max.assignment.interval.ms",
     15_000,
     "The maximum assignment interval that a share group can configure.",
-    effect=INERT,
     minimum=0,
 )
 
@@ -89,7 +81,6 @@ GROUP_SHARE_DELIVERY_COUNT_LIMIT = integer(
     "group.share.delivery.count.limit",
     5,
     "The maximum number of delivery attempts for a record in a share group.",
-    effect=INERT,
     minimum=2,
     maximum=10,
 )
@@ -99,7 +90,6 @@ GROUP_SHARE_MIN_DELIVERY_COUNT_LIMIT = integer(
     "group.share.min.delivery.count.limit",
     2,
     "The minimum delivery limit that a share group can configure.",
-    effect=INERT,
     minimum=2,
     maximum=5,
 )
@@ -109,7 +99,6 @@ GROUP_SHARE_MAX_DELIVERY_COUNT_LIMIT = integer(
     "group.share.max.delivery.count.limit",
     10,
     "The maximum delivery limit that a share group can configure.",
-    effect=INERT,
     minimum=5,
     maximum=25,
 )
@@ -119,7 +108,6 @@ GROUP_SHARE_RECORD_LOCK_DURATION_MS = integer(
     "group.share.record.lock.duration.ms",
     30_000,
     "How long a share consumer holds the lock on a record before the record is redelivered.",
-    effect=INERT,
     minimum=1000,
     maximum=3_600_000,
 )
@@ -129,7 +117,6 @@ GROUP_SHARE_MIN_RECORD_LOCK_DURATION_MS = integer(
     "group.share.min.record.lock.duration.ms",
     15_000,
     "The minimum record lock duration that a share group can configure.",
-    effect=INERT,
     minimum=1000,
     maximum=30_000,
 )
@@ -139,7 +126,6 @@ GROUP_SHARE_MAX_RECORD_LOCK_DURATION_MS = integer(
     "group.share.max.record.lock.duration.ms",
     60_000,
     "The maximum record lock duration that a share group can configure.",
-    effect=INERT,
     minimum=30_000,
     maximum=3_600_000,
 )
@@ -149,7 +135,6 @@ GROUP_SHARE_PARTITION_MAX_RECORD_LOCKS = integer(
     "group.share.partition.max.record.locks",
     2000,
     "The maximum number of locked records per partition in a share group.",
-    effect=INERT,
     minimum=100,
     maximum=10_000,
 )
@@ -159,7 +144,6 @@ GROUP_SHARE_MIN_PARTITION_MAX_RECORD_LOCKS = integer(
     "group.share.min.partition.max.record.locks",
     100,
     "The minimum number of record locks that a share group can configure.",
-    effect=INERT,
     minimum=100,
     maximum=2000,
 )
@@ -169,14 +153,13 @@ GROUP_SHARE_MAX_PARTITION_MAX_RECORD_LOCKS = integer(
     "group.share.max.partition.max.record.locks",
     4000,
     "The maximum number of record locks that a share group can configure.",
-    effect=INERT,
     minimum=2000,
     maximum=10_000,
 )
 
 
 GROUP_SHARE_MAX_SHARE_SESSIONS = integer(
-    "group.share.max.share.sessions", 2000, "The maximum number of share sessions per broker.", effect=INERT, minimum=1
+    "group.share.max.share.sessions", 2000, "The maximum number of share sessions per broker.", minimum=1
 )
 
 
@@ -185,7 +168,6 @@ GROUP_SHARE_INITIALIZE_RETRY_INTERVAL_MS = integer(
     30_000,
     "The backoff before the coordinator retries initializing a share partition.",
     importance=LOW,
-    effect=INERT,
     minimum=1,
     internal=True,
 )
@@ -229,7 +211,6 @@ SHARE_COORDINATOR_LOAD_BUFFER_SIZE = integer(
     5_242_880,
     "The read size in bytes when the share coordinator loads its state.",
     importance=HIGH,
-    effect=INERT,
     minimum=1,
 )
 
@@ -239,7 +220,6 @@ SHARE_COORDINATOR_WRITE_TIMEOUT_MS = integer(
     5000,
     "How long a write of the share coordinator waits for replicas.",
     importance=HIGH,
-    effect=INERT,
     minimum=1,
 )
 
@@ -249,7 +229,6 @@ SHARE_COORDINATOR_COLD_PARTITION_SNAPSHOT_INTERVAL_MS = integer(
     300_000,
     "How often a snapshot of an idle share partition is written.",
     importance=LOW,
-    effect=INERT,
     minimum=1,
     internal=True,
 )
@@ -259,7 +238,6 @@ SHARE_COORDINATOR_SNAPSHOT_UPDATE_RECORDS_PER_SNAPSHOT = integer(
     "share.coordinator.snapshot.update.records.per.snapshot",
     500,
     "The number of update records between two snapshots of a share partition.",
-    effect=INERT,
     minimum=0,
     maximum=500,
 )
@@ -302,7 +280,6 @@ SHARE_COORDINATOR_STATE_TOPIC_COMPRESSION_CODEC = integer(
     0,
     "The compression of the share group state topic, as in offsets.topic.compression.codec.",
     importance=HIGH,
-    effect=INERT,
 )
 
 
@@ -311,7 +288,6 @@ SHARE_COORDINATOR_STATE_TOPIC_PRUNE_INTERVAL_MS = integer(
     300_000,
     "How often records of share group state that are no longer needed are deleted.",
     importance=LOW,
-    effect=INERT,
     minimum=1,
     internal=True,
 )

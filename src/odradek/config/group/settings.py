@@ -5,7 +5,7 @@ from __future__ import annotations
 from odradek.config.broker import group_settings as broker
 from odradek.config.broker import share_group_settings as broker_share
 from odradek.config.broker import streams_group_settings as broker_streams
-from odradek.config.declaration import INERT, boolean, inherited, string
+from odradek.config.declaration import boolean, inherited, string
 from odradek.config.group.offset_reset import OffsetResetStrategy
 from odradek.config.validators import OneOf
 
@@ -37,7 +37,6 @@ SHARE_AUTO_OFFSET_RESET = string(
     "share.auto.offset.reset",
     "latest",
     "Where this share group starts reading: earliest, latest, or by_duration:PnDTnHnMn.nS before now.",
-    effect=INERT,
     validator=OffsetResetStrategy(),
 )
 
@@ -58,7 +57,6 @@ SHARE_ISOLATION_LEVEL = string(
     "share.isolation.level",
     "read_uncommitted",
     "Whether this share group reads records of open and aborted transactions.",
-    effect=INERT,
     validator=OneOf(("read_committed", "read_uncommitted")),
 )
 
@@ -77,7 +75,7 @@ SHARE_RECORD_LOCK_DURATION_MS = inherited(
 )
 
 SHARE_RENEW_ACKNOWLEDGE_ENABLE = boolean(
-    "share.renew.acknowledge.enable", True, "Whether a consumer of this share group may renew its record locks.", effect=INERT
+    "share.renew.acknowledge.enable", True, "Whether a consumer of this share group may renew its record locks."
 )
 
 SHARE_SESSION_TIMEOUT_MS = inherited(

@@ -10,6 +10,7 @@ and go to the client with INVALID_CONFIG.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import NamedTuple
 
 from odradek.base.errors import SettingError
@@ -104,6 +105,10 @@ _LONGER_THAN = (
     (STREAMS_SESSION_TIMEOUT_MS, STREAMS_HEARTBEAT_INTERVAL_MS),
 )
 
+EFFECTIVE_VALUES_CACHED_MAX = 1024
+# By overrides: the broker settings that were used, and the result.
+_effective: dict[tuple[tuple[str, str], ...], tuple[Settings, Settings]] = {}
+
 
 def group_values(overrides: Mapping[str, str], broker: Settings) -> Settings:
     """Return a group's effective settings: `overrides` on top of the broker's values.
@@ -115,6 +120,33 @@ def group_values(overrides: Mapping[str, str], broker: Settings) -> Settings:
     known = {name: text for name, text in overrides.items() if name in GROUP_SETTINGS}
     values |= {name: GROUP_SETTINGS[name].parse(text) for name, text in known.items()}
     return Settings(values, known)
+
+
+def effective_group_values(overrides: Mapping[str, str], broker: Settings) -> Settings:
+    """Like `group_values`, for stored overrides. They are clamped to the broker's bounds, which may have changed (`GroupConfig.evaluate`).
+
+    An override that this release cannot parse is skipped. The result is cached.
+    """
+    key = tuple(overrides.items())
+    cached = _effective.get(key)
+    if cached is None or cached[0] is not broker:
+        if len(_effective) >= EFFECTIVE_VALUES_CACHED_MAX:
+            _effective.clear()
+        cached = _effective[key] = (broker, group_values(_clamped(overrides, broker), broker))
+    return cached[1]
+
+
+def _clamped(overrides: Mapping[str, str], broker: Settings) -> dict[str, str]:
+    usable: dict[str, str] = {}
+    for name in overrides.keys() & GROUP_SETTINGS.keys():
+        with suppress(SettingError):
+            GROUP_SETTINGS[name].parse(overrides[name])
+            usable[name] = overrides[name]
+    for setting, minimum, maximum, _ in _BOUNDS:
+        if setting.name in usable:
+            value = min(setting.parse(usable[setting.name]), broker[maximum])
+            usable[setting.name] = str(value if minimum is None else max(value, broker[minimum]))
+    return usable
 
 
 def validate_group_overrides(overrides: Mapping[str, str | None], broker: Settings) -> None:

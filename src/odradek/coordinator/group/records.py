@@ -30,7 +30,19 @@ RECORD_TYPES: Final[RecordTypes] = {
     6: (records.ConsumerGroupTargetAssignmentMetadataKey, records.ConsumerGroupTargetAssignmentMetadataValue),
     7: (records.ConsumerGroupTargetAssignmentMemberKey, records.ConsumerGroupTargetAssignmentMemberValue),
     8: (records.ConsumerGroupCurrentMemberAssignmentKey, records.ConsumerGroupCurrentMemberAssignmentValue),
+    10: (records.ShareGroupMemberMetadataKey, records.ShareGroupMemberMetadataValue),
+    11: (records.ShareGroupMetadataKey, records.ShareGroupMetadataValue),
+    12: (records.ShareGroupTargetAssignmentMetadataKey, records.ShareGroupTargetAssignmentMetadataValue),
+    13: (records.ShareGroupTargetAssignmentMemberKey, records.ShareGroupTargetAssignmentMemberValue),
+    14: (records.ShareGroupCurrentMemberAssignmentKey, records.ShareGroupCurrentMemberAssignmentValue),
+    15: (records.ShareGroupStatePartitionMetadataKey, records.ShareGroupStatePartitionMetadataValue),
     16: (records.ConsumerGroupRegularExpressionKey, records.ConsumerGroupRegularExpressionValue),
+    17: (records.StreamsGroupMetadataKey, records.StreamsGroupMetadataValue),
+    19: (records.StreamsGroupMemberMetadataKey, records.StreamsGroupMemberMetadataValue),
+    20: (records.StreamsGroupTargetAssignmentMetadataKey, records.StreamsGroupTargetAssignmentMetadataValue),
+    21: (records.StreamsGroupTargetAssignmentMemberKey, records.StreamsGroupTargetAssignmentMemberValue),
+    22: (records.StreamsGroupCurrentMemberAssignmentKey, records.StreamsGroupCurrentMemberAssignmentValue),
+    23: (records.StreamsGroupTopologyKey, records.StreamsGroupTopologyValue),
 }
 
 

@@ -7,6 +7,8 @@ from dataclasses import dataclass, field, replace
 from enum import Enum
 from typing import Final
 
+from odradek.config.settings import Settings
+
 # Settings that a group can override.
 CONSUMER_SESSION_TIMEOUT_MS: Final = "consumer.session.timeout.ms"
 CONSUMER_HEARTBEAT_INTERVAL_MS: Final = "consumer.heartbeat.interval.ms"
@@ -59,6 +61,9 @@ class GroupSettings:
     consumer_assignors: tuple[str, ...] = ("uniform", "range")
     consumer_regex_refresh_interval_ms: int = 600_000
     consumer_migration_policy: MigrationPolicy = MigrationPolicy.BIDIRECTIONAL
+
+    # All settings of the broker, from which share groups and streams groups read theirs.
+    broker: Settings = field(default_factory=Settings)
 
     # The (minimum, maximum) of each group override, by setting name.
     bounds_of_one: Mapping[str, tuple[int, int]] = field(default_factory=dict)

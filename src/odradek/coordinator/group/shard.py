@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable, Iterator, Sequence
-from typing import Final, final
+from typing import Final, TypeVar, cast, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.config.resource_type import ResourceType
@@ -23,6 +23,7 @@ from odradek.coordinator.group.consumer.heartbeat import ConsumerHeartbeat
 from odradek.coordinator.group.consumer.sessions import ConsumerSessions
 from odradek.coordinator.group.consumer.steps import ConsumerSteps
 from odradek.coordinator.group.group import Group, Groups
+from odradek.coordinator.group.group_types import LOADER_BY_RECORD_TYPE, GroupType, GroupTypeClass, ShardParts
 from odradek.coordinator.group.loading import GroupLoading
 from odradek.coordinator.group.migration.classic_members import ClassicInConsumer
 from odradek.coordinator.group.offsets.cleaning import TOMBSTONES_PER_PART_MAX, OffsetCleaning
@@ -58,6 +59,7 @@ from odradek.protocol.messages.txn_offset_commit import TxnOffsetCommitRequest
 ACTIONS_PER_TURN_MAX: Final = 8
 
 Action = Callable[[Moment], Outcome]
+AnyGroupType = TypeVar("AnyGroupType", bound=GroupType)
 
 
 @final
@@ -84,6 +86,23 @@ class GroupShard:
         steps = ConsumerSteps(self._sessions, lambda: self._image)
         self._heartbeat = ConsumerHeartbeat(self._groups, self._sessions, steps, self._settings_of, lambda: self._image, rng)
         self._mixed = ClassicInConsumer(self._sessions, self._rebalance, steps, self._settings_of, lambda: self._image, rng)
+        self._rng = rng
+        self._types: dict[GroupTypeClass, GroupType] = {}
+
+    def of_type(self, type_class: Callable[[ShardParts], AnyGroupType]) -> AnyGroupType:
+        """Return this shard's handler of share groups or streams groups, and create it on first use."""
+        if type_class not in self._types:
+            parts = ShardParts(
+                groups=self._groups,
+                deadlines=self._deadlines,
+                rng=self._rng,
+                settings=self._settings,
+                image=lambda: self._image,
+                remove=self._remove,
+                tombstones_of=self._tombstones_of_group,
+            )
+            self._types[type_class] = type_class(parts)
+        return cast(AnyGroupType, self._types[type_class])
 
     @property
     def groups(self) -> Groups:
@@ -117,15 +136,17 @@ class GroupShard:
             return Outcome.respond(ticket, refused_join(code, request.member_id))
         without_repeated_protocols(request)
         group = self._groups.get(request.group_id)
-        if isinstance(group, ConsumerGroup) and group.is_empty:
-            # An empty consumer group becomes a classic group and keeps its offsets.
-            tombstones = group.tombstones()
+        if group is not None and group.type_name in ("consumer", "streams") and group.is_empty:
+            # The empty group becomes a classic group and keeps its offsets.
+            tombstones = self._tombstones_of_group(group)
             self._groups.remove(request.group_id)
             outcome = Outcome(tombstones)
             outcome.add(self._join.decide(ticket, request, caller, now))
             return outcome
         if isinstance(group, ConsumerGroup):
             return self._mixed.join(group, ticket, request, caller, now)
+        if group is not None and not isinstance(group, ClassicGroup):
+            return Outcome.respond(ticket, refused_join(ErrorCode.INCONSISTENT_GROUP_PROTOCOL, ""))
         return self._join.decide(ticket, request, caller, now)
 
     def sync(self, ticket: Ticket, request: SyncGroupRequest, now: Moment) -> Outcome:
@@ -183,7 +204,8 @@ class GroupShard:
     def lags(self, log_end_offset_of: LogEndOffsetOf) -> Iterator[GroupLag]:
         """Yield the lag of each group. Groups that are created or deleted during the iteration may be missed."""
         for group in self._groups:
-            yield group_lag(group, self._offsets.of_group(group.group_id), log_end_offset_of)
+            if group.type_name != "share":
+                yield group_lag(group, self._offsets.of_group(group.group_id), log_end_offset_of)
 
     def list_groups(self, states: Sequence[str], types: Sequence[str]) -> list[ListedGroup]:
         """Return the groups that match `states` and `types`, ignoring case. An empty filter matches all groups."""
@@ -228,6 +250,8 @@ class GroupShard:
         elif isinstance(group, ConsumerGroup):
             for member_id in group.members:
                 self._sessions.forget(group.group_id, member_id)
+        for group_type in self._types.values():
+            group_type.forget(group)
         return group.tombstones()
 
     # State
@@ -262,6 +286,8 @@ class GroupShard:
         elif isinstance(key, records.LegacyOffsetCommitKey):
             assert value is None or isinstance(value, records.LegacyOffsetCommitValue)
             self._replay_offset(key.group, key.topic, key.partition, _committed(_of_legacy(value), offset), offset, producer_id)
+        elif key.API_KEY in LOADER_BY_RECORD_TYPE:
+            self.of_type(LOADER_BY_RECORD_TYPE[key.API_KEY]()).replay(key, value, offset)
 
     def _replay_consumer(self, key: ConsumerKey, value: Message | None, offset: int) -> None:
         """Replay a consumer group record. The first record that is not a tombstone creates the group."""
@@ -318,6 +344,8 @@ class GroupShard:
             if group.is_rebalance_due or len(group.members) > settings.members_max:
                 # An oversized group rebalances so that the members that must leave can still commit.
                 self._rebalance.prepare(group, now, outcome)
+        for group_type in self._types.values():
+            group_type.on_loaded(now)
         self._cleaning.begin(now)
         return outcome
 
@@ -329,6 +357,8 @@ class GroupShard:
         tombstones = self._cleaning.on_topics_deleted(deleted, now)
         for first in range(0, len(tombstones), TOMBSTONES_PER_PART_MAX):
             yield Outcome(tombstones[first : first + TOMBSTONES_PER_PART_MAX], is_atomic=False)
+        for group_type in list(self._types.values()):
+            yield from group_type.on_metadata_update(delta, now)
 
     def _refresh_groups(self, delta: MetadataDelta) -> None:
         changed = {topic.name for topic in delta.topics.changed_topics.values()}

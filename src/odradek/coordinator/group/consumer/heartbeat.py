@@ -158,7 +158,7 @@ class ConsumerHeartbeat:
         group = self._groups.get(group_id)
         if isinstance(group, ConsumerGroup):
             return group, None
-        if not is_joining:
+        if not is_joining or not (group is None or isinstance(group, ClassicGroup)):
             reason = f"Consumer group {group_id} not found." if group is None else f"Group {group_id} is not a consumer group."
             raise Refused(ErrorCode.GROUP_ID_NOT_FOUND, reason)
         if not isinstance(group, ClassicGroup):

@@ -139,7 +139,8 @@ class OffsetCleaning:
             is_complete = False
             while not is_complete:
                 group = self._groups.get(group_id)
-                if group is None:
+                # Share groups never expire, because their offsets are stored by the share coordinator.
+                if group is None or group.type_name == "share":
                     break
                 expired, offsets_count = self._expired_of(group, now_ms)
                 is_complete = len(expired) <= TOMBSTONES_PER_PART_MAX

@@ -1,0 +1,18 @@
+"""DeleteShareGroupState (key 86): the group coordinator deletes the state of share partitions (KIP-932)."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from odradek.broker.requests.context import RequestContext
+from odradek.broker.share_state import rpcs
+from odradek.protocol.message import Message
+from odradek.protocol.messages.delete_share_group_state import DeleteShareGroupStateRequest
+
+if TYPE_CHECKING:
+    from odradek.broker.node import Node
+
+
+async def handle(node: Node, request: DeleteShareGroupStateRequest, context: RequestContext) -> Message:
+    """Return one result for each partition."""
+    return await rpcs.DELETE.serve(node.share_coordinator.decide, request)

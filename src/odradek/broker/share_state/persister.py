@@ -1,0 +1,216 @@
+"""Reads and writes the state of share partitions at their coordinators, on this node or another (`DefaultStatePersister.java`).
+
+The coordinator is looked up in the metadata. Calls are retried while it moves, loads or cannot be reached; all five RPCs are idempotent.
+A write to a local coordinator needs no task and completes in the same turn. Other writes wait in a queue per share partition, where
+consecutive updates are merged into one.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections import deque
+from collections.abc import Callable, Coroutine, Iterable, Mapping
+from typing import Final, final
+
+from odradek.base.error_codes import ErrorCode, error_entry
+from odradek.base.errors import RequestRefused
+from odradek.broker.coordinators.parts import CoordinatorParts
+from odradek.broker.requests.later import Later
+from odradek.broker.share_state import rpcs
+from odradek.broker.share_state.remote_calls import RemoteCalls
+from odradek.broker.share_state.rpcs import Decide, PartitionData, PartitionResult, StateRpc
+from odradek.config.broker.node_settings import NODE_ID
+from odradek.controller.topic_names import SHARE_GROUP_STATE_TOPIC
+from odradek.coordinator.placement import partition_of
+from odradek.coordinator.shard import Refusal, Response
+from odradek.coordinator.share.state import UNSET, ShareKey, SharePartitionState, StateUpdate, coordinator_key
+from odradek.metadata.partition_registration import NO_LEADER
+from odradek.protocol.messages import (
+    delete_share_group_state,
+    initialize_share_group_state,
+    read_share_group_state,
+    read_share_group_state_summary,
+    write_share_group_state,
+)
+
+log = logging.getLogger("odradek.broker.share_coordinator")
+
+# No retry starts later than this after the first attempt. It covers a broker failover, and is below a client's request timeout.
+RETRY_MS_MAX: Final = 15_000
+BACKOFF_MS_MIN: Final = 20
+BACKOFF_MS_MAX: Final = 500
+RETRIED: Final = frozenset(
+    {
+        ErrorCode.COORDINATOR_LOAD_IN_PROGRESS,
+        ErrorCode.COORDINATOR_NOT_AVAILABLE,
+        ErrorCode.NETWORK_EXCEPTION,
+        ErrorCode.NOT_COORDINATOR,
+        ErrorCode.REQUEST_TIMED_OUT,
+    }
+)
+
+Written = Callable[[Refusal | None], None]
+
+
+@final
+class StatePersister:
+    """The client of the share coordinators. `decide` is `ShareCoordinator.decide` of this node."""
+
+    def __init__(self, parts: CoordinatorParts, decide: Decide) -> None:
+        self._parts = parts
+        self._decide = decide
+        self._node_id = parts.settings[NODE_ID]
+        self._remote = RemoteCalls(parts.brokers, self.spawn)
+        self._queued_writes: dict[ShareKey, deque[tuple[StateUpdate, Written]]] = {}
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._is_closed = False
+
+    # For the leader of a share partition
+
+    async def read(self, key: ShareKey, leader_epoch: int) -> SharePartitionState:
+        """Return the state epoch, start offset and batches, and fence leaders with a lower epoch.
+
+        Raises:
+            RequestRefused: the coordinator's error, or COORDINATOR_NOT_AVAILABLE after the retries.
+        """
+        result = (await self._call(rpcs.READ, {key: read_share_group_state.PartitionData(key.partition, leader_epoch)}))[key]
+        if refusal := _refusal_of(result):
+            raise RequestRefused(refusal.code, refusal.message)
+        return SharePartitionState(result.state_epoch, result.start_offset, rpcs.batches_of(result.state_batches))
+
+    def write(self, key: ShareKey, update: StateUpdate, then: Written) -> None:
+        """Persist `update` after the earlier updates of `key`. `then` receives None or the error, possibly before this method returns.
+
+        After a retriable error, the update may or may not have been persisted.
+        """
+
+        def on_response(response: Response) -> None:
+            if not isinstance(response, Refusal):
+                then(None)
+            elif response.code is ErrorCode.NOT_COORDINATOR:
+                # All pending writes of the shard fail in order, so they keep their order in the queue.
+                self._queue_write(key, update, then)
+            else:
+                then(Refusal(ErrorCode.COORDINATOR_NOT_AVAILABLE) if response.code in RETRIED else response)
+
+        if key in self._queued_writes or self._decide(
+            coordinator_key(key), lambda shard, ticket, now: shard.write(ticket, key, update, now), on_response
+        ):
+            self._queue_write(key, update, then)
+
+    def _queue_write(self, key: ShareKey, update: StateUpdate, then: Written) -> None:
+        if self._is_closed:
+            then(Refusal(ErrorCode.COORDINATOR_NOT_AVAILABLE))
+            return
+        if key not in self._queued_writes:
+            self._queued_writes[key] = deque()
+            self.spawn(self._write_queued(key))
+        self._queued_writes[key].append((update, then))
+
+    async def _write_queued(self, key: ShareKey) -> None:
+        queue = self._queued_writes[key]
+        try:
+            while queue:
+                data, count = _merged(key, [update for update, _ in queue])
+                refusal = _refusal_of((await self._call(rpcs.WRITE, {key: data}))[key])
+                for _ in range(count):
+                    _notify(queue.popleft()[1], refusal)
+        finally:
+            self._fail_queued(key)
+
+    def _fail_queued(self, key: ShareKey) -> None:
+        for _, then in self._queued_writes.pop(key, ()):
+            _notify(then, Refusal(ErrorCode.COORDINATOR_NOT_AVAILABLE))
+
+    # For the group coordinator
+
+    async def initialize(self, start_offsets: Mapping[ShareKey, int], state_epoch: int) -> dict[ShareKey, Refusal]:
+        """Reset share partitions to the given start offsets. Return the errors."""
+        data_type = initialize_share_group_state.PartitionData
+        calls = {key: data_type(key.partition, state_epoch, offset) for key, offset in start_offsets.items()}
+        return _refusals_of(await self._call(rpcs.INITIALIZE, calls))
+
+    async def delete(self, keys: Iterable[ShareKey]) -> dict[ShareKey, Refusal]:
+        """Delete the state of share partitions. Return the errors."""
+        return _refusals_of(await self._call(rpcs.DELETE, {key: delete_share_group_state.PartitionData(key.partition) for key in keys}))
+
+    async def summarize(self, keys: Iterable[ShareKey]) -> dict[ShareKey, SharePartitionState | Refusal]:
+        """Return the state of share partitions, without batches."""
+        results = await self._call(rpcs.SUMMARIZE, {key: read_share_group_state_summary.PartitionData(key.partition) for key in keys})
+        return {
+            key: _refusal_of(it) or SharePartitionState(it.state_epoch, it.start_offset, (), it.delivery_complete_count, it.leader_epoch)
+            for key, it in results.items()
+        }
+
+    # Routing and retries
+
+    async def _call(self, rpc: StateRpc, calls: Mapping[ShareKey, PartitionData]) -> dict[ShareKey, PartitionResult]:
+        results: dict[ShareKey, PartitionResult] = {}
+        deadline_ms = self._parts.clock.monotonic_ms() + RETRY_MS_MAX
+        backoff_ms = BACKOFF_MS_MIN
+        while True:
+            for key, later in [(key, self._call_once(rpc, key, data)) for key, data in calls.items()]:
+                results[key] = await later
+            calls = {key: data for key, data in calls.items() if results[key].error_code in RETRIED}
+            if not calls or self._is_closed or self._parts.clock.monotonic_ms() >= deadline_ms:
+                return results | {key: rpc.failure(key, ErrorCode.COORDINATOR_NOT_AVAILABLE) for key in calls}
+            await asyncio.sleep(backoff_ms / 1000)
+            backoff_ms = min(2 * backoff_ms, BACKOFF_MS_MAX)
+
+    def _call_once(self, rpc: StateRpc, key: ShareKey, data: PartitionData) -> Later[PartitionResult]:
+        topic = self._parts.metadata.image.topics.by_name.get(SHARE_GROUP_STATE_TOPIC)
+        leader = NO_LEADER if topic is None else topic.partitions[partition_of(coordinator_key(key), len(topic.partitions))].leader
+        if leader in (self._node_id, NO_LEADER) or self._is_closed:
+            # Without a leader, the local coordinator returns a retriable error.
+            return rpc.call_locally(self._decide, key, data)
+        return self._remote.call(leader, rpc, key, data)
+
+    def spawn(self, work: Coroutine[None, None, None]) -> None:
+        """Run `work` in the background, at most until the node stops."""
+        if self._is_closed:
+            work.close()
+            return
+        task = self._parts.tasks.create_task(work, name="share state")
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+
+    def close(self) -> None:
+        """Fail all pending calls."""
+        self._is_closed = True
+        for task in self._tasks:
+            task.cancel()
+        self._remote.close()
+        for key in list(self._queued_writes):
+            self._fail_queued(key)
+
+
+def _merged(key: ShareKey, updates: list[StateUpdate]) -> tuple[write_share_group_state.PartitionData, int]:
+    """Merge the leading updates that have the same epochs. Return the result and their number."""
+    first = updates[0]
+    data = write_share_group_state.PartitionData(key.partition, first.state_epoch, first.leader_epoch, UNSET)
+    count = 0
+    for update in updates:
+        if (update.state_epoch, update.leader_epoch) != (first.state_epoch, first.leader_epoch):
+            break
+        data.start_offset = max(data.start_offset, update.start_offset)
+        data.delivery_complete_count = update.delivery_complete_count
+        data.state_batches += [write_share_group_state.StateBatch(*batch) for batch in update.batches]
+        count += 1
+    return data, count
+
+
+def _notify(then: Written, refusal: Refusal | None) -> None:
+    try:
+        then(refusal)
+    except Exception:
+        # The other writers must still receive their results.
+        log.exception("result of a share state write could not be applied")
+
+
+def _refusal_of(result: PartitionResult) -> Refusal | None:
+    return Refusal(error_entry(result.error_code).code, result.error_message) if result.error_code else None
+
+
+def _refusals_of(results: Mapping[ShareKey, PartitionResult]) -> dict[ShareKey, Refusal]:
+    return {key: refusal for key, result in results.items() if (refusal := _refusal_of(result))}
