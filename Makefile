@@ -46,7 +46,7 @@ help:
 	@echo 'make churn            group members join, leave, die and stall for SECONDS=120 (PROTOCOL=, SEED=, AGAINST=kafka)'
 	@echo 'make exactly-once     copy 100,000 records in transactions while the clients and the node are killed, ROUNDS=5 times'
 	@echo 'make generations      test the client and the command line with Apache Kafka 2.1, 2.8, 3.9 and 4.3 (ten minutes)'
-	@echo 'make benchmark        compare with Apache Kafka (two hours); ROWS=produce-16k,start selects rows'
+	@echo 'make benchmark        rewrite docs/performance.md (under 30 minutes); ROWS=produce-16k,start only prints those rows'
 	@echo 'make clean            remove build output; keeps data and $(VENV)'
 
 # The first start does not wait for the compiler. Existing compiled modules are rebuilt, because Python prefers them to their source.
@@ -141,9 +141,9 @@ format: $(VENV)/.development
 
 compile: $(VENV)/.development $(VENV)/.compiled
 
-# The benchmark installs Odradek into a separate environment. BENCHMARK_ARGUMENTS passes further options.
-benchmark: $(VENV)/.development
-	$(BIN)/python -m benchmarks.compare $(if $(ROWS),--rows '$(ROWS)') $(BENCHMARK_ARGUMENTS)
+# BENCHMARK_ARGUMENTS passes further options.
+benchmark: $(VENV)/.development $(VENV)/.compiled
+	$(BIN)/python -m $(if $(ROWS),benchmarks.compare --rows '$(ROWS)',benchmarks.publish) --odradek $(BIN)/odradek $(BENCHMARK_ARGUMENTS)
 
 # The wheel is specific to this system and Python version.
 wheel: $(VENV)/.compiler

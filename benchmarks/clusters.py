@@ -11,6 +11,7 @@ import argparse
 import os
 import sys
 from collections.abc import Sequence
+from typing import Final
 
 from benchmarks import command
 from benchmarks.brokers.clusters import kafka_cluster, odradek_cluster
@@ -19,9 +20,11 @@ from benchmarks.rows.cluster import ROWS
 from benchmarks.rows.row import Row
 from benchmarks.rows.table import chosen_rows
 
+CLUSTERS: Final = Compared(odradek_cluster, kafka_cluster)
+
 
 def main() -> int:
-    return command.run_rows("benchmarks.clusters", __doc__, _add_arguments, _rows, Compared(odradek_cluster, kafka_cluster))
+    return command.run_rows("benchmarks.clusters", __doc__, _add_arguments, _rows, CLUSTERS)
 
 
 def _add_arguments(parser: argparse.ArgumentParser) -> None:

@@ -1,18 +1,15 @@
-"""What every command has in common that measures rows: its options, the brokers, the report, and how it is printed.
-
-`benchmarks.compare` measures the table; a module that looks closer at one thing measures rows of its own with `run_rows`.
-"""
+"""The options, brokers and output that the benchmark commands share. A command measures its rows with `run_rows`."""
 
 from __future__ import annotations
 
 import argparse
-import shlex
+import json
 import shutil
 import sys
 import tempfile
 import time
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Final
 
@@ -20,13 +17,10 @@ from benchmarks.brokers import odradek_install
 from benchmarks.brokers.candidates import KAFKA_NAME, Candidate, KafkaCandidate, OdradekCandidate, candidate_at
 from benchmarks.brokers.odradek_install import InstalledOdradek, NotMeasurable
 from benchmarks.brokers.session import Effort, Session
-from benchmarks.disturbance import ATTEMPTS_MAX
 from benchmarks.measuring import measure_rows
 from benchmarks.report import machine
-from benchmarks.report.comparison import COMMIT, BoundResult, Report
-from benchmarks.report.file import report_as_json
-from benchmarks.report.table import result_counts, text_table
-from benchmarks.rows.node import import_times
+from benchmarks.report.comparison import Report
+from benchmarks.report.table import text_table
 from benchmarks.rows.row import Row
 from tests.support import reference_kafka
 
@@ -40,8 +34,6 @@ INTERPRETED: Final = {"ODRADEK_PURE": "1"}
 BROKER_PROCESSOR: Final = 0
 LOAD_PROCESSOR: Final = 1
 RUNS_DEFAULT: Final = 3
-# Options that name files and directories.
-PLACES: Final = frozenset({"--json", "--odradek", "--directory", "--picture"})
 
 # The rows that the options of a command ask for.
 RowsOf = Callable[[argparse.Namespace], Sequence[Row]]
@@ -74,24 +66,18 @@ def run_rows(
     add_arguments(parser)
     options = parser.parse_args()
     try:
-        report = report_of(rows_of(options), options, module, compared)
+        report = report_of(rows_of(options), options, compared)
     except NotMeasurable as reason:
         print(f"error: {reason}", file=sys.stderr)
         return 2
     if options.json is not None:
-        options.json.write_text(report_as_json(report))
+        options.json.write_text(json.dumps(asdict(report), indent=1, default=lambda better: better.value))
     return print_report(report)
 
 
 def add_common_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--against", default="kafka", metavar="kafka,HOST:PORT", help="what to compare with; none measures Odradek alone")
     parser.add_argument("--runs", type=int, default=RUNS_DEFAULT, help=f"how often each row is measured in turns; default: {RUNS_DEFAULT}")
-    parser.add_argument(
-        "--attempts",
-        type=int,
-        default=ATTEMPTS_MAX,
-        help=f"how often a part of a load with a pace may be made until the host leaves it alone; default: {ATTEMPTS_MAX}",
-    )
     parser.add_argument("--quick", action="store_true", help="a quarter of the time and of the data, to try out; no figures to quote")
     parser.add_argument("--json", type=Path, metavar="FILE", help="write everything that was measured")
     parser.add_argument("--interpreted", action="store_true", help="measure Odradek without its compiled modules")
@@ -100,14 +86,14 @@ def add_common_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--directory", type=Path, help="where the data goes; default: a temporary directory")
 
 
-def report_of(rows: Sequence[Row], options: argparse.Namespace, module: str, compared: Compared = NODES) -> Report:
-    """Measure `rows` as the options say that every such command has.
+def report_of(rows: Sequence[Row], options: argparse.Namespace, compared: Compared = NODES, *, must_finish: bool = False) -> Report:
+    """Measure `rows`. After Ctrl-C the report has the completed rows, unless `must_finish` is set.
 
     Raises:
         NotMeasurable: nothing can be compared as asked.
     """
-    if options.runs < 1 or options.attempts < 1:
-        raise NotMeasurable("--runs and --attempts must be positive")
+    if options.runs < 1:
+        raise NotMeasurable("--runs must be positive")
     odradek = _odradek(options)
     command = odradek.command
     processor = BROKER_PROCESSOR if options.pin else None
@@ -117,42 +103,30 @@ def report_of(rows: Sequence[Row], options: argparse.Namespace, module: str, com
         subject = pure
     others = _others(options.against, compared.kafka, processor)
     directory = Path(tempfile.mkdtemp(prefix="odradek-benchmark-", dir=options.directory))
-    effort = Effort(is_quick=options.quick, attempts_max=options.attempts, load_processor=LOAD_PROCESSOR if options.pin else None)
+    effort = Effort(is_quick=options.quick, load_processor=LOAD_PROCESSOR if options.pin else None)
     sessions = [Session(subject, directory / "odradek", effort, {"pure": pure})]
     sessions += [Session(other, directory / f"other-{index}", effort) for index, other in enumerate(others)]
     began = time.monotonic()
     try:
         results = measure_rows(rows, sessions, options.runs)
-        imports = import_times(command, directory / "imports") if any(row.name == "start" for row in rows) else []
     except KeyboardInterrupt:
         raise NotMeasurable("interrupted before there was anything to report") from None
     finally:
         for session in sessions:
             session.close()
         shutil.rmtree(directory, ignore_errors=True)
+    if must_finish and len(results) < len(rows):
+        raise NotMeasurable("interrupted")
     print(f"measured in {(time.monotonic() - began) / 60:.1f} minutes", file=sys.stderr)
     return Report(
         measured=subject.name,
         against=[other.name for other in others],
         machine=machine.description(),
         date=machine.today(),
-        command=shlex.join(["python", "-m", module, *without_places(sys.argv[1:])]),
         runs=options.runs,
         versions=_versions(odradek, others),
         rows=results,
-        import_times=imports,
     )
-
-
-def without_places(arguments: Sequence[str]) -> list[str]:
-    """The arguments of a command for somebody who repeats it: where something lies on this machine is nobody's business there."""
-    found: list[str] = []
-    is_place = False
-    for argument in arguments:
-        if not is_place and argument.partition("=")[0] not in PLACES:
-            found.append(argument)
-        is_place = not is_place and argument in PLACES
-    return found
 
 
 def _odradek(options: argparse.Namespace) -> InstalledOdradek:
@@ -183,29 +157,19 @@ def _others(text: str, kafka: Callable[[int | None], Candidate], processor: int 
 def _versions(odradek: InstalledOdradek, others: Sequence[Candidate]) -> Mapping[str, str]:
     versions = {
         "Odradek": machine.first_line([str(odradek.command), "version"]).removeprefix("odradek ").split()[0].rstrip(","),
-        COMMIT: odradek.commit,
-        "on Python": machine.first_line([str(odradek.python), "-V"]).removeprefix("Python "),
+        "Python": machine.first_line([str(odradek.python), "-V"]).removeprefix("Python "),
     }
+    if odradek.commit != machine.UNKNOWN:
+        versions["commit"] = odradek.commit
     if any(other.name == KAFKA_NAME for other in others):
         versions["Apache Kafka"] = reference_kafka.KAFKA_VERSION
-        versions["on Java"] = machine.first_line(["java", "--version"])
+        versions["Java"] = machine.first_line(["java", "--version"])
     return versions
 
 
 def print_report(report: Report) -> int:
-    """Print the table; returns 1 when a figure is below its floor."""
+    """Print the tables. Returns 1 if a measurement failed."""
     print(f"{report.machine}; {report.date}; {report.runs} runs")
-    is_below = False
-    for against in report.against:
-        print()
-        print(text_table(report, against), end="")
-        counts = result_counts(report, against)
-        is_below = is_below or counts[BoundResult.BELOW] > 0
-        asked = sum(counts.values())
-        print(f"{asked} figures with a floor: {counts[BoundResult.GOAL]} meet the goal, {counts[BoundResult.FLOOR]} the floor, ", end="")
-        print(f"{counts[BoundResult.BELOW]} neither, {counts[BoundResult.UNKNOWN]} were not compared")
-    if not report.against:
-        print(text_table(report, "nothing"), end="")
-    for name, milliseconds in report.import_times:
-        print(f"  import {name:<40}{milliseconds:8.1f} ms")
-    return 1 if is_below else 0
+    for against in report.against or ["nothing"]:
+        print(f"\n{text_table(report, against)}", end="")
+    return 1 if any(row.failures for row in report.rows) else 0

@@ -1,6 +1,6 @@
 """`odradek produce` and `odradek consume` beside kcat: a file goes into a topic and comes out again, in turns on one node, as ratios.
 
-    python -m benchmarks.command_line [--line-bytes 1000] [--megabytes 300] [--runs 3] [--write-docs]
+    python -m benchmarks.command_line [--line-bytes 1000] [--megabytes 300] [--runs 3]
 
 What counts is the processor time of the command, its start included, and the time on the clock. What has come out has to have as many bytes
 as what went in. Run it in a checkout that is compiled (`make compile`), with kcat installed.
@@ -11,23 +11,19 @@ from __future__ import annotations
 import argparse
 import os
 import shutil
-import statistics
 import subprocess
 import sys
 import tempfile
 import time
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
 from benchmarks.brokers.candidates import Broker, OdradekCandidate
 from benchmarks.brokers.odradek_install import CHECKOUT, NotMeasurable
 from benchmarks.brokers.session import Effort, Session
-from benchmarks.report import machine
-from benchmarks.report.document import write_document
-from benchmarks.report.file import report_from_json
-from benchmarks.report.section import with_kept_rows
+from benchmarks.report.table import spread_text
 from benchmarks.topics import create_topic, delete_topics
 
 LINE_BYTES: Final = (100, 1_000)
@@ -51,11 +47,10 @@ def main() -> int:
         "--line-bytes",
         type=int,
         choices=LINE_BYTES,
-        help="only files with such lines; the page keeps its other rows, as those of other sizes",
+        help="only files with such lines",
     )
     parser.add_argument("--megabytes", type=int, default=300, help="the size of the file; default: 300")
     parser.add_argument("--runs", type=int, default=3, help="default: 3")
-    parser.add_argument("--write-docs", action="store_true", help="write the section of docs/performance.md")
     options = parser.parse_args()
     if shutil.which("kcat") is None:
         print("error: kcat is not installed\n  help: apt-get install kcat", file=sys.stderr)
@@ -76,12 +71,7 @@ def main() -> int:
             return 2
         finally:
             session.close()
-    command = " ".join(["python", "-m", "benchmarks.command_line", *sys.argv[1:]]).replace(" --write-docs", "")
-    text = section(found, command, f"{machine.description()}, {machine.today()}, Python {sys.version.split()[0]}")
-    print(text)
-    if options.write_docs:
-        report = report_from_json((CHECKOUT / "docs" / "performance.json").read_text())
-        write_document(replace(report, command_line=with_kept_rows(report.command_line, text)), CHECKOUT / "docs")
+    print(table(found))
     return 0
 
 
@@ -128,28 +118,14 @@ def _spent(command: Sequence[str], source: Path | None, target: Path | None) -> 
     return Spent(usage.ru_utime + usage.ru_stime, time.perf_counter() - began_s)
 
 
-def section(found: Mapping[str, Sequence[Mapping[str, Spent]]], command: str, where: str) -> str:
-    """The part of the page about the command line."""
-    lines = [
-        "## The command line beside kcat",
-        "",
-        "`odradek produce < file` and `odradek consume > file`, the start of the command included, which a small file shows: kcat's time",
-        "divided by Odradek's in the same run, so that more is better; median (minimum–maximum).",
-        f"`{command}` repeats it.",
-        f"{where}.",
-        "",
-        "| what | processor time | time on the clock |",
-        "|---|---|---|",
-    ]
+def table(found: Mapping[str, Sequence[Mapping[str, Spent]]]) -> str:
+    """kcat's time divided by Odradek's, including the start of the command. Higher is better."""
+    lines = ["| Command | CPU time | Elapsed time |", "|---|--:|--:|"]
     for title, runs in found.items():
         cpu = [run["kcat"].cpu_s / run["odradek"].cpu_s for run in runs]
         elapsed = [run["kcat"].elapsed_s / run["odradek"].elapsed_s for run in runs]
-        lines.append(f"| {title} | {_cell(cpu)} | {_cell(elapsed)} |")
+        lines.append(f"| {title} | {spread_text(cpu)} | {spread_text(elapsed)} |")
     return "\n".join([*lines, ""])
-
-
-def _cell(ratios: Sequence[float]) -> str:
-    return f"{statistics.median(ratios):.2f} ({min(ratios):.2f}–{max(ratios):.2f})"
 
 
 if __name__ == "__main__":

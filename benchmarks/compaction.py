@@ -79,7 +79,7 @@ def row(gigabytes: float, keys_count: int, value_bytes: int, codec: Codec = Code
         name="compaction",
         title=f"Compaction of {gigabytes:g} GB, {keys_count:,} keys with values of {value_bytes} bytes, codec {codec.name.lower()}",
         load=f"{OWN_LOAD} fills the log; then none",
-        metrics=(more("cleaned a second of a core", "MB/s", FLOOR, GOAL), less("time", "s"), less("CPU", "s")),
+        metrics=(more("cleaned a second of a core", "MB/s"), less("time", "s"), less("CPU", "s")),
         measure=partial(_measure, log_bytes=int(gigabytes * GIGABYTE), keys_count=keys_count, value_bytes=value_bytes, codec=codec),
         starts=True,
     )

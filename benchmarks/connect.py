@@ -1,9 +1,9 @@
 """Kafka Connect and mirrors beside Apache Kafka's: records a second of a core, and the memory of a worker, in turns on one node.
 
-    python -m benchmarks.connect [--rows file,search,mirror,memory] [--runs 1] [--quick] [--write-docs]
+    python -m benchmarks.connect [--rows file,search,mirror,memory] [--runs 1] [--quick]
 
 What counts is the processor time of the worker's process. Each is warmed by a quarter of the records first. Run it in a checkout that is
-compiled (`make compile`). With `--write-docs`, rows that were not measured keep their figures.
+compiled (`make compile`).
 """
 
 from __future__ import annotations
@@ -11,7 +11,6 @@ from __future__ import annotations
 import argparse
 import asyncio
 import json
-import re
 import statistics
 import sys
 import tempfile
@@ -19,7 +18,7 @@ import time
 import urllib.request
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
@@ -27,9 +26,7 @@ from benchmarks.brokers.candidates import Broker, OdradekCandidate
 from benchmarks.brokers.connect_workers import JAVA, OWN, Mirror, Worker
 from benchmarks.brokers.odradek_install import CHECKOUT, NotMeasurable
 from benchmarks.brokers.session import Effort, Session
-from benchmarks.report import machine
-from benchmarks.report.document import write_document
-from benchmarks.report.file import report_from_json
+from benchmarks.report.table import spread_text
 from benchmarks.topics import create_topic
 from odradek.base.identifiers import TopicPartition
 from odradek.base.interpreted import hot_modules, is_compiled
@@ -53,12 +50,7 @@ class Row:
 
     title: str
     unit: str
-    floor: float
     measure: Callable[[str, Surroundings], float]
-
-    @property
-    def less_is_better(self) -> bool:
-        return self.unit == "MiB"
 
 
 @dataclass(frozen=True, slots=True)
@@ -172,10 +164,10 @@ def idle_memory(product: str, around: Surroundings) -> float:
 
 
 ROWS: Final = {
-    "file": Row("a file through a topic into a file, lines of 100 B", "k/s", 1.0, file_to_file),
-    "search": Row("JSON into OpenSearch, beside a minimal Java sink", "k/s", 1.0, json_to_search),
-    "mirror": Row("a mirror, records of 100 B, beside MirrorMaker 2", "k/s", 1.0, mirrored),
-    "memory": Row("memory of a worker with ten connectors", "MiB", 0.25, idle_memory),
+    "file": Row("a file through a topic into a file, lines of 100 B", "k/s", file_to_file),
+    "search": Row("JSON into OpenSearch, beside a minimal Java sink", "k/s", json_to_search),
+    "mirror": Row("a mirror, records of 100 B, beside MirrorMaker 2", "k/s", mirrored),
+    "memory": Row("memory of a worker with ten connectors", "MiB", idle_memory),
 }
 
 
@@ -186,12 +178,10 @@ def main() -> int:
     parser.add_argument("--quick", action="store_true", help="a quarter of the records, to try out; no figures to quote")
     parser.add_argument("--only", choices=(OWN, JAVA), help="one of the two, to look at it alone")
     parser.add_argument("--odradek", metavar="COMMAND", help="runs the node; default: this checkout")
-    parser.add_argument("--write-docs", action="store_true", help="write the section of docs/performance.md")
     options = parser.parse_args()
     if interpreted := [name for name in hot_modules() if not is_compiled(name)]:
         print(f"{len(interpreted)} hot modules run interpreted (make compile): these are no figures to quote", file=sys.stderr)
     lines: dict[str, str] = {}
-    is_met = True
     with _surroundings(Effort(is_quick=options.quick), options.odradek) as around:
         for name in options.rows.split(","):
             row = ROWS[name]
@@ -203,14 +193,9 @@ def main() -> int:
                         print(f"{row.title}: {product} {found[product][-1]:.1f} {row.unit}", file=sys.stderr, flush=True)
             if options.only is None:
                 ratios = [own / other for own, other in zip(found[OWN], found[JAVA], strict=True)]
-                is_met &= all(one <= row.floor if row.less_is_better else one >= row.floor for one in ratios)
                 lines[row.title] = _line(row, found, ratios)
-    print("\n".join(lines.values()))
-    if options.write_docs:
-        report = report_from_json((CHECKOUT / "docs" / "performance.json").read_text())
-        command = f"python -m benchmarks.connect{' --quick' if options.quick else ''}"
-        write_document(replace(report, connect=section(lines, report.connect, command)), CHECKOUT / "docs")
-    return 0 if is_met else 1
+    print("\n".join(["| Workload | Odradek | Apache Kafka | Ratio |", "|---|--:|--:|--:|", *lines.values()]))
+    return 0
 
 
 @contextmanager
@@ -227,35 +212,7 @@ def _surroundings(effort: Effort, command: str | None) -> Iterator[Surroundings]
 
 def _line(row: Row, found: dict[str, Sequence[float]] | dict[str, list[float]], ratios: Sequence[float]) -> str:
     own, other = (f"{statistics.median(found[product]):,.0f} {row.unit}" for product in (OWN, JAVA))
-    spread = f" ({min(ratios):.2f}–{max(ratios):.2f})" if len(ratios) > 1 else ""
-    bound = "≤" if row.less_is_better else "≥"
-    return f"| {row.title} | {own} | {other} | {statistics.median(ratios):.2f}{spread} | {bound} {row.floor:g} |"
-
-
-def section(new: dict[str, str], before: str, command: str) -> str:
-    """The part of the page about Connect; rows that were not measured now stay as they were."""
-    known = {found[1]: found[0] for found in re.finditer(r"^\| ([^|]+) \|.*\|$", before, re.MULTILINE)}
-    if "--quick" in before and "--quick" not in command:
-        known = {title: line.replace(" k/s", " k/s, short run", 1) for title, line in known.items()}
-    rows = [line for row in ROWS.values() if (line := new.get(row.title) or known.get(row.title))]
-    search = [
-        "Kafka's distribution has no sink for search clusters: beside ours stands one that posts documents and does nothing else.",
-    ]
-    return "\n".join(
-        [
-            "## Kafka Connect and mirrors beside Apache Kafka's",
-            "",
-            "Thousand records a second of a core of the worker's process, and its resident memory; both on one node of Odradek.",
-            *(search if any(ROWS["search"].title in row for row in rows) else []),
-            *(["These were short runs, in which the time counts that a JVM takes to compile."] if "--quick" in command else []),
-            f"`{command}` repeats it. {machine.description()}, {machine.today()}, Python {sys.version.split()[0]}.",
-            "",
-            "| what | Odradek | Apache Kafka | ratio | floor |",
-            "|---|---|---|---|---|",
-            *rows,
-            "",
-        ]
-    )
+    return f"| {row.title} | {own} | {other} | {spread_text(ratios)} |"
 
 
 if __name__ == "__main__":

@@ -1,7 +1,6 @@
-"""The order of a comparison: row by row, run by run, the brokers in turns, each as undisturbed as the others let it be.
+"""Measures rows on all brokers in turn.
 
-In every other run the order of the brokers is turned round, so that none is always the one that comes after the other's work. A row that
-cannot be measured on one of them says why and is an empty run there; the others go on.
+Every other run reverses the order of the brokers. A failed measurement is reported and leaves an empty run; the others continue.
 """
 
 from __future__ import annotations
@@ -12,11 +11,9 @@ import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final
 
-from benchmarks.brokers import processes
 from benchmarks.brokers.candidates import Broker
 from benchmarks.brokers.odradek_install import NotMeasurable
 from benchmarks.brokers.session import Session, settle
-from benchmarks.disturbance import Undisturbed, has_tail
 from benchmarks.report.comparison import RowResult
 from benchmarks.rows.row import Row
 from odradek.base.errors import CorruptRecords, ProtocolViolation
@@ -30,21 +27,12 @@ _EXPECTED: Final = (NotMeasurable, ReferenceFailure, ProtocolViolation, CorruptR
 Settle = Callable[[Iterable[Broker]], None]
 
 
-def measure_rows(
-    rows: Sequence[Row], sessions: Sequence[Session], runs: int, settle: Settle = settle, stolen_s: Callable[[], float] = processes.stolen_s
-) -> list[RowResult]:
-    """All rows on all sessions; `settle` is called with all brokers that run before each measurement.
-
-    After Ctrl-C the rows that are complete, if there are any.
-    """
-    undisturbed = Undisturbed(
-        lambda: stolen_s() - sum(session.warming_stolen_s for session in sessions),
-        lambda: time.monotonic() - sum(session.warming_s for session in sessions),
-    )
+def measure_rows(rows: Sequence[Row], sessions: Sequence[Session], runs: int, settle: Settle = settle) -> list[RowResult]:
+    """Measure all rows, calling `settle` with the running brokers before each measurement. After Ctrl-C, return the completed rows."""
     results: list[RowResult] = []
     try:
         for row in rows:
-            result = _measure_row(row, sessions, runs, settle, undisturbed)
+            result = _measure_row(row, sessions, runs, settle)
             results.append(result)
     except KeyboardInterrupt:
         if not results:
@@ -53,7 +41,7 @@ def measure_rows(
     return results
 
 
-def _measure_row(row: Row, sessions: Sequence[Session], runs: int, settle: Settle, undisturbed: Undisturbed) -> RowResult:
+def _measure_row(row: Row, sessions: Sequence[Session], runs: int, settle: Settle) -> RowResult:
     result = RowResult(row.name, row.title, row.load, row.metrics)
     failures = dict.fromkeys((session.name for session in sessions), 0)
     for session in sessions:
@@ -66,7 +54,7 @@ def _measure_row(row: Row, sessions: Sequence[Session], runs: int, settle: Settl
             if not figures and failures[session.name] < FAILURES_MAX:
                 began = time.monotonic()
                 try:
-                    figures = _measured_once(row, session, sessions, settle, undisturbed)
+                    figures = _measured_once(row, session, sessions, settle)
                     _tell(row, run, session, figures, time.monotonic() - began)
                 except _EXPECTED as failure:
                     failures[session.name] += 1
@@ -91,17 +79,11 @@ def _measured_together(row: Row, run: int, sessions: Sequence[Session]) -> dict[
     return {session.name: figures for session, figures in found}
 
 
-def _measured_once(
-    row: Row, session: Session, sessions: Sequence[Session], settle: Settle, undisturbed: Undisturbed
-) -> Mapping[str, float]:
+def _measured_once(row: Row, session: Session, sessions: Sequence[Session], settle: Settle) -> Mapping[str, float]:
     if row.starts and not session.candidate.is_startable:
-        raise NotMeasurable("somebody else started this broker")
-    return undisturbed.measured(
-        lambda: settle(broker for each in sessions for broker in each.brokers),
-        lambda: row.measure(session),
-        may_repeat=any(metric.floor is not None for metric in row.metrics),
-        is_of_tail=has_tail(row.metrics),
-    )
+        raise NotMeasurable("the benchmark did not start this broker, so it cannot restart it")
+    settle(broker for each in sessions for broker in each.brokers)
+    return row.measure(session)
 
 
 def _tell(row: Row, run: int, session: Session, figures: Mapping[str, float], elapsed_s: float) -> None:

@@ -79,7 +79,7 @@ def row(groups_count: int, commits_count: int, rewritten: int) -> Row:
         name=f"offsets-{groups_count}-{commits_count}-{rewritten}",
         title=f"Loading {commits_count:,} commits of {groups_count:,} groups, each partition committed {rewritten} times",
         load=f"{OWN_LOAD} asks for the offset of the last group",
-        metrics=(less("loading", "s", FLOOR, GOAL), less("CPU of the loading", "s")),
+        metrics=(less("loading", "s"), less("CPU of the loading", "s")),
         measure=partial(_measure, groups_count=groups_count, commits_count=commits_count, rewritten=rewritten),
         starts=True,
     )

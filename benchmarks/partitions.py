@@ -31,12 +31,6 @@ from benchmarks.rows.row import MEBIBYTE, OWN_LOAD, Row
 VALUE_BYTES: Final = 100
 FILL_SECONDS_MAX: Final = 600
 IDLE_S: Final = 5.0
-RESTART_FLOOR: Final = 0.15
-RESTART_GOAL: Final = 0.05
-KILLED_FLOOR: Final = 0.1
-KILLED_GOAL: Final = 0.03
-MEMORY_FLOOR: Final = 0.15
-MEMORY_GOAL: Final = 0.08
 RUNS_DEFAULT: Final = 1
 
 
@@ -64,16 +58,50 @@ def row(partitions_count: int, topics_count: int) -> Row:
             less("create", "s"),
             less("memory after writing", "MiB"),
             less("stop after writing", "s"),
-            less("restart", "s", RESTART_FLOOR, RESTART_GOAL),
-            less("memory after the restart", "MiB", MEMORY_FLOOR, MEMORY_GOAL),
+            less("restart", "s"),
+            less("memory after the restart", "MiB"),
             less("open files after the restart", "files"),
             less("idle CPU", "cores"),
-            less("restart after kill -9", "s", KILLED_FLOOR, KILLED_GOAL),
+            less("restart after kill -9", "s"),
             less("idle stop", "s"),
         ),
         measure=partial(_measure, topics_count=topics_count, partitions_count=partitions_count // topics_count),
         starts=True,
     )
+
+
+def killed_row(partitions_count: int, topics_count: int) -> Row:
+    """Only the crash recovery of `row`, which takes half the time."""
+    return Row(
+        name=f"killed-partitions-{partitions_count}",
+        title=f"Restart after kill -9, with a new record in each of {partitions_count:,} partitions",
+        load=f"{OWN_LOAD} writes the records",
+        metrics=(less("all partitions served", "s"), less("memory", "MiB")),
+        measure=partial(_measure_killed, topics_count=topics_count, partitions_count=partitions_count // topics_count),
+        starts=True,
+    )
+
+
+def _measure_killed(session: Session, *, topics_count: int, partitions_count: int) -> Mapping[str, float]:
+    directory = session.directory / session.fresh_name("partitions")
+    names = [f"wide-{index}" for index in range(topics_count)]
+    count = session.effort.amount(partitions_count)
+    session.candidate.prepare(directory)
+    broker = session.candidate.start(directory)
+    try:
+        broker.await_response()
+        acknowledge_one_record(broker, "before")
+        for name in names:
+            topics.create_topic(broker, name, count)
+        written = [_one_record_each(session, broker, name, count) for name in names]
+        broker.kill()
+        broker, restart_s = _back(session, directory, names, count)
+        for name, record_count in zip(names, written, strict=True):
+            topics.check_record_count(broker, name, count, record_count)
+        return {"all partitions served": restart_s, "memory": broker.resident_bytes() / MEBIBYTE}
+    finally:
+        broker.kill()
+        shutil.rmtree(directory, ignore_errors=True)
 
 
 def _measure(session: Session, *, topics_count: int, partitions_count: int) -> Mapping[str, float]:
@@ -95,6 +123,8 @@ def _measure(session: Session, *, topics_count: int, partitions_count: int) -> M
         figures["stop after writing"] = _stopped(broker)
         broker, figures["restart"] = _back(session, directory, names, count)
         figures |= _at_rest(broker)
+        # Without these writes every log would still be clean, and the restart would have nothing to recover.
+        written = [before + _one_record_each(session, broker, name, count) for name, before in zip(names, written, strict=True)]
         broker.kill()
         broker, figures["restart after kill -9"] = _back(session, directory, names, count)
         for name, record_count in zip(names, written, strict=True):

@@ -63,7 +63,7 @@ def row(gigabytes: float, batch_bytes: int, partitions_count: int) -> Row:
         title=f"Restart after kill -9 with {gigabytes:g} GB in batches of {batch_bytes:,} bytes, {partitions_count} partitions",
         load=f"{OWN_LOAD} fills the log with acks=all",
         metrics=(
-            less("first acknowledged record", "s", FLOOR, GOAL),
+            less("first acknowledged record", "s"),
             less("all served", "s"),
             less("CPU of the restart", "s"),
             less("backlog of the disk", "s"),

@@ -80,12 +80,6 @@ def free_ports(count: int) -> list[int]:
         return [int(probe.getsockname()[1]) for probe in probes]
 
 
-def stolen_s() -> float:
-    """How long each processor of this virtual machine has waited for its host so far, on average (`steal` of proc_stat(5))."""
-    ticks = int(Path("/proc/stat").read_text().split(maxsplit=9)[8])
-    return ticks / os.sysconf("SC_CLK_TCK") / (os.cpu_count() or 1)
-
-
 def dirty_bytes() -> int:
     """What the page cache of this machine still has to write to its disk."""
     return _machine_memory("Dirty")

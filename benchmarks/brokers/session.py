@@ -23,7 +23,6 @@ from benchmarks import topics
 from benchmarks.brokers import processes
 from benchmarks.brokers.candidates import Broker, Candidate
 from benchmarks.brokers.odradek_install import NotMeasurable
-from benchmarks.disturbance import ATTEMPTS_MAX
 from benchmarks.load.generator import LoadOutcome, LoadPlan, OffsetWalk, run_load
 from benchmarks.load.request_frames import (
     batch_of_size,
@@ -52,10 +51,9 @@ Prepared = TypeVar("Prepared")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Effort:
-    """How long and how much: `quick` is for trying out, its figures are worth little. `attempts_max` is that of `quiet_parts`."""
+    """Scales durations and amounts. A quick run is only a trial."""
 
     is_quick: bool = False
-    attempts_max: int = ATTEMPTS_MAX
     load_processor: int | None = None
 
     def seconds(self, full: float) -> float:
@@ -77,9 +75,6 @@ class Session:
     directory: Path
     effort: Effort
     variants: Mapping[str, Candidate] = field(default_factory=dict)
-    # How long warming has taken so far, and how much of that the host took: no part of the measurement that has asked for it.
-    warming_s: float = 0.0
-    warming_stolen_s: float = 0.0
     _brokers: dict[str, Broker] = field(default_factory=dict)
     _prepared: dict[str, object] = field(default_factory=dict)
     _numbers: Iterator[int] = field(default_factory=itertools.count)
@@ -104,10 +99,7 @@ class Session:
         broker = self.cold_broker()
         if not self._is_warm:
             self._is_warm = True
-            began_s, stolen_before_s = time.monotonic(), processes.stolen_s()
             warm(broker, self.fresh_name("warming"), self.effort.warmed_s)
-            self.warming_s += time.monotonic() - began_s
-            self.warming_stolen_s += processes.stolen_s() - stolen_before_s
         return broker
 
     def variant_broker(self, variant: str) -> Broker:

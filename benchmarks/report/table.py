@@ -1,25 +1,18 @@
-"""A report as a table, for a terminal and for a page: one line for each metric, the row's title once."""
+"""Formats a report as a table for the terminal or for a Markdown page."""
 
 from __future__ import annotations
 
+import statistics
 from collections.abc import Sequence
 from typing import Final
 
-from benchmarks.report.comparison import Better, BoundResult, Metric, Report, RowResult, spread
-from benchmarks.report.limits import LIMITS
+from benchmarks.report.comparison import Better, Metric, Report, RowResult
 
-RESULTS: Final = {
-    BoundResult.GOAL: "goal met",
-    BoundResult.FLOOR: "floor met",
-    BoundResult.BELOW: "BELOW FLOOR",
-    BoundResult.NOT_ASKED: "",
-    BoundResult.UNKNOWN: "not compared",
-}
 NOTHING: Final = "–"
 
 
 def figure_text(figure: float) -> str:
-    """Three significant digits, no exponent: 0.0123, 1.23, 123, 1,230."""
+    """About three significant digits, without an exponent: 0.012, 1.23, 123, 1,230."""
     if figure == 0:
         return "0"
     magnitude = abs(figure)
@@ -32,46 +25,28 @@ def figure_text(figure: float) -> str:
     return f"{figure:.3f}" if magnitude >= 0.01 else f"{figure:.4f}"
 
 
+def median_text(figures: Sequence[float]) -> str:
+    return figure_text(statistics.median(figures)) if figures else NOTHING
+
+
 def spread_text(figures: Sequence[float]) -> str:
-    """The median, and in parentheses the least and the greatest where there is more than one run."""
-    if not figures:
-        return NOTHING
-    found = spread(figures)
-    if len(figures) == 1:
-        return figure_text(found.median)
-    return f"{figure_text(found.median)} ({figure_text(found.least)}–{figure_text(found.greatest)})"
-
-
-def bound_text(metric: Metric, bound: float | None) -> str:
-    if bound is None:
-        return NOTHING
-    return f"{'≥' if metric.better is Better.MORE else '≤'} {bound:g}"
-
-
-def metric_cells(report: Report, row: RowResult, metric: Metric, against: str) -> list[str]:
-    """The cells behind the title: metric, both brokers, ratio, floor, goal, result."""
-    return [
-        f"{metric.name}, {metric.unit}",
-        spread_text(row.runs_of(report.measured, metric)),
-        spread_text(row.runs_of(against, metric)),
-        spread_text(row.ratios_of(report.measured, against, metric)),
-        bound_text(metric, metric.floor),
-        bound_text(metric, metric.goal),
-        RESULTS[row.result_of(report.measured, against, metric)],
-    ]
+    """The median, followed by the minimum and maximum if there is more than one run."""
+    if len(figures) < 2:
+        return median_text(figures)
+    return f"{median_text(figures)} ({figure_text(min(figures))}–{figure_text(max(figures))})"
 
 
 def text_table(report: Report, against: str) -> str:
-    """For a terminal: columns as wide as their longest cell."""
-    heading = ["", report.measured, against, "ratio", "floor", "goal", ""]
-    blocks = [(row.title, [metric_cells(report, row, metric, against) for metric in row.metrics]) for row in report.rows]
-    lines = [heading, *(cells for _, block in blocks for cells in block)]
-    widths = [max(len(line[column]) for line in lines) for column in range(len(heading))]
+    def cells(row: RowResult, metric: Metric) -> list[str]:
+        columns = [row.runs_of(report.measured, metric), row.runs_of(against, metric), row.ratios_of(report.measured, against, metric)]
+        return [f"{metric.name}, {metric.unit}", *map(spread_text, columns)]
+
+    heading = ["", report.measured, against, "ratio"]
+    blocks = [[cells(row, metric) for metric in row.metrics] for row in report.rows]
+    widths = [max(map(len, column)) for column in zip(heading, *(line for block in blocks for line in block), strict=True)]
     text = [_aligned(heading, widths)]
-    for (title, block), row in zip(blocks, report.rows, strict=True):
-        text.append(title)
-        text += [_aligned(cells, widths) for cells in block]
-        text += [f"  not measured: {failure}" for failure in row.failures]
+    for row, block in zip(report.rows, blocks, strict=True):
+        text += [row.title, *(_aligned(line, widths) for line in block), *(f"  not measured: {failure}" for failure in row.failures)]
     return "\n".join(text) + "\n"
 
 
@@ -80,34 +55,16 @@ def _aligned(cells: Sequence[str], widths: Sequence[int]) -> str:
 
 
 def markdown_table(report: Report, against: str) -> str:
-    """For a page: medians, a line for each figure with a floor; a row that has none shows its first. `report.file` has all of them."""
-    lines = [
-        f"| Row | Figure | {report.measured} | {against} | Ratio | Floor, goal | Result | Limited by |",
-        "|---|---|---|---|---|---|---|---|",
-    ]
+    lines = [f"| Workload | Figure | {report.measured} | {against} | Ratio | Better is |", "|---|---|--:|--:|--:|---|"]
     for row in report.rows:
-        shown = [metric for metric in row.metrics if metric.floor is not None] or row.metrics[:1]
-        for index, metric in enumerate(shown):
-            figures = [median_text(row.runs_of(name, metric)) for name in (report.measured, against)]
-            ratio = spread_text(row.ratios_of(report.measured, against, metric))
-            bounds = ", ".join(bound_text(metric, bound) for bound in (metric.floor, metric.goal) if bound is not None)
-            result = RESULTS[row.result_of(report.measured, against, metric)]
-            title, limit = (f"{row.title} (`{row.row}`)", LIMITS.get(row.row, "")) if index == 0 else ("", "")
-            cells = [title, f"{metric.name}, {metric.unit}", *figures, ratio, bounds, result, limit]
-            lines.append("| " + " | ".join(cells) + " |")
-    return "\n".join(lines) + "\n"
-
-
-def median_text(figures: Sequence[float]) -> str:
-    return figure_text(spread(figures).median) if figures else NOTHING
-
-
-def result_counts(report: Report, against: str) -> dict[BoundResult, int]:
-    """How many figures have which result; those without a floor are not counted."""
-    counts = {BoundResult.GOAL: 0, BoundResult.FLOOR: 0, BoundResult.BELOW: 0, BoundResult.UNKNOWN: 0}
-    for row in report.rows:
-        for metric in row.metrics:
-            found = row.result_of(report.measured, against, metric)
-            if found in counts:
-                counts[found] += 1
-    return counts
+        for index, metric in enumerate(row.metrics):
+            cells = [
+                "" if index else f"{row.title} (`{row.row}`)",
+                f"{metric.name}, {metric.unit}",
+                *(median_text(row.runs_of(name, metric)) for name in (report.measured, against)),
+                spread_text(row.ratios_of(report.measured, against, metric)),
+                "higher" if metric.better is Better.MORE else "lower",
+            ]
+            lines.append(f"| {' | '.join(cells)} |")
+    failures = [f"\nNot measured: `{row.row}`, {failure}." for row in report.rows for failure in row.failures]
+    return "\n".join([*lines, *failures]) + "\n"

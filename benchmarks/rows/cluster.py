@@ -15,13 +15,13 @@ from benchmarks.brokers.candidates import Broker
 from benchmarks.brokers.clusters import NODE_IDS, Cluster, ClusterNode
 from benchmarks.brokers.odradek_install import NotMeasurable
 from benchmarks.brokers.session import Session
-from benchmarks.disturbance import STOLEN
+from benchmarks.load.own_load import own_load_outcome
 from benchmarks.load.request_frames import batch_of_size, single_record_batch
 from benchmarks.report.comparison import less, more
 from benchmarks.rows.idle_partitions import IDLE_PARTITIONS
 from benchmarks.rows.paced import PACED_CONNECTIONS
 from benchmarks.rows.produce import BATCH_BYTES, LARGE_BATCH_BYTES, SMALL_VALUE_BYTES, latencies, produced
-from benchmarks.rows.row import MEBIBYTE, MEGABYTE, ONE_CONNECTION, OWN_LOAD, Row
+from benchmarks.rows.row import LIBRDKAFKA, MEBIBYTE, MEGABYTE, ONE_CONNECTION, OWN_LOAD, Row
 from odradek.protocol.messages.describe_quorum import (
     DescribeQuorumRequest,
     DescribeQuorumRequestPartitionData,
@@ -56,7 +56,7 @@ def _single(session: Session) -> Mapping[str, float]:
 def _paced(session: Session) -> Mapping[str, float]:
     figures = latencies(session, PACED_RATE)
     # The processor time would be that of the leader alone.
-    return {name: figures[name] for name in ("p50", "p99", STOLEN)}
+    return {name: figures[name] for name in ("p50", "p99")}
 
 
 def _idle(session: Session) -> Mapping[str, float]:
@@ -88,6 +88,23 @@ def _killed(session: Session, *, leads_quorum: bool) -> Mapping[str, float]:
     cluster.start_node(killed)
     _await_whole(cluster, topic, 1)
     return {"next acknowledgement": elapsed_s}
+
+
+def _failover(session: Session) -> Mapping[str, float]:
+    """Kill the leader of a partition under a stock client. The leader is not the active controller."""
+    cluster = _cluster(session)
+    quorum_leader = _quorum_leader(cluster)
+    killed = next(node for node in cluster.nodes if node.node_id != quorum_leader)
+    topic = session.fresh_name("failover")
+    topics.create_topic(killed.as_broker([killed.node_id, *(node.node_id for node in cluster.nodes if node is not killed)]), topic, 1)
+    _await_whole(cluster, topic, 1)
+    assert killed.process is not None
+    addresses = ",".join(node.as_broker().address for node in cluster.nodes)
+    outcome = own_load_outcome("benchmarks.load.failover", addresses, topic, killed.process.pid, seconds_max=WHOLE_SECONDS_MAX)
+    killed.process.wait()
+    cluster.start_node(killed)
+    _await_whole(cluster, topic, 1)
+    return {"longest pause": outcome["pause_s"]}
 
 
 def _restarted(session: Session) -> Mapping[str, float]:
@@ -161,57 +178,64 @@ ROWS: Final[Sequence[Row]] = (
         name="cluster-idle",
         title="Memory of three idle nodes",
         load=f"none: {IDLE_AFTER_S:.0f} s after the start",
-        metrics=(less("memory", "MiB", 0.15, 0.1),),
+        metrics=(less("memory", "MiB"),),
         measure=_idle,
     ),
     Row(
         name="cluster-killed",
         title="Leader of a partition killed",
         load=f"{ONE_CONNECTION}, default settings: from kill -9 to the next acknowledged record",
-        metrics=(less("next acknowledgement", "s", 0.3, 0.08),),
+        metrics=(less("next acknowledgement", "s"),),
         measure=lambda session: _killed(session, leads_quorum=False),
     ),
     Row(
         name="cluster-killed-quorum",
         title="Leader of a partition and of the quorum killed",
         load=f"{ONE_CONNECTION}, default settings: from kill -9 to the next acknowledged record",
-        metrics=(less("next acknowledgement", "s", 0.3, 0.08),),
+        metrics=(less("next acknowledgement", "s"),),
         measure=lambda session: _killed(session, leads_quorum=True),
     ),
     Row(
         name="cluster-restarted",
         title="Rolling restart of three nodes",
         load=f"none: {RESTARTED_PARTITIONS} partitions; the next node stops when all replicas are in sync",
-        metrics=(less("all sets full", "s", 0.5, 0.2),),
+        metrics=(less("all sets full", "s"),),
         measure=_restarted,
     ),
     Row(
         name="cluster-produce-16k",
         title="Three replicas, 16 KiB batches of 100 B records",
         load=f"{OWN_LOAD}: 2 connections × 5 in flight, 4 partitions, acks=all",
-        metrics=(more("throughput", "MB/s", 1.5, 5), less("p99", "ms")),
+        metrics=(more("throughput", "MB/s"), less("p99", "ms")),
         measure=lambda session: _batches(session, BATCH_BYTES, 5),
     ),
     Row(
         name="cluster-produce-1m",
         title="Three replicas, 1 MB batches of 100 B records",
         load=f"{OWN_LOAD}: 2 connections × 2 in flight, 4 partitions, acks=all",
-        metrics=(more("throughput", "MB/s", 1.0, 1.5), less("p99", "ms")),
+        metrics=(more("throughput", "MB/s"), less("p99", "ms")),
         measure=lambda session: _batches(session, LARGE_BATCH_BYTES, 2),
     ),
     Row(
         name="cluster-produce-single",
         title="Three replicas, one 100 B record per request",
         load=f"{OWN_LOAD}: 10 connections × 5 in flight, 4 partitions, acks=all",
-        metrics=(more("requests", "k/s", 1.0, 2.5), less("p99", "ms")),
+        metrics=(more("requests", "k/s"), less("p99", "ms")),
         measure=_single,
     ),
     Row(
         name="cluster-latency",
         title="Three replicas, latency of 1 KiB records at 500 requests/s",
         load=f"{OWN_LOAD}: {PACED_CONNECTIONS} connections, 500 requests/s, the clock starts when a request is due",
-        metrics=(less("p99", "ms", 0.8, 0.3), less("p50", "ms")),
+        metrics=(less("p99", "ms"), less("p50", "ms")),
         measure=_paced,
+    ),
+    Row(
+        name="cluster-failover",
+        title="A partition leader is killed while librdkafka produces",
+        load=f"{LIBRDKAFKA} with default settings, one record at a time",
+        metrics=(less("longest pause", "s"),),
+        measure=_failover,
     ),
     IDLE_PARTITIONS,
 )

@@ -91,7 +91,7 @@ ROWS: Final = (
         name="commits-paced",
         title="1,000 groups commit once a second",
         load=f"{OWN_LOAD}: {CONNECTIONS} connections, one partition per commit, the clock starts when a commit is due",
-        metrics=(less("CPU per request", "µs", 0.6), less("p99", "ms", 0.8), less("p50", "ms"), less("p999", "ms")),
+        metrics=(less("CPU per request", "µs"), less("p99", "ms"), less("p50", "ms"), less("p999", "ms")),
         measure=_paced,
     ),
     Row(

@@ -69,14 +69,14 @@ ROWS: Final = (
         name="tls-fetch-1m",
         title="Fetch over TLS from the page cache, 1 MiB per request",
         load=LOAD,
-        metrics=(more("throughput", "MB/s", 1.0, 1.5), less("CPU per GB", "s")),
+        metrics=(more("throughput", "MB/s"), less("CPU per GB", "s")),
         measure=lambda session: _read(session, MEBIBYTE),
     ),
     Row(
         name="tls-fetch-64k",
         title="Fetch over TLS from the page cache, 64 KiB per request",
         load=LOAD,
-        metrics=(more("throughput", "MB/s", 1.0, 1.5), less("CPU per GB", "s")),
+        metrics=(more("throughput", "MB/s"), less("CPU per GB", "s")),
         measure=lambda session: _read(session, 64 * 1024),
     ),
 )

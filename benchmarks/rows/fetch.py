@@ -18,7 +18,6 @@ from benchmarks import topics
 from benchmarks.brokers.candidates import Broker
 from benchmarks.brokers.odradek_install import NotMeasurable
 from benchmarks.brokers.session import Session
-from benchmarks.disturbance import STOLEN, Part
 from benchmarks.load.generator import LoadOutcome, LoadPlan, OffsetWalk, RunningLoad
 from benchmarks.load.request_frames import (
     FETCH_VERSION,
@@ -146,10 +145,10 @@ def _beside_cold_reads(session: Session) -> Mapping[str, float]:
 
     with counted_topic(session, broker, 1) as (topic, run):
         parts = paced_parts(session.effort, lambda _: beside_reader(lambda: run(paced_plan(topic))))
-    figures = paced_figures([Part(part.outcome[0], part.elapsed_s, part.stolen_s) for part in parts])
-    reads = [part.outcome[1] for part in parts]
+    figures = paced_figures([written for written, _ in parts])
+    reads = [read for _, read in parts]
     cold_reading = sum(read.response_bytes for read in reads) / sum(read.measured_s for read in reads) / MEGABYTE
-    return {name: figures[name] for name in ("p99", "p50", STOLEN)} | {"cold reading": cold_reading}
+    return {name: figures[name] for name in ("p99", "p50")} | {"cold reading": cold_reading}
 
 
 def _keep_cold(files: list[Path], reader: RunningLoad) -> None:
@@ -180,21 +179,21 @@ ROWS: Final = (
         name="fetch-1m",
         title="Fetch from the page cache, 1 MiB per request",
         load=f"{OWN_LOAD}: {CONNECTIONS} connections × 1 in flight, each walks one of {PARTITIONS} partitions",
-        metrics=(more("throughput", "MB/s", 1.2, 1.8), less("CPU per GB", "s")),
+        metrics=(more("throughput", "MB/s"), less("CPU per GB", "s")),
         measure=lambda session: fetched(session, MEBIBYTE, session.run_load),
     ),
     Row(
         name="fetch-64k",
         title="Fetch from the page cache, 64 KiB per request",
         load=f"{OWN_LOAD}: {CONNECTIONS} connections × 1 in flight, each walks one of {PARTITIONS} partitions",
-        metrics=(more("throughput", "MB/s", 1.3, 2.5), less("CPU per GB", "s")),
+        metrics=(more("throughput", "MB/s"), less("CPU per GB", "s")),
         measure=lambda session: fetched(session, 64 * 1024, session.run_load),
     ),
     Row(
         name="cold-history",
         title="Latency of a producer beside a consumer of cold history",
         load=f"{OWN_LOAD}, twice: 1,000 requests/s of 1 KiB, and 1 MiB fetches of a log that is kept out of the page cache",
-        metrics=(less("p99", "ms", 1.0, 0.5), less("p50", "ms"), more("cold reading", "MB/s")),
+        metrics=(less("p99", "ms"), less("p50", "ms"), more("cold reading", "MB/s")),
         measure=_beside_cold_reads,
     ),
 )

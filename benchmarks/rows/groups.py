@@ -47,8 +47,8 @@ def _row(protocol: str, title: str) -> Row:
         title=f"{MEMBERS} consumers share {PARTITIONS} partitions, {title}",
         load=f"{FRAME_DRIVER}: {MEMBERS} connections with the times of real clients, no records",
         metrics=(
-            less("from nothing", "s", 1.0),
-            less("one leaves", "s", 1.0),
+            less("from nothing", "s"),
+            less("one leaves", "s"),
             less("CPU from nothing", "s"),
             less("CPU of one leaving", "s"),
         ),

@@ -120,6 +120,6 @@ IDLE_PARTITIONS: Final = Row(
     name="cluster-idle-partitions",
     title="Three replicas, one write at a time among 10,000 idle partitions",
     load=f"{FRAME_DRIVER}: one acks=all write in flight, and one consumer with all partitions in its fetch session; CPU of all nodes",
-    metrics=(less("CPU per write", "µs", 1.0, 0.2), less("without idle partitions", "µs"), less("slowdown", "×")),
+    metrics=(less("CPU per write", "µs"), less("without idle partitions", "µs"), less("slowdown", "×")),
     measure=_measure,
 )

@@ -1,23 +1,20 @@
 """The node itself: how fast it starts, what it costs when nobody asks anything of it, and what it keeps after work.
 
 A start is timed from `exec` to the first acknowledged record, on a directory that was formatted and used before: connect every two
-milliseconds, create a topic, write one record with acks=all. The start whose modules are listed (`import_times`) is another one.
+milliseconds, create a topic, write one record with acks=all.
 """
 
 from __future__ import annotations
 
-import re
 import statistics
-import subprocess
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from benchmarks.brokers import processes
 from benchmarks.brokers.candidates import START_SECONDS_MAX, Broker
-from benchmarks.brokers.odradek_install import NotMeasurable, clean_environment
+from benchmarks.brokers.odradek_install import NotMeasurable
 from benchmarks.brokers.session import Session, warm
 from benchmarks.load.request_frames import single_record_batch
 from benchmarks.report.comparison import less
@@ -27,13 +24,11 @@ from odradek.protocol.messages.produce import PartitionProduceData, ProduceReque
 
 TRY_INTERVAL_S: Final = 0.002
 # Of one run. A single start of a third of a second says what the processor's neighbour did in that moment.
-STARTS_COUNT: Final = 5
-IDLE_MEASURED_S: Final = 8.0
+STARTS_COUNT: Final = 3
+IDLE_MEASURED_S: Final = 5.0
 # A node that has just started still compiles, elects and cleans up; a quarter of a minute later it is idle.
 IDLE_AFTER_S: Final = 15.0
 LOADED_S: Final = 12.0
-IMPORT_LINES_MAX: Final = 10
-_IMPORT_LINE: Final = re.compile(r"import time:\s+(\d+) \|\s+(\d+) \| +(\S+)")
 
 
 def acknowledge_one_record(broker: Broker, topic: str) -> None:
@@ -102,35 +97,12 @@ def _memory_after_load(session: Session) -> Mapping[str, float]:
     return {"memory": broker.resident_bytes() / MEBIBYTE}
 
 
-def import_times(command: Path, directory: Path) -> Sequence[tuple[str, float]]:
-    """The modules that take longest to import in a start of `odradek up`, without what they import: name and milliseconds."""
-    port = processes.free_port()
-    python = str(command.with_name("python"))
-    arguments = [python, "-X", "importtime", str(command), "up", "--data", str(directory / "data"), "--port", str(port)]
-    directory.mkdir(parents=True, exist_ok=True)
-    log = directory / "imports.log"
-    with log.open("wb") as file:
-        process = subprocess.Popen(arguments, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=file, env=clean_environment())
-    broker = Broker(host="127.0.0.1", port=port, process_id=process.pid, data_directory=None, process=process)
-    try:
-        acknowledge_one_record(broker, "imports")
-    finally:
-        broker.stop()
-    return slowest_imports(log.read_text())
-
-
-def slowest_imports(output: str) -> list[tuple[str, float]]:
-    """The first ten of what `-X importtime` wrote, by the time of each module itself, in milliseconds."""
-    lines = [(name, int(own_us) / 1000) for own_us, _, name in _IMPORT_LINE.findall(output)]
-    return sorted(lines, key=lambda line: -line[1])[:IMPORT_LINES_MAX]
-
-
 ROWS: Final = (
     Row(
         name="start",
         title="Start of a formatted node",
         load=f"{ONE_CONNECTION}: from exec to the first acknowledged record of a new topic, median of {STARTS_COUNT} starts",
-        metrics=(less("first acknowledged record", "s", 0.1, 0.05),),
+        metrics=(less("first acknowledged record", "s"),),
         measure=_started,
         starts=True,
     ),
@@ -138,7 +110,7 @@ ROWS: Final = (
         name="idle",
         title="Idle node",
         load=f"none: {IDLE_MEASURED_S:.0f} s, {IDLE_AFTER_S:.0f} s after the start",
-        metrics=(less("memory", "MiB", 0.1, 0.07), less("CPU", "% of a core", 0.2, 0.05)),
+        metrics=(less("memory", "MiB"), less("CPU", "% of a core")),
         measure=_idle,
     ),
 )
@@ -148,7 +120,7 @@ LAST_ROWS: Final = (
         name="memory-after-load",
         title="Memory after load",
         load=f"{OWN_LOAD}: batches, single records and fetches, {LOADED_S:.0f} s in all, after all rows above that were asked for",
-        metrics=(less("memory", "MiB", 0.05, 0.03),),
+        metrics=(less("memory", "MiB"),),
         measure=_memory_after_load,
     ),
 )

@@ -26,6 +26,7 @@ from benchmarks.rows.row import Row
 ROWS: Final[Sequence[Row]] = (
     replace(recovery.row(5, 1_000_000, 4), name="killed-5gb"),
     partitions.row(10_000, 10),
+    partitions.killed_row(10_000, 10),
     *rows_node.ROWS,
     *rows_produce.ROWS,
     *rows_fetch.ROWS,

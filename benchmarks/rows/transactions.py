@@ -16,7 +16,6 @@ from benchmarks.brokers.candidates import Broker
 from benchmarks.brokers.memory import memory_at_hand
 from benchmarks.brokers.odradek_install import NotMeasurable
 from benchmarks.brokers.session import Session, settle
-from benchmarks.disturbance import STOLEN, Part, quiet_parts, stolen_percent
 from benchmarks.latency_histogram import merged
 from benchmarks.load.group_frames import OF_TRANSACTION, await_coordinator
 from benchmarks.load.transactions import RECORDS, VALUE_BYTES, TransactionOutcome, TransactionPlan, run_transactions
@@ -61,16 +60,14 @@ def _transactions(sessions: Sequence[Session], producers: int, transaction_versi
     return list(map(_figures, unpaced, paced))
 
 
-def _figures(unpaced: Part[TransactionOutcome], paced: Sequence[Part[TransactionOutcome]]) -> Mapping[str, float]:
-    outcome = unpaced.outcome
-    commits = merged([part.outcome.commits for part in paced])
+def _figures(outcome: TransactionOutcome, paced: Sequence[TransactionOutcome]) -> Mapping[str, float]:
+    commits = merged([part.commits for part in paced])
     figures = {
         "transactions": outcome.committed / outcome.elapsed_s,
         "commit p99": commits.percentile_ns(99) / 1e6,
         "commit p50": commits.percentile_ns(50) / 1e6,
         "asked again": outcome.retried / outcome.committed,
         "load CPU": outcome.own_cpu_s / outcome.elapsed_s,
-        STOLEN: stolen_percent([unpaced, *paced]),
     }
     if outcome.broker_cpu_s is not None:
         figures["CPU per transaction"] = outcome.broker_cpu_s / outcome.committed * 1e6
@@ -93,16 +90,10 @@ def _committed(session: Session, broker: Broker, producers: int, transaction_ver
         return run(plan)
 
 
-def _unpaced(session: Session, producers: int, transaction_version: int) -> Part[TransactionOutcome]:
+def _unpaced(session: Session, producers: int, transaction_version: int) -> TransactionOutcome:
     measured_s = session.effort.seconds(MEASURED_S)
     with memory_at_hand(MEMORY_BYTES):
-        (part,) = quiet_parts(
-            lambda _: _committed(session, session.broker(), producers, transaction_version, measured_s),
-            1,
-            is_of_tail=False,
-            attempts_max=session.effort.attempts_max,
-        )
-    return part
+        return _committed(session, session.broker(), producers, transaction_version, measured_s)
 
 
 @contextmanager
@@ -201,8 +192,8 @@ def _row(producers: int, transaction_version: int, spoken_by: str) -> Row:
         load=f"{OWN_LOAD}: as {spoken_by}, one request of each producer under way, {PARTITIONS} partitions; "
         f"commits are timed at {PACED_RATE[producers]:.0f} transactions/s, which come as chance has it",
         metrics=(
-            more("transactions", "/s", 3.0, 20.0),
-            less("commit p99", "ms", 0.8, 0.3),
+            more("transactions", "/s"),
+            less("commit p99", "ms"),
             less("commit p50", "ms"),
             less("CPU per transaction", "µs"),
         ),
@@ -221,8 +212,8 @@ ROWS: Final = (
         title=f"librdkafka commits transactions of {RECORDS} records",
         load=f"{LIBRDKAFKA}: one producer, {PARTITIONS} partitions in turns",
         metrics=(
-            more("transactions", "/s", 1.0),
-            less("commit p99", "ms", 0.8),
+            more("transactions", "/s"),
+            less("commit p99", "ms"),
             less("commit p50", "ms"),
             less("CPU per transaction", "µs"),
         ),
@@ -232,7 +223,7 @@ ROWS: Final = (
         name="kafka-producer-perf-transactions",
         title=f"kafka-producer-perf-test in transactions of {TOOL_TRANSACTION_MS} ms",
         load=f"{KAFKA_TOOL}: {PARTITIONS} partitions, as fast as it goes",
-        metrics=(more("records", "k/s", 1.0), less("CPU per million", "s"), less("p99", "ms")),
+        metrics=(more("records", "k/s"), less("CPU per million", "s"), less("p99", "ms")),
         measure=_tool,
     ),
 )

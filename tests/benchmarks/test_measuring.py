@@ -8,12 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from benchmarks.brokers import processes
 from benchmarks.brokers.candidates import OdradekCandidate, RunningCandidate
 from benchmarks.brokers.odradek_install import NotMeasurable
 from benchmarks.brokers.session import Effort, Session
-from benchmarks.command import without_places
-from benchmarks.disturbance import STOLEN
 from benchmarks.measuring import measure_rows
 from benchmarks.report.comparison import RowResult, more
 from benchmarks.rows.row import Row
@@ -33,12 +30,7 @@ def sessions(tmp_path: Path) -> list[Session]:
 
 
 def measured(rows: list[Row], sessions: list[Session], runs: int) -> list[RowResult]:
-    """On a host that takes nothing, which is left out of the figures."""
-    results = measure_rows(rows, sessions, runs, settle=lambda brokers: None, stolen_s=lambda: 0.0)
-    for result in results:
-        for name, figures in result.figures.items():
-            result.figures[name] = [{key: figure for key, figure in run.items() if key != STOLEN} for run in figures]
-    return results
+    return measure_rows(rows, sessions, runs, settle=lambda brokers: None)
 
 
 def test_every_other_run_begins_with_the_other_broker(sessions: list[Session]) -> None:
@@ -118,7 +110,7 @@ def test_broker_that_was_running_before_is_never_restarted(sessions: list[Sessio
     (result,) = measured([row_that(lambda session: {"speed": 1.0}, starts=True)], sessions, 1)
 
     assert result.figures == {"ours": [{"speed": 1.0}], "theirs:9092": [{}]}
-    assert result.failures == ["theirs:9092, run 1: somebody else started this broker"]
+    assert result.failures == ["theirs:9092, run 1: the benchmark did not start this broker, so it cannot restart it"]
 
 
 def test_error_of_the_benchmark_itself_is_raised(sessions: list[Session]) -> None:
@@ -141,28 +133,6 @@ def test_preparation_is_done_once_for_all_runs(sessions: list[Session]) -> None:
 
     assert len(prepared) == 1
     assert prepared[0].startswith("history-")
-
-
-def test_what_the_host_takes_while_a_broker_is_warmed_spoils_nothing(sessions: list[Session], monkeypatch: pytest.MonkeyPatch) -> None:
-    thefts_s: list[float] = []
-    monkeypatch.setattr(processes, "stolen_s", lambda: sum(thefts_s))
-    monkeypatch.setattr(Session, "cold_broker", lambda _: None)
-    monkeypatch.setattr("benchmarks.brokers.session.warm", lambda *_: thefts_s.append(3.0))
-
-    def measure(session: Session) -> Mapping[str, float]:
-        session.broker()
-        return {"speed": 1.0}
-
-    (result,) = measure_rows([row_that(measure)], sessions[:1], 1, settle=lambda brokers: None, stolen_s=processes.stolen_s)
-
-    assert thefts_s == [3.0]
-    assert result.figures == {"ours": [{"speed": 1.0, STOLEN: 0.0}]}
-
-
-def test_command_that_repeats_a_report_names_no_place_of_this_machine() -> None:
-    arguments = ["--rows", "latency", "--json", "here/found.json", "--runs", "2", "--odradek=here/odradek", "--quick"]
-
-    assert without_places(arguments) == ["--rows", "latency", "--runs", "2", "--quick"]
 
 
 def test_rows_that_are_complete_outlive_an_interrupt(sessions: list[Session]) -> None:

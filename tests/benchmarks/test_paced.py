@@ -7,15 +7,14 @@ from collections.abc import Callable
 import pytest
 
 from benchmarks.brokers.session import Effort
-from benchmarks.disturbance import STOLEN, Part
 from benchmarks.latency_histogram import LatencyHistogram, bucket_of
 from benchmarks.load.generator import LoadOutcome
 from benchmarks.rows.paced import PART_S, paced_figures, paced_parts, parts_in_turns
 
 
-def part_with(count: int, latency_ms: int, broker_cpu_s: float | None, stolen_s: float = 0.0) -> Part[LoadOutcome]:
+def part_with(count: int, latency_ms: int, broker_cpu_s: float | None) -> LoadOutcome:
     latency_ns = latency_ms * 1_000_000
-    outcome = LoadOutcome(
+    return LoadOutcome(
         responses=count,
         responses_total=count,
         measured_s=PART_S,
@@ -28,13 +27,12 @@ def part_with(count: int, latency_ms: int, broker_cpu_s: float | None, stolen_s:
         first_response=b"",
         last_response=b"",
     )
-    return Part(outcome, 2.0, stolen_s)
 
 
 def test_one_slow_part_is_the_slowest_hundredth_of_all() -> None:
-    figures = paced_figures([part_with(980, 1, 0.098), part_with(20, 9, 0.002, stolen_s=0.04)])
+    figures = paced_figures([part_with(980, 1, 0.098), part_with(20, 9, 0.002)])
 
-    assert figures == pytest.approx({"p50": 1, "p99": 9, "p999": 9, "CPU per request": 100, STOLEN: 1}, rel=0.01)
+    assert figures == pytest.approx({"p50": 1, "p99": 9, "p999": 9, "CPU per request": 100}, rel=0.01)
 
 
 def test_broker_on_another_machine_has_no_processor_time() -> None:
@@ -51,7 +49,7 @@ def test_first_part_does_not_count() -> None:
     parts = paced_parts(Effort(), measure, 3 * PART_S)
 
     assert len(parts) == 3
-    assert min(part.outcome for part in parts) > 1
+    assert min(parts) > 1
     assert made[0] not in made[1:]
 
 
@@ -65,7 +63,7 @@ def test_loads_take_turns_and_each_gets_its_own_parts() -> None:
 
         return load
 
-    parts = parts_in_turns(Effort(attempts_max=1), [load_named("a"), load_named("b")], 2 * PART_S)
+    parts = parts_in_turns(Effort(), [load_named("a"), load_named("b")], 2 * PART_S)
 
     assert made == ["a2", "b2", "a0", "b0", "a1", "b1"]
-    assert [[part.outcome for part in own] for own in parts] == [["a0", "a1"], ["b0", "b1"]]
+    assert parts == [["a0", "a1"], ["b0", "b1"]]
