@@ -46,7 +46,7 @@ def test_unreachable_cluster_is_reported_with_reason_and_help(capsys: pytest.Cap
 
     assert capsys.readouterr().err == (
         "error: cannot reach 127.0.0.1:1: connection refused\n"
-        "  help: is a broker running there? -b names another; `odradek up` starts one\n"
+        "  help: is a broker running there? use -b for another address, or `odradek up` to start one\n"
     )
 
 
@@ -56,16 +56,16 @@ def test_broker_that_does_not_respond_in_time_exits_with_124(deaf_port: int, cap
     assert code == 124
     err = capsys.readouterr().err
     assert err.startswith("error: no broker was reached within 0.2 s")
-    assert err.endswith("  help: --timeout gives it more time\n")
+    assert err.endswith("  help: increase --timeout\n")
 
 
 @pytest.mark.parametrize(
     ("words", "complaint"),
     [
         (["-b", "localhost:port"], "--bootstrap: 'localhost:port'"),
-        (["--timeout", "soon"], "'soon' is no span of time"),
+        (["--timeout", "soon"], "'soon' is not a duration"),
         (["-o", "xml"], "invalid choice: 'xml'"),
-        (["--watch", "often"], "'often' is no span of time"),
+        (["--watch", "often"], "'often' is not a duration"),
     ],
 )
 def test_wrong_option_is_named(words: list[str], complaint: str, capsys: pytest.CaptureFixture[str]) -> None:
@@ -112,8 +112,8 @@ def test_unknown_broker_is_refused_at_once(shell: Shell, prepared: ClusterWork) 
         ("group list --state Dead", "no group matches"),
         ("group members readers", "no members in readers"),
         ("transaction list --state Dead", "no transactional id matches"),
-        ("transaction find-hanging --topic nothing", "no transaction hangs in topic nothing"),
-        ("transaction describe-producers --topic nothing --partition 0", "no producer with an id has written to nothing-0 lately"),
+        ("transaction find-hanging --topic nothing", "no hanging transactions in topic nothing"),
+        ("transaction describe-producers --topic nothing --partition 0", "no idempotent producer has written to nothing-0 recently"),
     ],
 )
 def test_empty_result_has_a_note_for_people_only(shell: Shell, prepared: ClusterWork, words: str, none: str) -> None:

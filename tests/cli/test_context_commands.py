@@ -48,7 +48,7 @@ def test_what_is_named_most_closely_is_asked(configuration: Path) -> None:
     assert chosen(configuration, bootstrap="other:3") == ("other:3", set())
     assert main(["context", "remove", "two"]) == 0
     assert chosen(configuration) == (BOOTSTRAP_DEFAULT, set())
-    with pytest.raises(CommandFailed, match="there is no context two, which ODRADEK_CONTEXT names"):
+    with pytest.raises(CommandFailed, match="context two does not exist, set by ODRADEK_CONTEXT"):
         chosen(configuration, variable="two")
 
 

@@ -146,9 +146,9 @@ def test_healthy_cluster_has_nothing_to_complain_of() -> None:
 def test_name_that_nobody_knows_and_port_where_nobody_listens() -> None:
     unknown, closed = ailments(examined(Address("no-such-host.invalid", 9092), Address("127.0.0.1", free_port())))
 
-    assert "knows no no-such-host.invalid" in unknown
-    assert "the name of a container" in unknown
-    assert "nobody listens there -> start the broker" in closed
+    assert "cannot resolve no-such-host.invalid" in unknown
+    assert "a container" in unknown
+    assert "nothing is listening -> start the broker" in closed
 
 
 def test_port_that_speaks_something_else_is_named() -> None:
@@ -165,7 +165,7 @@ def test_port_that_speaks_something_else_is_named() -> None:
         writer.close()
 
     assert "speaks HTTP -> this is the port of a registry" in of_server(http)[0]
-    assert "does not speak Kafka's protocol -> check the port" in of_server(silence, timeout_s=SHORT_S)[0]
+    assert "does not speak the Kafka protocol -> check the port" in of_server(silence, timeout_s=SHORT_S)[0]
     assert "does not speak Kafka's protocol -> check the port" in of_server(hangs_up)[0]
 
 
@@ -186,11 +186,11 @@ def test_broker_that_says_nothing_before_a_login_is_named() -> None:
     cluster = Cluster()
     cluster.hangs_up_on = (MetadataRequest, SaslHandshakeRequest)
 
-    assert "ends the connection when it is asked for more -> it asks for a password" in ailments(of_cluster(cluster))[0]
+    assert "closes the connection after ApiVersions -> it requires SASL" in ailments(of_cluster(cluster))[0]
 
 
 @pytest.mark.parametrize(
-    ("host", "why"), [("127.0.0.1", "nobody listens there"), ("kafka-of-a-container.invalid", "knows no kafka-of-a-container")]
+    ("host", "why"), [("127.0.0.1", "nothing is listening"), ("kafka-of-a-container.invalid", "cannot resolve kafka-of-a-container")]
 )
 def test_advertised_address_that_leads_nowhere_is_named_with_the_setting(host: str, why: str) -> None:
     (ailment,) = ailments(of_cluster(Cluster(advertised=Address(host, free_port()))))
@@ -203,7 +203,7 @@ def test_advertised_address_that_leads_nowhere_is_named_with_the_setting(host: s
 def test_partition_without_leader_lost_broker_and_wrong_clock_are_told() -> None:
     assert "1 partitions have no leader: orders-0" in ailments(of_cluster(Cluster(leader_id=-1)))[0]
     assert "brokers 2 are registered and do not respond" in ailments(of_cluster(Cluster(is_fenced=True)))[0]
-    assert "60 s ahead of this machine's -> have both follow a time server" in ailments(of_cluster(Cluster(ahead_ms=60_000)))[0]
+    assert "60 s ahead of this machine's -> synchronize both clocks with NTP" in ailments(of_cluster(Cluster(ahead_ms=60_000)))[0]
 
 
 def test_topic_of_offsets_that_cannot_be_made_is_told() -> None:
@@ -214,9 +214,9 @@ def test_topic_of_offsets_that_cannot_be_made_is_told() -> None:
     (lost,) = ailments(of_cluster(without_coordinator, SHORT_S * 5))
 
     assert lost.startswith("consumer groups have no coordinator")
-    assert "__consumer_offsets has no leader, or cannot be made" in lost
+    assert "__consumer_offsets has no leader, or cannot be created" in lost
     assert ailments(of_cluster(too_many_copies)) == [
-        "__consumer_offsets cannot be made: it is to have 3 copies, with 1 broker to keep them -> "
+        "__consumer_offsets cannot be created: its replication factor is 3, but the cluster has 1 broker -> "
         "set offsets.topic.replication.factor to 1 on every broker, or start more"
     ]
 
@@ -226,10 +226,10 @@ def test_topic_of_offsets_that_cannot_be_made_is_told() -> None:
     [
         (
             [ApiVersion(3, 0, 5), ApiVersion(1, 0, 3)],
-            "is older than Kafka 2.1: it knows FetchRequest up to version 3, and this client from 4 on",
+            "is older than Kafka 2.1: it supports FetchRequest up to version 3, and this client needs at least 4",
         ),
-        ([ApiVersion(3, 90, 99)], "is too new: it knows MetadataRequest from version 90 on, and this client up to 13"),
-        ([ApiVersion(1, 0, 17)], "is the port of a controller"),
+        ([ApiVersion(3, 90, 99)], "is too new: it requires MetadataRequest version 90 or later, and this client supports up to 13"),
+        ([ApiVersion(1, 0, 17)], "is a controller"),
     ],
 )
 def test_broker_of_another_time_or_kind_is_named(apis: list[ApiVersion], ailment: str) -> None:
@@ -258,4 +258,4 @@ def test_name_whose_first_address_leads_nowhere_is_well_with_a_hint(monkeypatch:
 
     assert ailments(found) == []
     assert found[0].help_line is not None
-    assert "localhost is ::1 first, where nobody listens: give 127.0.0.1 to clients" in found[0].help_line
+    assert "localhost resolves to ::1 first, where nothing is listening: use 127.0.0.1 in clients" in found[0].help_line

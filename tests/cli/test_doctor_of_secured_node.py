@@ -19,7 +19,7 @@ TLS = {"security.protocol": "SSL", "ssl.truststore.location": "trusted.pem"}
 LOGIN = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN", "sasl.username": "anna", "sasl.password": PASSWORD}
 
 WELL = """\
-ok    HERE lets this client in
+ok    HERE accepts this client
 ok    broker 1 advertises HERE, which can be reached
 ok    the cluster doctors has 1 broker
 ok    all partitions of 0 topics have leaders
@@ -81,26 +81,46 @@ def examined(address: str, settings: Mapping[str, str]) -> tuple[int, str]:
     ("listener", "settings", "what", "help_line"),
     [
         ("SSL", {}, "speaks TLS", "set security.protocol to SSL"),
-        ("SASL_SSL", {}, "speaks TLS and asks for a login by PLAIN", "set security.protocol to SASL_SSL, sasl.mechanism to PLAIN, and"),
-        ("SASL_SSL", TLS, "asks for a login by PLAIN", "set security.protocol to SASL_SSL, sasl.mechanism to PLAIN, and sasl.username"),
+        (
+            "SASL_SSL",
+            {},
+            "speaks TLS and requires authentication with PLAIN",
+            "set security.protocol to SASL_SSL, sasl.mechanism to PLAIN, and",
+        ),
+        (
+            "SASL_SSL",
+            TLS,
+            "requires authentication with PLAIN",
+            "set security.protocol to SASL_SSL, sasl.mechanism to PLAIN, and sasl.username",
+        ),
         ("PLAINTEXT", TLS, "does not speak TLS", "set security.protocol to PLAINTEXT"),
-        ("PLAINTEXT", LOGIN, "has no logins", "set security.protocol to PLAINTEXT"),
+        ("PLAINTEXT", LOGIN, "does not use SASL", "set security.protocol to PLAINTEXT"),
         (
             "SSL",
             {"security.protocol": "SSL"},
             "has a certificate that this client does not accept: self-signed",
             "set ssl.truststore.location",
         ),
-        ("EXPIRED", TLS, "has a certificate that this client does not accept: certificate has expired", "the broker needs a new one"),
+        ("EXPIRED", TLS, "has a certificate that this client does not accept: certificate has expired", "renew the broker's certificate ("),
         (
             "ELSEWHERE",
             TLS,
             "has a certificate that this client does not accept: IP address mismatch",
-            "use a name that the certificate has",
+            "use a host name that is in the certificate, add",
         ),
-        ("MUTUAL", TLS, "wants a certificate of this client", "set ssl.keystore.location"),
-        ("SASL_PLAINTEXT", LOGIN | {"sasl.password": "x"}, "does not let this client in: Authentication failed", "check sasl.username and"),
-        ("SASL_PLAINTEXT", LOGIN | {"sasl.mechanism": "SCRAM-SHA-256"}, "has logins by PLAIN, not by SCRAM", "set sasl.mechanism to PLAIN"),
+        ("MUTUAL", TLS, "requires a trusted client", "set ssl.keystore.location"),
+        (
+            "SASL_PLAINTEXT",
+            LOGIN | {"sasl.password": "x"},
+            "failed to authenticate this client: Authentication failed",
+            "check sasl.username and",
+        ),
+        (
+            "SASL_PLAINTEXT",
+            LOGIN | {"sasl.mechanism": "SCRAM-SHA-256"},
+            "supports the SASL mechanism PLAIN, not SCRAM",
+            "set sasl.mechanism to PLAIN",
+        ),
     ],
 )
 def test_client_that_does_not_get_in_reads_which_setting_to_change(
@@ -117,13 +137,13 @@ def test_client_that_does_not_get_in_reads_which_setting_to_change(
 def test_command_that_was_hung_up_on_names_the_doctor(listener: str, at: Mapping[str, str]) -> None:
     ran = run_line(f"odradek topic list -b {at[listener]}")
 
-    assert ran.err.endswith(f"\n  help: it may want TLS or a login: `odradek doctor -b {at[listener]}` finds out\n")
+    assert ran.err.endswith(f"\n  help: it may require TLS or SASL: check with `odradek doctor -b {at[listener]}`\n")
 
 
 def test_client_without_rights_reads_who_gives_them(at: Mapping[str, str]) -> None:
     code, printed = examined(at["PLAINTEXT"], {})
 
-    assert "BAD   this client has no rights: it sees no topic, and may not read as a group\n" in printed
+    assert "BAD   this client has no permissions: it can describe no topic and cannot use a consumer group\n" in printed
     assert "odradek acl create --user NAME --read TOPIC --read group:ID" in printed
     assert code == 1
 

@@ -56,14 +56,14 @@ def test_negative_duration_filter_shows_everything_as_for_kafkas_tool() -> None:
 
 
 def test_duration_of_a_reset_needs_a_unit() -> None:
-    with pytest.raises(argparse.ArgumentTypeError, match=r"2 of what\? write 2s, 2m, 2h or 2d"):
+    with pytest.raises(argparse.ArgumentTypeError, match=r"2 has no unit; use 2s, 2m, 2h or 2d"):
         span_type(unit=None)("2")
     assert span_type(unit=None)("PT2H") == span_type(unit=None)("2h") == 7_200_000
 
 
 @pytest.mark.parametrize("text", ["", "soon", "-1s", "1 s", "P", "PT", "1w", "P1M", "٣s"])
 def test_malformed_duration_is_refused(text: str) -> None:
-    with pytest.raises(argparse.ArgumentTypeError, match="no span of time"):
+    with pytest.raises(argparse.ArgumentTypeError, match="not a duration; use"):
         duration_ms(text)
 
 
@@ -82,7 +82,7 @@ def test_moment_without_a_zone_is_in_utc_as_for_kafkas_tools(text: str, expected
 
 
 def test_malformed_time_is_refused() -> None:
-    with pytest.raises(argparse.ArgumentTypeError, match="no date and time"):
+    with pytest.raises(argparse.ArgumentTypeError, match="not a timestamp; use"):
         timestamp_ms("noon")
 
 

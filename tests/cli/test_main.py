@@ -195,7 +195,7 @@ def test_bug_is_reported_as_one_and_prints_its_traceback_only_with_debug(
     assert main(["fail", "--debug"]) == ExitCode.REFUSED
     with_debug = capsys.readouterr().err
 
-    assert without.startswith("error: odradek itself failed: ZeroDivisionError: division by zero\n")
+    assert without.startswith("error: internal error: ZeroDivisionError: division by zero\n")
     assert "Traceback" not in without
     assert "Traceback" in with_debug
 

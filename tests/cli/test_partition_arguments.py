@@ -41,15 +41,15 @@ def test_each_partition_is_selected_once() -> None:
 
 @pytest.mark.parametrize("name", ["gone", "unknown"])
 def test_unknown_topic_cannot_be_selected_as_a_whole(name: str) -> None:
-    with pytest.raises(CommandFailed, match=f"there is no topic {name} .*UNKNOWN_TOPIC_OR_PARTITION 3"):
+    with pytest.raises(CommandFailed, match=f"topic {name} does not exist .*UNKNOWN_TOPIC_OR_PARTITION 3"):
         selected([partition_selection(name)], CLUSTER)
 
 
 def test_partition_has_to_exist_and_to_have_a_leader() -> None:
     refuse_unusable([ORDERS[0], USERS], CLUSTER)
-    with pytest.raises(CommandFailed, match="there is no partition orders-7, partition users-1"):
+    with pytest.raises(CommandFailed, match="partition orders-7, partition users-1 does not exist"):
         refuse_unusable([ORDERS[0], TopicPartition("orders", 7), TopicPartition("users", 1)], CLUSTER)
-    with pytest.raises(CommandFailed, match="there is no topic nowhere"):
+    with pytest.raises(CommandFailed, match="topic nowhere does not exist"):
         refuse_unusable([ORDERS[0], TopicPartition("nowhere", 0)], CLUSTER)
     with pytest.raises(CommandFailed, match="partition orders-1 has no leader now"):
         refuse_unusable(ORDERS, CLUSTER)
@@ -81,7 +81,7 @@ def test_table_that_is_too_wide_is_made_narrower_step_by_step() -> None:
     assert shown(33) == ["           log", "           end", "topic   offset  member", "orders       5  consumer-1", "users       17  -"]
     assert shown(20) == [
         *("           log", "           end", "topic   offset", "orders       5", "users       17"),
-        "(not shown: member; a wider terminal or -o json has it)",
+        "(not shown: member; use a wider terminal or -o json)",
     ]
     assert shown(13) == [
         *("topic           orders", "log_end_offset  5", "member          consumer-1", ""),

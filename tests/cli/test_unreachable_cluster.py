@@ -94,7 +94,7 @@ def test_command_says_why_there_is_no_broker(
     assert [one.code for one in said] == [ExitCode.REFUSED, ExitCode.REFUSED]
     assert [one.err for one in said] == [
         f"error: cannot reach {refused}: connection refused\n"
-        "  help: is a broker running there? -b names another; `odradek up` starts one\n",
+        "  help: is a broker running there? use -b for another address, or `odradek up` to start one\n",
         f"error: cannot reach {closed}: the broker closed the connection\n"
-        f"  help: it may want TLS or a login: `odradek doctor -b {closed}` finds out\n",
+        f"  help: it may require TLS or SASL: check with `odradek doctor -b {closed}`\n",
     ]

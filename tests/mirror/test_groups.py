@@ -109,8 +109,8 @@ def test_groups_move_by_command_and_also_when_their_cluster_is_lost(clusters: Cl
     assert main([*command, "--yes", "-o", "json"]) == 0
     moved = capsys.readouterr()
 
-    assert "the group nobody has no place" in planned.err
-    assert "east cannot be asked" in moved.err
+    assert "the group nobody has no offsets" in planned.err
+    assert "east is unreachable" in moved.err
     assert moved.out == planned.out
     row = json.loads(moved.out)
     assert (row["group"], row["copy"], row["source_offset"], row["committed"]) == ("billing", "east.payments", 3, None)
@@ -155,7 +155,7 @@ def test_groups_return_to_the_record_that_follows_what_they_have_read_in_the_cop
 
     assert main(["topic", "delete", "returned", "--bootstrap", east.bootstrap, "--yes"]) == 0
     assert main(["mirror", "failover", "at-5", *back, "--dry-run"]) == 1
-    assert "has read more of returned than east has" in capsys.readouterr().err
+    assert "has read further in returned than east reaches" in capsys.readouterr().err
 
 
 def test_records_for_others_are_those_of_mirror_maker() -> None:

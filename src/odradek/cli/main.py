@@ -76,7 +76,7 @@ def _run(words: Sequence[str], *, has_process: bool = False) -> int:
         told = failure_of(error)
         return _report(options, error, described(told.what, told.why, told.help_line), told.code)
     except Exception as error:
-        what = f"odradek itself failed: {type(error).__name__}: {error}"
+        what = f"internal error: {type(error).__name__}: {error}"
         return _report(options, error, described(what, help_line="run it again with --debug and report what it prints"), ExitCode.REFUSED)
 
 

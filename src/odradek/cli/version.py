@@ -52,7 +52,7 @@ def _how_it_runs(compiled: Mapping[str, bool], stale: Sequence[str]) -> str:
         return f"{len(stale)} compiled modules are older than their source: run `make compile`"
     if all(compiled.values()):
         return "compiled"
-    return "interpreted (slower; odradek version -v says why)"
+    return "interpreted (slower; odradek version -v shows why)"
 
 
 def _print_details(compiled: Mapping[str, bool], stale: Sequence[str]) -> None:
@@ -61,7 +61,7 @@ def _print_details(compiled: Mapping[str, bool], stale: Sequence[str]) -> None:
     for name, is_machine_code in compiled.items():
         print(f"  {name:<{width}}  {'compiled' if is_machine_code else 'interpreted'}{', older than its source' if name in stale else ''}")
     if note := compilation_note():
-        print(f"the install said: {note}")
+        print(f"install note: {note}")
 
 
 def installed_version() -> str:

@@ -18,7 +18,7 @@ def test_cluster_without_an_authorizer_says_that_everybody_may_do_everything(she
     result = shell("acl", *words.split())
 
     assert (result.code, result.out) == (ExitCode.REFUSED, "")
-    assert result.err.startswith("error: this cluster has no authorizer: everybody may do everything\n  help: ")
+    assert result.err.startswith("error: this cluster has no authorizer, so all operations are allowed\n  help: ")
 
 
 @pytest.mark.parametrize(
@@ -46,14 +46,14 @@ def test_resource_is_refused_when_it_names_nothing(text: str) -> None:
 @pytest.mark.parametrize(
     ("words", "complaint"),
     [
-        ("create --user a", "may do what? give --read TOPIC"),
+        ("create --user a", "no operation specified; use --read TOPIC"),
         ("create --read b", "one of the arguments --user --principal is required"),
-        ("create --user a --write group:b", "write means nothing for the group b"),
-        ("create --user a --read b --host localhost", "entries are about addresses, not about names"),
+        ("create --user a --write group:b", "write does not apply to the group b"),
+        ("create --user a --read b --host localhost", "ACLs match IP addresses, not host names"),
         ("create --principal alice --read b", "'alice' is not TYPE:NAME"),
-        ("delete", "which entries? give --user"),
-        ("delete --read b", "an operation goes with --user"),
-        ("test --user a --read b*", "asks about one resource"),
+        ("delete", "no ACLs selected; specify --user"),
+        ("delete --read b", "an operation option requires --user"),
+        ("test --user a --read b*", "specify a single resource"),
     ],
 )
 def test_command_is_refused_before_it_asks_the_cluster_when_it_means_nothing(

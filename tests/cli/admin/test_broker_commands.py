@@ -40,14 +40,14 @@ def test_only_broker_cannot_be_drained_or_removed(shell: Shell, work: ClusterWor
     assert (drained.code, removed.code) == (ExitCode.REFUSED, ExitCode.REFUSED)
     assert drained.err.startswith("error: broker 1 cannot be drained: ")
     assert "start another node first (`odradek up --join HOST:PORT`)" in drained.err
-    assert removed.err == f"error: broker 1 at 127.0.0.1:{shell.port} serves\n  help: stop it first\n"
+    assert removed.err == f"error: broker 1 at 127.0.0.1:{shell.port} is still running\n  help: stop it first\n"
 
 
 @pytest.mark.parametrize("verb", ["drain", "remove"])
 def test_broker_that_does_not_exist_is_refused(shell: Shell, verb: str) -> None:
     result = shell("broker", verb, "7", "--yes")
 
-    assert (result.code, result.err) == (ExitCode.REFUSED, "error: there is no broker 7; there are 1\n")
+    assert (result.code, result.err) == (ExitCode.REFUSED, "error: broker 7 does not exist; brokers: 1\n")
 
 
 def test_too_few_brokers_are_refused_with_both_ways_out() -> None:
@@ -70,7 +70,7 @@ def test_rate_is_read_as_people_write_it(text: str, rate: int) -> None:
 
 @pytest.mark.parametrize("text", ["fast", "0", "MB", "-5MB", ""])
 def test_what_is_no_rate_is_refused(text: str) -> None:
-    with pytest.raises(argparse.ArgumentTypeError, match="is no rate; write 50MB"):
+    with pytest.raises(argparse.ArgumentTypeError, match="is not a valid rate; use 50MB"):
         byte_rate(text)
 
 

@@ -101,13 +101,13 @@ def test_certificate_is_renewed_only_when_that_is_wanted() -> None:
 @pytest.mark.parametrize(
     ("words", "code", "complaint"),
     [
-        ("create ../alice", ExitCode.WRONG_USAGE, "'../alice' cannot be the name"),
-        ("create authority", ExitCode.WRONG_USAGE, "'authority' cannot be the name"),
-        ("create n --host https://n.example:9092", ExitCode.WRONG_USAGE, "leave out protocol and port"),
-        ("create n --password-stdin", ExitCode.WRONG_USAGE, "only --pkcs12 needs a password"),
-        ("create n --dir broken", ExitCode.REFUSED, "broken/authority.pem can sign nothing: "),
+        ("create ../alice", ExitCode.WRONG_USAGE, "'../alice' is not a valid name"),
+        ("create authority", ExitCode.WRONG_USAGE, "'authority' is not a valid name"),
+        ("create n --host https://n.example:9092", ExitCode.WRONG_USAGE, "omit the protocol and port"),
+        ("create n --password-stdin", ExitCode.WRONG_USAGE, "a password applies only to --pkcs12"),
+        ("create n --dir broken", ExitCode.REFUSED, "cannot sign with broken/authority.pem: "),
         ("create n --dir broken/authority.pem", ExitCode.REFUSED, "cannot be used: file exists"),
-        ("show broken/authority.pem", ExitCode.REFUSED, "has no certificate in PEM"),
+        ("show broken/authority.pem", ExitCode.REFUSED, "is neither a PEM certificate"),
         ("show nothing.pem", ExitCode.REFUSED, "nothing.pem cannot be read: no such file"),
     ],
 )

@@ -44,9 +44,9 @@ def test_status_of_a_single_node(shell: Shell, work: ClusterWork) -> None:
     result = shell("cluster", "status")
 
     assert (result.code, result.err) == (ExitCode.DONE, "")
-    assert "brokers 1 of 1 serve" in result.out
+    assert "brokers 1 of 1 up" in result.out
     assert ["1", "broker,controller", f"127.0.0.1:{shell.port}", "-", "serves", "0"] in result.table
-    assert result.out.endswith("all of them with every replica in sync\n")
+    assert result.out.endswith("all fully in sync\n")
 
 
 def test_dead_nodes_and_incomplete_partitions_are_named() -> None:
@@ -54,12 +54,12 @@ def test_dead_nodes_and_incomplete_partitions_are_named() -> None:
 
     lines = status_lines(ClusterStatus(LISTING, QUORUM, 9, incomplete))
 
-    assert lines[0] == "cluster some-cluster   brokers 3 of 4 serve   quorum led by node 2 in epoch 7"
+    assert lines[0] == "cluster some-cluster   brokers 3 of 4 up   quorum led by node 2 in epoch 7"
     table = [line.split(maxsplit=4) for line in lines]
     assert ["3", "broker,controller", "host:9003", "cellar", "fenced, silent for 1 min 5 s            40"] in table
     assert ["4", "broker", "host:9004", "cellar", "serves                                   0"] in table
     assert ["5", "controller", "host:9093", "-", "votes                                    0"] in table
-    assert "partitions 9, 2 of them without every replica in sync, 1 without a leader" in lines
+    assert "partitions 9, 2 under-replicated, 1 without a leader" in lines
     words = [line.split() for line in lines]
     # What nobody can use comes first.
     assert words.index(["users", "0", "-", "1,2,3", "3", "1,2"]) < words.index(["orders", "0", "1", "1,2,3", "1,2", "3"])

@@ -63,7 +63,7 @@ def test_drain_reports_a_target_that_died_and_then_chooses_another(monkeypatch, 
         with monkeypatch.context() as patch:
             patch.setattr(replica_moves, "move_replicas", lose_target)
             assert operator.drain() != ExitCode.DONE
-        assert "orders-0 is not moved: its reassignment waits for broker 2" in capsys.readouterr().err
+        assert "cannot move orders-0: its reassignment waits for broker 2" in capsys.readouterr().err
         assert operator.replicas("orders") == [{2, 3}, {3}]
 
         assert operator.drain() == ExitCode.DONE
@@ -116,7 +116,7 @@ def test_topic_that_the_user_may_not_describe_fails_drain_and_remove(capsys, mon
         monkeypatch.setattr(replica_moves, "move_replicas", create_during_move)
         for _ in ("created during the drain", "exists before the drain"):
             assert main(["broker", "drain", "3", "--yes", "--context", "ops"]) != ExitCode.DONE
-            assert "may not describe: payroll" in capsys.readouterr().err
+            assert "is not authorized to describe: payroll" in capsys.readouterr().err
 
         stop(cluster, 3)
         assert main(["broker", "remove", "3", "--yes", "--context", "ops"]) != ExitCode.DONE

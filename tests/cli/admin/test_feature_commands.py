@@ -38,5 +38,5 @@ def test_level_that_nobody_knows_and_feature_that_does_not_exist_are_refused(she
     malformed = shell("feature", "set", "metadata.version", "--yes")
 
     assert (too_high.code, unknown.code, malformed.code) == (ExitCode.REFUSED, ExitCode.REFUSED, ExitCode.WRONG_USAGE)
-    assert "feature 'metadata.version' does not change" in too_high.err
+    assert "cannot change feature 'metadata.version'" in too_high.err
     assert "the cluster has no feature 'metadata.versions'" in unknown.err

@@ -129,7 +129,7 @@ def test_describe_shows_several_groups_and_reports_unknown_ones_on_stderr(shell:
     assert [row["group"] for row in result.rows] == ["modern", "idle"]
     assert result.err == (
         'error: group "nobody" cannot be described: Group nobody not found. [GROUP_ID_NOT_FOUND 69]\n'
-        "  help: `odradek group list` has the names\n"
+        "  help: `odradek group list` shows the groups\n"
     )
 
 
@@ -278,12 +278,12 @@ def test_reset_refuses_a_group_with_members_and_resets_others(shell: Shell, work
 
     assert result.code == ExitCode.PARTLY_DONE
     assert result.table[1:] == [["moved", "orders", "0", "2", "0"]]
-    assert 'group "classic" is not reset: it is Stable, and its members would commit over it [NON_EMPTY_GROUP 68]' in result.err
+    assert 'cannot reset group "classic": it is Stable, and its members would overwrite the offsets [NON_EMPTY_GROUP 68]' in result.err
     assert "  why:  members: wire-client-" in result.err
-    assert "ended without leaving the group stays a member until its session.timeout.ms is over, 45 s where it has not set it" in result.err
-    assert 'group "modern" is not reset' in result.err
+    assert "exited without leaving the group stays a member until its session.timeout.ms expires (45 s by default)" in result.err
+    assert 'cannot reset group "modern"' in result.err
     assert f"  why:  members: wire-client ({member_name(1)}) at 127.0.0.1" in result.err
-    assert "ended without leaving the group stays a member for 45 s (consumer.session.timeout.ms)" in result.err
+    assert "exited without leaving the group stays a member for 45 s (consumer.session.timeout.ms)" in result.err
     assert committed(shell, "classic")[("orders", 0)] == 1
 
 
@@ -291,19 +291,19 @@ def test_reset_refuses_a_group_with_members_and_resets_others(shell: Shell, work
     ("words", "code", "complaint"),
     [
         (["idle", "--topic", "nowhere", "--to-latest"], ExitCode.REFUSED, "UNKNOWN_TOPIC_OR_PARTITION 3"),
-        (["idle", "--topic", "orders:7", "--to-latest"], ExitCode.REFUSED, "there is no partition orders-7"),
+        (["idle", "--topic", "orders:7", "--to-latest"], ExitCode.REFUSED, "partition orders-7 does not exist"),
         (["nobody", "--all-topics", "--to-latest"], ExitCode.REFUSED, "it has no committed offsets"),
         (["born-never", "--topic", "orders", "--shift-by", "1"], ExitCode.REFUSED, "nothing is committed for orders-0"),
-        (["idle", "--to-latest"], ExitCode.WRONG_USAGE, "which partitions?"),
+        (["idle", "--to-latest"], ExitCode.WRONG_USAGE, "no partitions selected"),
         (["idle", "--topic", "orders"], ExitCode.WRONG_USAGE, "one of the arguments"),
         (["idle", "--topic", "orders", "--to-latest", "--to-earliest"], ExitCode.WRONG_USAGE, "not allowed with"),
         (["idle", "--topic", "orders:x", "--to-latest"], ExitCode.WRONG_USAGE, "is not TOPIC"),
         (["idle", "--all-topics", "--to-offset", "x"], ExitCode.WRONG_USAGE, "--to-offset: 'x' is not a number"),
         (["idle", "--all-topics", "--shift-by", "1.5"], ExitCode.WRONG_USAGE, "--shift-by: '1.5' is not a number"),
-        (["idle", "--all-topics", "--by-duration", "soon"], ExitCode.WRONG_USAGE, "no span of time"),
-        (["idle", "--all-topics", "--by-duration", "2"], ExitCode.WRONG_USAGE, "2 of what? write 2s, 2m, 2h or 2d"),
-        (["idle", "--all-topics", "--to-datetime", "noon"], ExitCode.WRONG_USAGE, "no date and time"),
-        (["idle", "--all-topics", "--from-file", "plan.csv"], ExitCode.WRONG_USAGE, "--from-file has the partitions"),
+        (["idle", "--all-topics", "--by-duration", "soon"], ExitCode.WRONG_USAGE, "not a duration; use"),
+        (["idle", "--all-topics", "--by-duration", "2"], ExitCode.WRONG_USAGE, "2 has no unit; use 2s, 2m, 2h or 2d"),
+        (["idle", "--all-topics", "--to-datetime", "noon"], ExitCode.WRONG_USAGE, "not a timestamp; use"),
+        (["idle", "--all-topics", "--from-file", "plan.csv"], ExitCode.WRONG_USAGE, "--from-file specifies the partitions"),
         (["idle", "--from-file", "no-such-plan.csv"], ExitCode.REFUSED, "no-such-plan.csv cannot be read"),
         (["--topic", "orders", "--to-latest"], ExitCode.WRONG_USAGE, "name one or more groups"),
     ],
@@ -337,7 +337,7 @@ def test_delete_of_only_a_group_with_members_fails(shell: Shell) -> None:
     result = shell("group", "delete", "modern", "--yes")
 
     assert (result.code, result.out) == (ExitCode.REFUSED, "")
-    assert 'group "modern" is not deleted: The group still has members. [NON_EMPTY_GROUP 68]' in result.err
+    assert 'cannot delete group "modern": The group still has members. [NON_EMPTY_GROUP 68]' in result.err
     assert f"  why:  members: wire-client ({member_name(1)}) at 127.0.0.1" in result.err
 
 
@@ -359,14 +359,14 @@ def test_delete_offsets_of_a_subscribed_topic_is_refused(shell: Shell) -> None:
 
     assert (result.code, result.out) == (ExitCode.REFUSED, "")
     assert result.err.count("GROUP_SUBSCRIBED_TO_TOPIC 86") == 1
-    assert "the committed offsets of classic for orders:0,1,2 are not deleted" in result.err
+    assert "cannot delete the committed offsets of classic for orders:0,1,2" in result.err
 
 
 def test_delete_offsets_of_an_unknown_group_is_refused(shell: Shell) -> None:
     result = shell("group", "delete-offsets", "nobody", "--topic", "orders:0", "--yes")
 
     assert result.code == ExitCode.REFUSED
-    assert 'no offset of group "nobody" is deleted: The group does not exist. [GROUP_ID_NOT_FOUND 69]' in result.err
+    assert 'cannot delete the offsets of group "nobody": The group does not exist. [GROUP_ID_NOT_FOUND 69]' in result.err
 
 
 # Being asked

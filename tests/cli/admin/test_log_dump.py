@@ -243,7 +243,7 @@ def test_readable_part_is_printed_before_the_damage(tmp_path: Path, capsys: Capt
         (SEGMENT, bytes(8) + pack(">i", 3) + bytes(4) + b"\x02" + bytes(100), "impossible"),
         ("0.index", b"1234567", "whole entries"),
         ("0.index", pack(">iiii", 5, 1, 4, 2), "does not follow"),
-        ("0.timeindex", pack(">qiqi", 5, 1, 4, 2), "goes behind"),
+        ("0.timeindex", pack(">qiqi", 5, 1, 4, 2), "is out of order"),
         ("0.txnindex", pack(">hqqqq", 1, 0, 0, 0, 0), "version 1"),
         ("0.snapshot", bytes(20), "version 0"),
         ("leader-epoch-checkpoint", b"1\n0\n", "version 0"),
@@ -264,8 +264,8 @@ def test_damaged_file_is_reported_in_one_sentence(name: str, data: bytes, reason
 
 
 def test_missing_file_or_one_of_no_log_is_refused(tmp_path: Path, capsys: Captured) -> None:
-    assert "there is no file" in refusal(capsys, tmp_path / SEGMENT)
-    assert "does not have the name of a log's file" in refusal(capsys, written(tmp_path, "notes.txt", b""))
+    assert "does not exist" in refusal(capsys, tmp_path / SEGMENT)
+    assert "is not a recognized log file name" in refusal(capsys, written(tmp_path, "notes.txt", b""))
 
 
 def test_directory_is_dumped_as_one_log_and_skipped_files_are_named(tmp_path: Path, capsys: Captured) -> None:
@@ -280,17 +280,17 @@ def test_directory_is_dumped_as_one_log_and_skipped_files_are_named(tmp_path: Pa
     printed = capsys.readouterr()
     files = [json.loads(line)["file"] for line in printed.out.splitlines()]
     assert files == [str(directory / name) for name in sorted(names) for _ in range(2)]
-    assert printed.err == f"passed over in {directory}: 2 *.index, 1 *.snapshot, partition.metadata\n"
+    assert printed.err == f"skipped in {directory}: 2 *.index, 1 *.snapshot, partition.metadata\n"
 
 
 def test_directory_without_segments_is_refused_with_the_logs_below_it(tmp_path: Path, capsys: Captured) -> None:
     (tmp_path / "empty").mkdir()
-    assert refusal(capsys, tmp_path / "empty").startswith(f"error: there is no segment in {tmp_path}/empty\n")
+    assert refusal(capsys, tmp_path / "empty").startswith(f"error: {tmp_path}/empty contains no segments\n")
 
     for name in ("__consumer_offsets-0", *(f"orders-{number}" for number in range(4))):
         written(tmp_path / name, SEGMENT, b"")
     result = refusal(capsys, tmp_path)
-    assert "but there are logs below it: orders-0, orders-1, orders-2 and 2 more" in result
+    assert "but its subdirectories do: orders-0, orders-1, orders-2 and 2 more" in result
     assert f"help: odradek log dump {tmp_path}/orders-0" in result
 
 

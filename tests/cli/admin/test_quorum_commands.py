@@ -108,13 +108,13 @@ def test_single_node_is_a_quorum_of_its_own(shell: Shell) -> None:
     removed = shell("quorum", "remove-voter", "1", "--yes")
 
     assert described["leader"] == 1
-    assert (removed.code, removed.err.splitlines()[0]) == (ExitCode.REFUSED, "error: node 1 is the only one that votes")
+    assert (removed.code, removed.err.splitlines()[0]) == (ExitCode.REFUSED, "error: node 1 is the only voter")
 
 
 def test_quorum_is_described_with_roles_and_lag(cluster: Shell) -> None:
     result = cluster("quorum", "describe")
 
-    assert result.out.splitlines()[0] == "led by node 1   epoch 5   high watermark 88   voters 3, of which 2 decide"
+    assert result.out.splitlines()[0] == "led by node 1   epoch 5   high watermark 88   voters 3, majority 2"
     assert result.table[2:] == [
         ["1", "leader", "kafka-1:9093", "90", "0", "-", uuid_to_text(directory(1))],
         ["2", "follower", "kafka-2:9093", "87", "3", "250", "ms", "ago", uuid_to_text(directory(2))],
@@ -153,16 +153,16 @@ def test_who_loses_its_vote_and_still_runs_is_named(cluster: Shell) -> None:
     """It would have a vote again a moment later, where it joins by itself."""
     running, gone = (cluster("quorum", "remove-voter", node, "--yes").err for node in ("2", "3"))
 
-    assert "node 2 still runs, and may get a vote again: stop it if it is to stay without" in running
-    assert "still runs" not in gone
+    assert "node 2 is still running and may become a voter again: stop it to prevent that" in running
+    assert "still running" not in gone
 
 
 @pytest.mark.parametrize(
     ("words", "complaint"),
     [
-        (["add-voter", "2", "kafka-2:9093"], "node 2 votes already"),
+        (["add-voter", "2", "kafka-2:9093"], "node 2 is already a voter"),
         (["add-voter", "9", "kafka-9:9093"], "the quorum does not know node 9"),
-        (["remove-voter", "4"], "node 4 has no vote; those that have one are 1, 2, 3"),
+        (["remove-voter", "4"], "node 4 is not a voter; the voters are 1, 2, 3"),
     ],
 )
 def test_change_that_makes_no_sense_is_refused_before_it_is_asked_for(
@@ -180,8 +180,8 @@ def test_refusal_of_the_controller_is_shown(cluster: Shell, quorum: Quorum) -> N
     result = cluster("quorum", "remove-voter", "3", "--yes")
 
     assert result.code == ExitCode.REFUSED
-    assert result.err.startswith("error: node 3 keeps its vote: ")
-    assert "[REQUEST_TIMED_OUT 7]\n  help: it may still happen" in result.err
+    assert result.err.startswith("error: cannot remove node 3 from the voters: ")
+    assert "[REQUEST_TIMED_OUT 7]\n  help: the change may still complete" in result.err
 
 
 @pytest.mark.parametrize("words", [["remove-voter", "3"], ["add-voter", "4", "kafka-4:9093"]])

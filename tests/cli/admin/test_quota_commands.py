@@ -46,13 +46,13 @@ def test_sentence_says_who_may_do_how_much(whom: dict[str, str | None], quota: s
 @pytest.mark.parametrize(
     ("words", "complaint"),
     [
-        ("set --user a", "how much? give --produce, --fetch or others"),
-        ("set --fetch 1MB", "whose quota? give --user, --client-id or --ip"),
-        ("set --user a --ip 10.0.0.7 --fetch 1MB", "a quota is for an address, or for users and clients"),
-        ("set --user a --fetch much", "'much' is no rate; write 50MB"),
-        ("set --user a --processor 0", "'0' is no number above 0"),
-        ("set --user= --fetch 1MB", "--user names nobody"),
-        ("remove", "whose quota?"),
+        ("set --user a", "no quota specified; use --produce, --fetch or another quota option"),
+        ("set --fetch 1MB", "specify --user, --client-id or --ip"),
+        ("set --user a --ip 10.0.0.7 --fetch 1MB", "a quota applies either to an IP address or to users and clients"),
+        ("set --user a --fetch much", "'much' is not a valid rate; use 50MB"),
+        ("set --user a --processor 0", "'0' is not a positive number"),
+        ("set --user= --fetch 1MB", "--user is empty"),
+        ("remove", "specify --user, --client-id or --ip"),
     ],
 )
 def test_command_is_refused_before_it_asks_the_cluster_when_it_means_nothing(

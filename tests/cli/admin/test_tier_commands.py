@@ -62,7 +62,7 @@ def test_status_shows_what_is_remote_and_what_waits(shell: Shell) -> None:
     (row,) = shell("tier", "status", "orders", "-o", "json").rows
 
     assert (row["remote_offsets"], row["end_offset"], row["local_from"]) == ("0-2", 4, 0)
-    assert row["waits"] == "1 record: their segment is open, or a transaction in it"
+    assert row["waits"] == "1 record: their segment is active or has an open transaction"
     assert shell("tier", "status", "others", "-o", "json").rows == []
 
 
@@ -73,14 +73,18 @@ def test_status_says_why_nothing_of_a_new_topic_is_remote(shell: Shell, node: No
 
     (row,) = shell("tier", "status", "invoices", "-o", "json").rows
 
-    assert (row["remote_segments"], row["end_offset"], row["waits"]) == (0, 1, "1 record: their segment is open, or a transaction in it")
+    assert (row["remote_segments"], row["end_offset"], row["waits"]) == (
+        0,
+        1,
+        "1 record: their segment is active or has an open transaction",
+    )
 
 
 def test_check_finds_nothing_where_all_is_well(shell: Shell, archive: Path) -> None:
     checked = shell("tier", "check", "--store", archive.as_uri())
 
     assert (checked.code, checked.out) == (ExitCode.DONE, "")
-    assert "the store has all that the cluster knows of, and nothing else: 15 objects" in checked.err
+    assert "the store matches the remote log metadata: 15 objects" in checked.err
 
 
 def test_check_removes_what_nobody_knows_and_leaves_what_may_be_anothers(shell: Shell, archive: Path) -> None:
@@ -97,7 +101,7 @@ def test_check_removes_what_nobody_knows_and_leaves_what_may_be_anothers(shell: 
     assert [(row["problem"], row["size"]) for row in found.rows] == [("orphan", 4)]
     assert "removed 1 objects of 4 B" in removed.err
     assert (orphan.exists(), foreign.exists(), known.exists()) == (False, True, True)
-    assert "1 objects are not of this cluster and are left alone" in removed.err
+    assert "1 objects do not belong to this cluster and are ignored" in removed.err
     foreign.unlink()
 
 

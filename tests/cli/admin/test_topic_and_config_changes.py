@@ -43,11 +43,11 @@ def test_topic_grows_with_a_warning_about_its_keys() -> None:
     done("odradek topic create growing --set cleanup.policy=compact")
 
     dry = done("odradek topic grow growing 3 --dry-run")
-    assert "another partition" in dry.err
+    assert "a different partition" in dry.err
     assert "compacted" in dry.err
     assert rows("odradek topic grow growing 3 --yes") == [{"topic": "growing", "before": 1, "partitions": 3, "result": "has grown"}]
     assert len(rows("odradek topic describe growing")[0]["partitions"]) == 3
-    assert 'topic "growing" has 3 partitions already' in run_line("odradek topic grow growing 3 --yes").err
+    assert 'topic "growing" already has 3 partitions' in run_line("odradek topic grow growing 3 --yes").err
 
 
 def test_truncated_topic_keeps_what_came_later() -> None:
@@ -103,10 +103,10 @@ def test_settings_of_any_resource_are_set_shown_and_taken_away() -> None:
 @pytest.mark.parametrize(
     ("words", "complaint"),
     [
-        ("alter topic absent --set retention.ms=1 --yes", "topic absent is not changed"),
-        ("alter topic a --yes", "there is nothing to change"),
+        ("alter topic absent --set retention.ms=1 --yes", "cannot change topic absent"),
+        ("alter topic a --yes", "nothing to change"),
         ("describe topic", "which topic?"),
-        ("describe broker one", "'one' is no id of a broker"),
+        ("describe broker one", "'one' is not a broker id"),
     ],
 )
 def test_mistakes_in_settings_are_told(words: str, complaint: str) -> None:

@@ -39,8 +39,8 @@ def test_topic_that_exists_is_refused_or_left_alone(shell: Shell, topic: str) ->
 
     assert refused.code == ExitCode.PARTLY_DONE
     assert ["another-one", "1", "1", "created"] in refused.table
-    assert f'error: topic "{topic}" is not created: ' in refused.err
-    assert "[TOPIC_ALREADY_EXISTS 36]\n  help: --if-not-exists leaves one alone that exists\n" in refused.err
+    assert f'error: topic "{topic}" cannot be created: ' in refused.err
+    assert "[TOPIC_ALREADY_EXISTS 36]\n  help: --if-not-exists skips existing topics\n" in refused.err
     assert shell("topic", "create", topic, "--if-not-exists").table[1:] == [[topic, "-", "-", "exists"]]
 
 
@@ -80,9 +80,9 @@ def test_partitions_and_settings_are_altered(shell: Shell, topic: str) -> None:
     [
         (["--partitions", "1"], "does not get 1 partitions"),
         (["--set", "retention.ms=soon"], "does not get retention.ms=soon"),
-        (["--partitions", "0"], "'0' is not a number from 1 on"),
-        (["--unset", "a=b"], "'a=b' is no name of a setting"),
-        ([], "there is nothing to change"),
+        (["--partitions", "0"], "'0' is not a positive integer"),
+        (["--unset", "a=b"], "'a=b' is not a valid setting name"),
+        ([], "nothing to change"),
     ],
 )
 def test_impossible_change_is_refused(shell: Shell, work: ClusterWork, words: list[str], complaint: str) -> None:
@@ -139,11 +139,11 @@ def test_missing_replicas_are_explained_in_sentences() -> None:
 
     lines = why_lines(TopicDescription("orders", False, 0, partitions), missing, min_in_sync=2)
 
-    assert lines[0] == "orders-0 refuses acks=all: 1 in sync, and min.insync.replicas is 2"
+    assert lines[0] == "orders-0 rejects acks=all: 1 in sync, and min.insync.replicas is 2"
     assert lines[1] == (
-        "orders-0 lacks replica 2 (host:9002): it does not keep up with the leader, behind by 1,200 records or 4.0 KiB; "
+        "orders-0 lacks replica 2 (host:9002): it does not keep up with the leader, lagging by 1,200 records or 4.0 KiB; "
         "waits for the replica to reach the end of the leader's log"
     )
-    assert lines[2].startswith("orders-0 lacks replica 3: its broker is gone, last heard of 19")
-    assert lines[2].endswith(", behind by 1 record; waits for the broker to start again; it then copies what it lacks")
-    assert lines[3] == "orders-1 has no leader: nobody can read or write it until broker 3 is back"
+    assert lines[2].startswith("orders-0 lacks replica 3: its broker is down, last seen 19")
+    assert lines[2].endswith(", lagging by 1 record; waits for the broker to start again; it then copies what it lacks")
+    assert lines[3] == "orders-1 has no leader: it is unavailable until broker 3 is back"

@@ -100,7 +100,7 @@ def test_directory_is_continued_without_a_gap(shell: Shell, work: ClusterWork, t
     again = shell("topic", "export", topic, "--to", str(directory), "--resume", "-o", "json")
 
     assert refused.code == ExitCode.REFUSED
-    assert "has tables already\n  help: --resume adds what came since" in refused.err
+    assert "already contains exported files\n  help: use --resume to append new records" in refused.err
     assert (resumed.rows[0]["records"], again.rows[0]["records"], again.rows[0]["files"]) == (2, 0, 0)
     assert duckdb.sql(f"select value.id from '{directory}/*.parquet' order by 1").fetchall() == [(1,), (2,), (3,), (4,)]
     assert sorted(file.name for file in directory.iterdir()) == [
@@ -147,9 +147,9 @@ def test_topic_without_records_is_a_table_without_rows(shell: Shell, topic: str,
 @pytest.mark.parametrize(
     ("words", "complaint"),
     [
-        (["nowhere", "--to", "x.parquet"], "there is no topic nowhere"),
-        (["{topic}", "--to", "x.parquet", "--partition", "7"], "there is no partition {topic}-7"),
-        (["{topic}", "--to", "x.parquet", "--partition", "one"], "'one' is no list of partitions"),
+        (["nowhere", "--to", "x.parquet"], "topic nowhere does not exist"),
+        (["{topic}", "--to", "x.parquet", "--partition", "7"], "partition {topic}-7 does not exist"),
+        (["{topic}", "--to", "x.parquet", "--partition", "one"], "'one' is not a list of partitions"),
         (["{topic}", "--to", "x.parquet", "--from", "soon"], "'soon' is not an offset or a time"),
         (["{topic}", "--to", "x.parquet", "--values", "json"], "no value in a sample of 1 records is a JSON object"),
         (["{topic}", "--to", "x.parquet", "--resume"], "--resume is for a directory"),

@@ -116,8 +116,8 @@ def test_producers_are_described_by_the_broker_of_broker_id(shell: Shell) -> Non
 @pytest.mark.parametrize(
     ("topic", "partition", "missing", "help_line"),
     [
-        ("nowhere", "0", "there is no topic nowhere", "  help: `odradek topic list` has the names\n"),
-        ("orders", "9", "there is no partition orders-9", ""),
+        ("nowhere", "0", "topic nowhere does not exist", "  help: `odradek topic list` shows the topics\n"),
+        ("orders", "9", "partition orders-9 does not exist", ""),
     ],
 )
 @pytest.mark.parametrize("command", [["describe-producers"], ["abort", "--start-offset", "0", "--yes"]])
@@ -162,10 +162,10 @@ def test_find_hanging_by_broker_covers_all_its_replicas(shell: Shell) -> None:
 @pytest.mark.parametrize(
     ("words", "code", "complaint"),
     [
-        ([], ExitCode.WRONG_USAGE, "where to look?"),
+        ([], ExitCode.WRONG_USAGE, "specify --topic or --broker-id"),
         (["--broker-id", "1", "--partition", "0"], ExitCode.WRONG_USAGE, "--partition needs --topic"),
         (["--topic", "nowhere"], ExitCode.REFUSED, "UNKNOWN_TOPIC_OR_PARTITION 3"),
-        (["--topic", "orders", "--partition", "9"], ExitCode.REFUSED, "there is no partition orders-9"),
+        (["--topic", "orders", "--partition", "9"], ExitCode.REFUSED, "partition orders-9 does not exist"),
     ],
 )
 def test_impossible_search_is_refused_with_the_reason(shell: Shell, words: list[str], code: ExitCode, complaint: str) -> None:
@@ -189,14 +189,14 @@ def test_abort_without_a_transaction_is_wrong_usage(shell: Shell, words: list[st
     result = shell("transaction", "abort", "--topic", "orders", "--partition", "1", "--yes", *words)
 
     assert result.code == ExitCode.WRONG_USAGE
-    assert "which transaction?" in result.err
+    assert "no transaction selected" in result.err
 
 
 def test_abort_is_refused_when_no_transaction_is_open_there(shell: Shell) -> None:
     result = shell("transaction", "abort", "--topic", "orders", "--partition", "1", "--start-offset", "1", "--yes")
 
     assert result.code == ExitCode.REFUSED
-    assert "no transaction that is open in orders-1 begins at offset 1" in result.err
+    assert "no open transaction in orders-1 starts at offset 1" in result.err
 
 
 def test_abort_with_an_old_epoch_is_refused(shell: Shell) -> None:

@@ -62,9 +62,9 @@ def test_user_is_created_changed_listed_and_deleted(shell: Shell, tmp_path: Path
     ("data", "complaint"),
     [
         (b"", "is empty"),
-        (b"one\ntwo\n", "has 2 lines, and a password is one"),
-        (b"a\0b", "has no password: line 1 has a zero byte"),
-        (b"x" * 5000, "has more than 4096 bytes"),
+        (b"one\ntwo\n", "has 2 lines; a password must be a single line"),
+        (b"a\0b", "line 1 has a zero byte"),
+        (b"x" * 5000, "is larger than 4096 bytes"),
     ],
 )
 def test_file_is_refused_when_it_has_no_password(shell: Shell, tmp_path: Path, data: bytes, complaint: str) -> None:
@@ -83,7 +83,7 @@ def test_nothing_is_changed_when_the_user_types_two_passwords(shell: Shell, monk
 
     result = shell("user", "create", "ben")
 
-    assert (result.code, result.err) == (ExitCode.REFUSED, "error: the two are not the same; nothing was changed\n")
+    assert (result.code, result.err) == (ExitCode.REFUSED, "error: the passwords do not match; nothing was changed\n")
     assert shell("user", "list", "-o", "json").rows == []
 
 
@@ -96,8 +96,8 @@ def test_command_says_which_other_one_helps_when_there_is_a_user_or_none(shell: 
     missing = shell("user", "password", "carl", *source, "--yes")
 
     assert (again.code, missing.code) == (ExitCode.REFUSED, ExitCode.REFUSED)
-    assert again.err == "error: there is a user ben already\n  help: `odradek user password ben` gives them another password\n"
-    assert missing.err == "error: there is no user carl with a password\n  help: `odradek user create carl` makes them\n"
+    assert again.err == "error: user ben already exists\n  help: `odradek user password ben` changes the password\n"
+    assert missing.err == "error: user carl has no SCRAM credentials\n  help: `odradek user create carl` creates the user\n"
 
 
 def test_password_is_not_taken_from_the_command_line(capsys: pytest.CaptureFixture[str]) -> None:

@@ -131,7 +131,7 @@ def test_cluster_of_an_earlier_version_goes_on_with_fixed_voters_and_its_size(tm
     assert not names_voters(tmp_path, 1)
     with pytest.raises(CommandFailed, match="data of a cluster of 3 nodes, not of 5") as failed:
         refuse_other_data(tmp_path, 5)
-    assert failed.value.why == "an earlier version made it, and the votes of its nodes are fixed"
+    assert failed.value.why == "an earlier version created it with static voters"
     assert f"odradek up --nodes 3 --data {tmp_path}" in (failed.value.help_line or "")
 
 
@@ -163,5 +163,5 @@ def test_folder_with_other_files_is_refused(tmp_path: Path) -> None:
 def test_damaged_description_of_the_cluster_is_named(tmp_path: Path) -> None:
     (tmp_path / "cluster.properties").write_text("nodes=three\n")
 
-    with pytest.raises(CommandFailed, match=r"cluster\.properties does not say nodes and cluster\.id"):
+    with pytest.raises(CommandFailed, match=r"cluster\.properties does not specify nodes and cluster\.id"):
         described_cluster(tmp_path)

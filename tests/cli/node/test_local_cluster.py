@@ -72,5 +72,5 @@ def test_settings_of_the_largest_cluster_are_valid_whatever_its_first_port(port:
 
 
 def test_ports_beyond_the_last_one_are_refused() -> None:
-    with pytest.raises(CommandFailed, match="3 nodes need the ports from 65534 on, and the last one is 65535"):
+    with pytest.raises(CommandFailed, match="3 nodes need consecutive ports from 65534, but the highest port is 65535"):
         properties_of(3, 65_534)

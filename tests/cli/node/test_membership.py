@@ -74,9 +74,9 @@ def test_member_that_starts_again_has_the_settings_of_its_cluster(tmp_path: Path
 @pytest.mark.parametrize(
     ("words", "complaint"),
     [
-        (["--join", "kafka-1:9092"], "the other nodes have to reach this one"),
+        (["--join", "kafka-1:9092"], "the other nodes must be able to reach this one"),
         (["--join", "127.0.0.1:1"], "the cluster at 127.0.0.1:1 cannot be joined: "),
-        (["--join", "127.0.0.1:1", "--nodes", "3"], "--nodes begins a cluster"),
+        (["--join", "127.0.0.1:1", "--nodes", "3"], "--nodes starts a new cluster"),
         (["--join", "somewhere:port"], "'port' is not a port"),
     ],
 )

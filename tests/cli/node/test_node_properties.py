@@ -106,7 +106,7 @@ def test_up_lowers_replication_settings_to_one(caplog: pytest.LogCaptureFixture)
     replication = {name: value for name, value in properties.items() if "replica" in name or name.endswith(".isr")}
     assert set(replication.values()) == {"1"}
     (line,) = [record.getMessage() for record in caplog.records]
-    assert "offsets.topic.replication.factor, default.replication.factor, min.insync.replicas are taken as 1" in line
+    assert "offsets.topic.replication.factor, default.replication.factor, min.insync.replicas are lowered to 1" in line
 
 
 def test_user_without_a_home_needs_a_data_directory(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -31,7 +31,7 @@ def test_time_left_is_never_negative() -> None:
 def test_sentence_has_partitions_bytes_rate_and_time_left() -> None:
     moment = progress(done=1_200, total=10_000, bytes_done=1_536 * MIB, bytes_total=10_240 * MIB, elapsed_ms=3_000)
 
-    assert recovery_text(moment) == "opening logs: 1,200 of 10,000 partitions, 1.5 GiB of 10.0 GiB read again, 512.0 MiB/s, 17 s left"
+    assert recovery_text(moment) == "opening logs: 1,200 of 10,000 partitions, 1.5 GiB of 10.0 GiB recovered, 512.0 MiB/s, 17 s left"
 
 
 def test_sentence_of_a_clean_start_has_only_partitions() -> None:

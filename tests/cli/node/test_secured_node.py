@@ -132,7 +132,7 @@ def test_damaged_folder_is_refused_with_what_to_do(tmp_path: Path) -> None:
         complete_folder(folder, ["localhost"])
 
     assert refused.value.help_line is not None
-    assert "bring its files back" in refused.value.help_line
+    assert "restore its files" in refused.value.help_line
 
 
 def test_node_without_the_folder_of_its_cluster_is_told_where_to_get_it(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

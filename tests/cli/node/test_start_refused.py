@@ -197,4 +197,4 @@ def test_meta_properties_that_cannot_be_read_are_named(formatted: tuple[str, Pat
 
 def test_level_that_does_not_exist_is_wrong_usage(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["up", "--log-level", "LOUD"]) == ExitCode.WRONG_USAGE
-    assert "there is no level 'LOUD'; there are TRACE," in capsys.readouterr().err
+    assert "unknown level 'LOUD'; choose from TRACE," in capsys.readouterr().err

@@ -123,13 +123,13 @@ def test_format_begins_with_the_features_that_were_chosen(tmp_path: Path, flags:
 @pytest.mark.parametrize(
     ("flags", "sentence"),
     [
-        (["-r", "2.8"], "--release-version 2.8 is unknown; there are 3.3,"),
-        (["-f", "metadata.version=99"], "the level is a number from 7 to 30"),
-        (["-f", "group.version=7"], "--feature group.version=7: the level is a number from 0 to 1"),
-        (["-f", "nosuch=1"], "there is no such feature; there are eligible.leader.replicas.version, group.version"),
+        (["-r", "2.8"], "--release-version 2.8 is unknown; choose from 3.3,"),
+        (["-f", "metadata.version=99"], "the level must be a number from 7 to 30"),
+        (["-f", "group.version=7"], "--feature group.version=7: the level must be a number from 0 to 1"),
+        (["-f", "nosuch=1"], "unknown feature; choose from eligible.leader.replicas.version, group.version"),
         (["-r", "4.0", "-f", "metadata.version=25"], "Use --release-version instead"),
         (["-r", "3.9", "-f", "eligible.leader.replicas.version=1"], "because it depends on metadata.version level 23"),
-        (["-f", "kraft.version=0"], "it is 1 where the voters are this node alone"),
+        (["-f", "kraft.version=0"], "the level must be 1 when the voters are this node alone"),
         (["-f", "nonsense"], "is not of the form name=value"),
         (["-s", "-N"], "not allowed with"),
     ],

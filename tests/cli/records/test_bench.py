@@ -90,7 +90,7 @@ def test_more_clients_than_partitions_are_refused(node: NodeInProcess) -> None:
     async def run() -> None:
         await measure(plan, never, print, asyncio.Event())
 
-    with pytest.raises(CommandFailed, match="few has 2 partitions, which 3 clients cannot share"):
+    with pytest.raises(CommandFailed, match="few has 2 partitions, too few for 3 clients"):
         asyncio.run(run())
 
 

@@ -93,7 +93,7 @@ def test_group_remembers_what_was_printed(odradek: Shell, tmp_path: Path) -> Non
 
 
 def test_mistakes_are_told_in_a_sentence(odradek: Shell, tmp_path: Path) -> None:
-    assert "there is no topic absent" in odradek("consume", "absent", "-e", code=1)[1]
+    assert "topic absent does not exist" in odradek("consume", "absent", "-e", code=1)[1]
     assert "cannot read" in odradek("produce", "lines", str(tmp_path / "absent"), code=2)[1]
     assert "the unknown token %y" in odradek("consume", "absent", "-f", "%y", code=2)[1]
     assert "did you mean linger.ms?" in odradek("produce", "lines", str(tmp_path), "--set", "linger.m=1", code=1)[1]
@@ -106,7 +106,7 @@ def test_line_that_is_too_large_is_named_and_those_before_it_are_written(odradek
 
     refused = odradek("produce", "large", str(small), str(large), "--set", "max.request.size=1000", code=2)[1]
     assert f"{large}, line 4: the record takes 2036 bytes, and max.request.size is 1000" in refused
-    assert "what stands before it is written: 3 records" in refused
+    assert "the preceding input was written: 3 records" in refused
     assert odradek("consume", "large", "-e")[0] == "1\n2\n3\n"
 
     with_keys = odradek("produce", "large", str(large), "-k", "a", "--set", "max.request.size=1000", code=2)[1]
@@ -178,7 +178,7 @@ def test_condition_that_no_record_meets_is_told_with_the_fields_there_are(odrade
 
     assert odradek("consume", "people", "-e", "--where", "value.amuont > 10") == (
         "",
-        "note: none of 2 records was wanted; the last one has the fields id, amount\n",
+        "note: none of 2 records matched; the last one has the fields id, amount\n",
     )
     assert odradek("consume", "people", "-e", "--where", "value.amount > 10") == ('{"id": "1", "amount": "12.50"}\n', "")
 
@@ -193,7 +193,7 @@ def test_missing_topic_is_told_with_the_command_that_makes_it(
         assert main(["produce", "ordres", str(file), "-b", kafka.bootstrap]) == ExitCode.REFUSED
 
     assert capsys.readouterr().err == (
-        "error: there is no topic ordres, and the cluster makes none by itself   [UNKNOWN_TOPIC_OR_PARTITION 3]\n"
+        "error: topic ordres does not exist, and automatic topic creation is disabled   [UNKNOWN_TOPIC_OR_PARTITION 3]\n"
         "  help: odradek topic create ordres\n"
     )
 

@@ -41,9 +41,9 @@ def test_condition_holds_or_does_not(text: str, is_wanted: bool) -> None:
 @pytest.mark.parametrize(
     ("text", "sentence"),
     [
-        ("__import__('os')", "more than names, values and comparisons"),
+        ("__import__('os')", "not allowed: use only names, literals and comparisons"),
         ("amount > 3", "there is no amount; there are value, key"),
-        ("value.amount >", "not understood"),
+        ("value.amount >", "not a valid filter"),
         ("(" * 3000, "too long"),
     ],
 )

@@ -119,13 +119,13 @@ def test_message_of_a_file_with_several_is_named_by_the_user(tmp_path: Path) -> 
     unfit = run_line("odradek produce refunds --schema order.avsc --message Refund", refund)
 
     known = "  why:  shop.proto has shop.Order, shop.Refund"
-    assert unnamed.err.splitlines() == ["error: which message are the values?", known, "  help: --message NAME says it"]
-    assert unknown.err.splitlines() == ["error: there is no message Return", known]
+    assert unnamed.err.splitlines() == ["error: the schema has several message types", known, "  help: select one with --message NAME"]
+    assert unknown.err.splitlines() == ["error: the schema has no message Return", known]
     assert unfit.err.splitlines() == ["error: --message is for Protobuf, and order.avsc is AVRO"]
     assert [unnamed.code, unknown.code, unfit.code] == [2, 2, 2]
     assert run_line("odradek produce refunds --schema shop.proto --message Refund", refund).code == 0
     # What was registered is asked in the same way.
-    assert "which message" in run_line("odradek produce refunds --subject refunds-value", refund).err
+    assert "the schema has several message" in run_line("odradek produce refunds --subject refunds-value", refund).err
     assert run_line("odradek produce refunds --message shop.Refund.Reason", b'{"text": "cold"}\n').code == 0
     assert lines("odradek consume refunds -e") == [{"order": 7}, {"text": "cold"}]
 
@@ -148,7 +148,7 @@ def test_value_that_does_not_fit_is_named_and_those_before_it_are_written() -> N
 
     assert ran.code == 2
     assert "record 2 does not fit the schema: Order.id: 'two' is no long" in ran.err
-    assert "what stands before it is written: 1 record" in ran.err
+    assert "the preceding input was written: 1 record" in ran.err
     assert len(lines("odradek consume unfit -e")) == 1
 
 
@@ -160,7 +160,7 @@ def test_value_that_cannot_be_decoded_stays_as_it_is_and_the_reason_is_told_once
 
     assert quiet.out == told.out == "one\ntwo\n\0\0\0\0\7seven\n\0\0\0\0\7eight\n"
     assert [line.partition(":")[0] for line in quiet.err.splitlines()] == ["note"]
-    assert "offset 2 of plain-0 is shown as its bytes: schema 7 was not found" in quiet.err
+    assert "offset 2 of plain-0 is shown as raw bytes: schema 7 was not found" in quiet.err
     assert ["no schema id stands before b'one'" in line for line in told.err.splitlines()] == [True, False]
 
 

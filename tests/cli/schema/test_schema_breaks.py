@@ -50,7 +50,7 @@ def test_groups_and_versions_that_do_not_fit_are_named(
         (1, True, True),
         (2, False, False),
     ]
-    assert err.startswith(f"error: {new} breaks 2 groups that read orders: it does not fit version 2 of orders-value\n")
+    assert err.startswith(f"error: {new} breaks 2 groups that read orders: it is incompatible with version 2 of orders-value\n")
 
     assert registry("breaks", str(new), "--subject", "orders-value", *cluster) == ExitCode.REFUSED
     lines = [line.split() for line in capsys.readouterr().out.splitlines()]
@@ -78,7 +78,7 @@ def test_subject_without_a_topic_needs_one(
     path, cluster = str(saved(tmp_path / "order.avsc", ORDER)), ("-b", f"127.0.0.1:{node.port}")
 
     assert main(["schema", "breaks", path, "--subject", "shop.Order"]) == ExitCode.WRONG_USAGE
-    assert "name it with --topic" in capsys.readouterr().err
+    assert "specify it with --topic" in capsys.readouterr().err
     assert registry("breaks", path, "--subject", "shop.Order", "--topic", "orders", *cluster) == ExitCode.DONE
     assert registry("breaks", path, "--subject", ":.staging:gone-value", *cluster) == ExitCode.REFUSED
-    assert capsys.readouterr().err.startswith("error: there is no topic gone   [UNKNOWN_TOPIC_OR_PARTITION 3]\n")
+    assert capsys.readouterr().err.startswith("error: topic gone does not exist   [UNKNOWN_TOPIC_OR_PARTITION 3]\n")

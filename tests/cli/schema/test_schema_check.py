@@ -29,7 +29,7 @@ def test_schema_that_fits_would_be_taken(registry: Registry, tmp_path: Path, cap
     assert registry("check", new, "--subject", "fitting") == ExitCode.DONE
     registry.register("fitting", saved(tmp_path / "old.avsc", ORDER))
     assert registry("check", new, "--subject", "fitting") == ExitCode.DONE
-    assert capsys.readouterr().out == f"fitting would take {new} (level BACKWARD)\n" * 2
+    assert capsys.readouterr().out == f"fitting would accept {new} (level BACKWARD)\n" * 2
     assert registry.client.latest("fitting").version == 1
 
 
@@ -63,7 +63,7 @@ def test_reasons_come_before_the_error_with_the_way_out(registry: Registry, tmp_
     out, err = capsys.readouterr()
     assert out.startswith("cannot read version 1: /fields/0: ")
     assert err == (
-        f"error: told would not take {new} (level BACKWARD)\n  help: `odradek schema diff {new} --subject told` shows what has changed\n"
+        f"error: told would reject {new} (level BACKWARD)\n  help: `odradek schema diff {new} --subject told` shows what has changed\n"
     )
 
 
@@ -101,4 +101,4 @@ def test_registry_that_is_not_there_is_reported(tmp_path: Path, capsys: pytest.C
     settings.write_text("schema.registry.url=http://127.0.0.1:1\nmax.retries=0\n")
 
     assert main(["schema", "check", str(path), "--subject", "orders", "--registry-config", str(settings)]) == ExitCode.REFUSED
-    assert capsys.readouterr().err.endswith("  help: --registry URL names another; `odradek registry` starts one\n")
+    assert capsys.readouterr().err.endswith("  help: use --registry URL for another address, or `odradek registry` to start one\n")

@@ -191,5 +191,5 @@ def test_saved_schema_is_the_same_in_every_form(tmp_path: Path, name: str, data:
 def test_file_is_refused_by_name_when_it_has_no_schemas(tmp_path: Path, data: bytes) -> None:
     path = tmp_path / "file"
     path.write_bytes(data)
-    with pytest.raises(CommandFailed, match="has no schemas in a form that is known here"):
+    with pytest.raises(CommandFailed, match="is not in a supported export format"):
         read_saved_schemas(path)

@@ -79,7 +79,7 @@ def test_one_refused_schema_keeps_all_from_being_registered(registry: Registry, 
 
     assert registry("sync", str(tmp_path), "--yes", "--report", str(plan), "--junit", str(junit)) == ExitCode.REFUSED
 
-    assert f"error: bad would not take {tmp_path / 'bad.avsc'}\n  why:  cannot read version 1: /fields/0: " in capsys.readouterr().err
+    assert f"error: bad would reject {tmp_path / 'bad.avsc'}\n  why:  cannot read version 1: /fields/0: " in capsys.readouterr().err
     assert [registry.client.ask("GET", f"/subjects/{subject}/versions") for subject in ("bad", "good")] == [[1], [1]]
     text = plan.read_text(encoding="utf-8")
     assert text.startswith("### Schemas: 1 refused, 1 changed\n")
@@ -106,7 +106,7 @@ def test_two_files_a_circle_a_missing_folder_and_no_confirmation_are_refused(
         assert registry("sync", *words) != ExitCode.DONE
         return capsys.readouterr().err.partition("\n")[0]
 
-    assert error(str(tmp_path / "none"), "--dry-run") == f"error: there is no folder {tmp_path / 'none'}"
+    assert error(str(tmp_path / "none"), "--dry-run") == f"error: the folder {tmp_path / 'none'} does not exist"
     saved(tmp_path / "a.avsc", ORDER)
     saved(tmp_path / "a.json", {})
     assert error(str(tmp_path), "--dry-run") == "error: a has two schemas: a.avsc and a.json"
@@ -114,9 +114,9 @@ def test_two_files_a_circle_a_missing_folder_and_no_confirmation_are_refused(
     saved(tmp_path / "a.references.json", [{"name": "b", "subject": "b"}])
     saved(tmp_path / "b.avsc", ORDER)
     saved(tmp_path / "b.references.json", [{"name": "a", "subject": "a"}])
-    assert error(str(tmp_path), "--dry-run").startswith("error: schemas refer to each other in a circle: ")
+    assert error(str(tmp_path), "--dry-run").startswith("error: circular schema references: ")
     monkeypatch.setattr("sys.stdin.isatty", lambda: False, raising=False)
-    assert error(str(tmp_path)) == "error: this changes the registry, and there is no terminal for a confirmation"
+    assert error(str(tmp_path)) == "error: this changes the registry and needs confirmation, but there is no terminal"
 
 
 def test_what_a_schema_says_stays_text_in_the_report() -> None:

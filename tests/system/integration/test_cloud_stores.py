@@ -141,7 +141,7 @@ def test_node_keeps_a_topic_in_a_cloud_which_is_checked_exported_and_deleted(
         checked = main(
             ["tier", "check", "--store", url, *bootstrap, *(word for pair in options.items() for word in ("--set", "=".join(pair)))]
         )
-        assert (checked, "the cluster knows of, and nothing else: 15 objects" in capsys.readouterr().err) == (ExitCode.DONE, True)
+        assert (checked, "the store matches the remote log metadata: 15 objects" in capsys.readouterr().err) == (ExitCode.DONE, True)
 
         assert main(["topic", "delete", "orders", "--yes", *bootstrap]) == ExitCode.DONE
         wait_until(lambda: list(bucket.objects()) == [])

@@ -102,8 +102,8 @@ def test_cluster_of_one_command_outlives_a_node_that_loses_its_data_and_stops_wi
         produced(bootstrap, RECORDS)
         assert consumed(bootstrap, 2 * RECORDS) == list(range(2 * RECORDS))
         assert process.stderr is not None
-        assert "ERROR node 2 was ended by SIGKILL; it is started again in 0.5 s" in process.stderr.readline()
-        assert "WARN  node 2 had no data any more: it begins anew" in process.stderr.readline()
+        assert "ERROR node 2 was killed by SIGKILL; restarting it in 0.5 s" in process.stderr.readline()
+        assert "WARN  node 2 has lost its data: it starts empty" in process.stderr.readline()
         assert any(f"WARN  node 2 serves at {bootstrap.split(',')[1]} again" in line for line in process.stderr)
 
         process.send_signal(signal.SIGINT)

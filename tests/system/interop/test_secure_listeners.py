@@ -254,8 +254,8 @@ def test_commands_say_who_may_do_what_and_by_which_entry(node: tuple[Mapping[str
     prints("acl test --user alice --read orders", 0, f"yes: {may_read}")
     prints("acl test --user alice --describe orders", 0, f"yes: {may_read.strip()} That includes describe.\n")
     prints("acl test --user alice --read orders-secret --host 10.0.0.7", 1, f"no: {may_not}")
-    prints("acl test --user bob --write orders", 1, "no: no entry lets bob write to the topic orders.\n")
-    unsaid = "no entry is about the group readers; it is open to all where brokers have allow.everyone.if.no.acl.found=true."
+    prints("acl test --user bob --write orders", 1, "no: no ACL lets bob write to the topic orders.\n")
+    unsaid = "no ACL matches the group readers; all users have access if the brokers set allow.everyone.if.no.acl.found=true."
     prints("acl test --user bob --read group:readers", 1, f"no: {unsaid}\n")
     # Without --deny it is another entry.
     prints("acl delete --user alice --all orders-secret --host 10.0.0.7 --yes", 0, "")

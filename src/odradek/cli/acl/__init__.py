@@ -5,15 +5,15 @@ from typing import Final
 from odradek.cli.entry import Entry
 
 COMMAND: Final = Entry(
-    "say who may do what, and why",
+    "manage and test access control lists (ACLs)",
     verbs={
         "list": Entry(
-            "list who may do what, in plain sentences",
+            "list ACLs",
             "odradek.cli.acl.list",
             examples=("odradek acl list --user alice", "odradek acl list orders -o json"),
         ),
         "create": Entry(
-            "let somebody do something, or forbid it",
+            "create ACLs that allow or deny operations",
             "odradek.cli.acl.create",
             examples=(
                 "odradek acl create --user alice --read 'orders*' --read group:readers --dry-run",
@@ -21,12 +21,12 @@ COMMAND: Final = Entry(
             ),
         ),
         "delete": Entry(
-            "take back what was allowed or forbidden",
+            "delete ACLs",
             "odradek.cli.acl.delete",
             examples=("odradek acl delete --user alice --dry-run", "odradek acl delete --user bob --all payroll --deny --yes"),
         ),
         "test": Entry(
-            "ask whether somebody may do something, and by which entry",
+            "test whether an operation is allowed, and by which ACL",
             "odradek.cli.acl.test",
             examples=("odradek acl test --user alice --read orders", "odradek acl test --user bob --write payroll --host 10.0.0.7"),
         ),

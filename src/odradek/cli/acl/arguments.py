@@ -28,7 +28,7 @@ KINDS: Final[Mapping[str, ResourceKind]] = {
     "token": ResourceKind.DELEGATION_TOKEN,
     "user": ResourceKind.USER,
 }
-RESOURCE_HELP: Final = "a topic, or group:NAME, cluster:, transactional-id:NAME, token:NAME, user:NAME; orders* is all that begin so"
+RESOURCE_HELP: Final = "a topic, or group:NAME, cluster:, transactional-id:NAME, token:NAME, user:NAME; orders* matches a prefix"
 
 _T = TypeVar("_T")
 
@@ -49,9 +49,9 @@ Action = tuple[AclOperation, Resources]
 def add_who_arguments(parser: argparse.ArgumentParser, *, is_required: bool) -> None:
     """Add the principal and host options."""
     names = parser.add_mutually_exclusive_group(required=is_required)
-    names.add_argument("--user", dest="principal", type=_user, metavar="NAME", help="whom it is about; '*' is everybody")
-    names.add_argument("--principal", type=_principal, metavar="TYPE:NAME", help="the same for other types than User")
-    parser.add_argument("--host", type=_host, metavar="ADDRESS", help="from this IP address alone")
+    names.add_argument("--user", dest="principal", type=_user, metavar="NAME", help="the user; '*' means all users")
+    names.add_argument("--principal", type=_principal, metavar="TYPE:NAME", help="a principal of a type other than User")
+    parser.add_argument("--host", type=_host, metavar="ADDRESS", help="only from this IP address")
 
 
 def add_action_arguments(parser: argparse.ArgumentParser) -> None:
@@ -70,14 +70,14 @@ def resources(text: str) -> Resources:
     if not colon:
         word, name = "topic", text
     if word not in KINDS:
-        raise argparse.ArgumentTypeError(f"{word!r} is no kind of resource; there are {', '.join(KINDS)}")
+        raise argparse.ArgumentTypeError(f"{word!r} is not a resource type; choose from {', '.join(KINDS)}")
     kind = KINDS[word]
     if kind is ResourceKind.CLUSTER:
         if name not in ("", CLUSTER_NAME):
-            raise argparse.ArgumentTypeError(f"there is one cluster, `cluster:`, and no {name!r}")
+            raise argparse.ArgumentTypeError(f"the cluster resource is `cluster:`, not {name!r}")
         return Resources(kind, CLUSTER_NAME)
     if not name:
-        raise argparse.ArgumentTypeError(f"{text!r} names no {word}")
+        raise argparse.ArgumentTypeError(f"{text!r} has no {word} name")
     if kind is ResourceKind.USER and name != WILDCARD and ":" not in name:
         # The name of a USER resource is a principal.
         name = f"User:{name}"
@@ -93,7 +93,7 @@ def _action_of(operation: AclOperation) -> Callable[[str], Action]:
 def _user(text: str) -> str:
     name = text.removeprefix("User:")
     if not name:
-        raise argparse.ArgumentTypeError("a user has a name")
+        raise argparse.ArgumentTypeError("the user name is empty")
     return f"User:{name}"
 
 
@@ -108,7 +108,7 @@ def _host(text: str) -> str:
     try:
         return text if text == WILDCARD else host_text(text)
     except Misuse as error:
-        raise argparse.ArgumentTypeError(f"{error}; entries are about addresses, not about names") from error
+        raise argparse.ArgumentTypeError(f"{error}; ACLs match IP addresses, not host names") from error
 
 
 async def of_authorizer(answer: Awaitable[_T]) -> _T:
@@ -119,8 +119,8 @@ async def of_authorizer(answer: Awaitable[_T]) -> _T:
         if error.code != ErrorCode.SECURITY_DISABLED:
             raise
         raise CommandFailed(
-            "this cluster has no authorizer: everybody may do everything",
-            help_line="nodes have one with authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer and super.users",
+            "this cluster has no authorizer, so all operations are allowed",
+            help_line="enable one with authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer and super.users",
         ) from error
 
 

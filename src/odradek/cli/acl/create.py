@@ -15,7 +15,7 @@ from odradek.security.sentences import sentence, thing
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_who_arguments(parser, is_required=True)
     add_action_arguments(parser)
-    parser.add_argument("--deny", action="store_true", help="forbid it, whatever other entries allow")
+    parser.add_argument("--deny", action="store_true", help="deny, overriding any ACL that allows")
     add_cluster_arguments(parser)
     add_change_arguments(parser)
 
@@ -27,7 +27,9 @@ def run(options: argparse.Namespace) -> int:
         if options.dry_run:
             # This request also fails if the cluster has no authorizer.
             present = set(await of_authorizer(admin.acls.list()))
-            return entries_report(options.output, [one for one in entries if one not in present], result="would add", none="all are there")
+            return entries_report(
+                options.output, [one for one in entries if one not in present], result="would add", none="all these ACLs already exist"
+            )
         if not is_wanted(options, "\n".join([*map(sentence, entries), "Add this?"])):
             return not_wanted()
         await of_authorizer(admin.acls.create(entries))
@@ -43,13 +45,13 @@ def entries_of(options: argparse.Namespace) -> list[Acl]:
         CommandFailed: no operation is given, or an operation does not apply to its resource type.
     """
     if not options.actions:
-        raise CommandFailed("may do what? give --read TOPIC, --write TOPIC or others", code=ExitCode.WRONG_USAGE)
+        raise CommandFailed("no operation specified; use --read TOPIC, --write TOPIC or another operation", code=ExitCode.WRONG_USAGE)
     for operation, named in options.actions:
         possible = OPERATIONS[named.kind]
         if operation not in possible:
             raise CommandFailed(
-                f"{operation.name.lower()} means nothing for {thing(named.kind, named.name, named.pattern)}",
-                help_line=f"there is {', '.join(one.name.lower() for one in sorted(possible))}",
+                f"{operation.name.lower()} does not apply to {thing(named.kind, named.name, named.pattern)}",
+                help_line=f"valid operations: {', '.join((one.name.lower() for one in sorted(possible)))}",
                 code=ExitCode.WRONG_USAGE,
             )
     entries = (

@@ -14,10 +14,10 @@ from odradek.security.sentences import sentence
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("resource", nargs="?", type=resources, metavar="TOPIC", help=f"entries that name {RESOURCE_HELP}")
+    parser.add_argument("resource", nargs="?", type=resources, metavar="TOPIC", help=f"ACLs for {RESOURCE_HELP}")
     add_who_arguments(parser, is_required=False)
     add_action_arguments(parser)
-    parser.add_argument("--deny", action="store_true", help="only what forbids something")
+    parser.add_argument("--deny", action="store_true", help="only deny ACLs")
     add_cluster_arguments(parser)
     add_change_arguments(parser)
 
@@ -28,12 +28,12 @@ def run(options: argparse.Namespace) -> int:
     async def effect(admin: AdminClient) -> Report:
         found = dict.fromkeys([one for part in matching for one in await of_authorizer(admin.acls.list(part))])
         if options.dry_run or not found:
-            return entries_report(options.output, list(found), result="would delete", none="no entry matches")
+            return entries_report(options.output, list(found), result="would delete", none="no ACL matches")
         if not is_wanted(options, "\n".join([*map(sentence, found), "Delete this?"])):
             return not_wanted()
         # Delete by exact match, because the user did not confirm ACLs that were added after the listing.
         deleted = [one for entry in found for one in await of_authorizer(admin.acls.delete(_exactly(entry)))]
-        return entries_report(options.output, deleted, result="deleted", none="no entry matches")
+        return entries_report(options.output, deleted, result="deleted", none="no ACL matches")
 
     return change(options, effect)
 
@@ -41,10 +41,10 @@ def run(options: argparse.Namespace) -> int:
 def _filters(options: argparse.Namespace) -> list[AclFilter]:
     if options.actions:
         if options.principal is None or options.resource is not None:
-            raise CommandFailed("an operation goes with --user and names the resource itself", code=ExitCode.WRONG_USAGE)
+            raise CommandFailed("an operation option requires --user and takes the resource as its value", code=ExitCode.WRONG_USAGE)
         return [_exactly(one) for one in entries_of(options)]
     if options.principal is None and options.resource is None:
-        raise CommandFailed("which entries? give --user, a topic, or the options of `acl create`", code=ExitCode.WRONG_USAGE)
+        raise CommandFailed("no ACLs selected; specify --user, a topic, or the options of `acl create`", code=ExitCode.WRONG_USAGE)
     permission = Permission.DENY if options.deny else Permission.ANY
     if options.resource is None:
         return [AclFilter(principal=options.principal, host=options.host, permission=permission)]

@@ -11,7 +11,7 @@ from odradek.security.acl import AclFilter, PatternType
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("resource", nargs="?", type=resources, metavar="TOPIC", help=f"what concerns {RESOURCE_HELP}")
+    parser.add_argument("resource", nargs="?", type=resources, metavar="TOPIC", help=f"ACLs for {RESOURCE_HELP}")
     add_who_arguments(parser, is_required=False)
     add_cluster_arguments(parser)
     add_watch_argument(parser)
@@ -31,6 +31,6 @@ def run(options: argparse.Namespace) -> int:
         )
 
     async def report(admin: AdminClient) -> Report:
-        return entries_report(options.output, await of_authorizer(admin.acls.list(matching)), none="no entry matches")
+        return entries_report(options.output, await of_authorizer(admin.acls.list(matching)), none="no ACL matches")
 
     return look(options, report)

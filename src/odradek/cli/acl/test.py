@@ -22,10 +22,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(options: argparse.Namespace) -> int:
     if not options.actions:
-        raise CommandFailed("may do what? ask with --read TOPIC, --write TOPIC or others", code=ExitCode.WRONG_USAGE)
+        raise CommandFailed("no operation specified; use --read TOPIC, --write TOPIC or another operation", code=ExitCode.WRONG_USAGE)
     for _, named in options.actions:
         if named.pattern is not PatternType.LITERAL or named.name == WILDCARD:
-            raise CommandFailed("this asks about one resource, and not about all that begin alike", code=ExitCode.WRONG_USAGE)
+            raise CommandFailed("specify a single resource, not a prefix", code=ExitCode.WRONG_USAGE)
 
     async def ask(admin: AdminClient) -> int:
         rows: list[dict[str, object]] = []
@@ -49,7 +49,7 @@ def run(options: argparse.Namespace) -> int:
                     "entry": None if verdict.entry is None else entry_row(verdict.entry),
                 }
             )
-        notes = ["note: no broker tells its super.users, who may do everything"] if is_unsure else []
+        notes = ["note: brokers do not report super.users, who bypass ACLs"] if is_unsure else []
         Report(lines if options.output == TABLE else json_lines(rows), notes=notes).show()
         return ExitCode.REFUSED if is_unsure else ExitCode.DONE
 
@@ -61,5 +61,5 @@ def _why(verdict: Verdict, principal: str, operation: AclOperation, kind: Resour
         is_implied = verdict.entry.operation not in (operation, AclOperation.ALL)
         return sentence(verdict.entry) + (f" That includes {operation.name.lower()}." if is_implied else "")
     if verdict.reason is Reason.NONE_ALLOWS:
-        return f"no entry lets {who(principal)} {action(operation, kind, name)}."
-    return f"no entry is about {thing(kind, name)}; it is open to all where brokers have allow.everyone.if.no.acl.found=true."
+        return f"no ACL lets {who(principal)} {action(operation, kind, name)}."
+    return f"no ACL matches {thing(kind, name)}; all users have access if the brokers set allow.everyone.if.no.acl.found=true."

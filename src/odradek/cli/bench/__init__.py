@@ -5,10 +5,10 @@ from typing import Final
 from odradek.cli.entry import Entry
 
 COMMAND: Final = Entry(
-    "measure how fast a cluster is, as Kafka's perf tools do",
+    "benchmark a cluster, like Kafka's perf tools",
     verbs={
         "produce": Entry(
-            "measure how fast records are written, and how long each takes",
+            "measure produce throughput and latency",
             "odradek.cli.bench.produce",
             examples=(
                 "odradek bench produce speed -n 10000 --size 100",
@@ -16,12 +16,12 @@ COMMAND: Final = Entry(
             ),
         ),
         "consume": Entry(
-            "measure how fast the records of a topic are read",
+            "measure consume throughput",
             "odradek.cli.bench.consume",
             examples=("odradek bench consume orders", "odradek bench consume orders -n 5 -o json"),
         ),
         "latency": Entry(
-            "measure how long a record takes from a producer to a consumer",
+            "measure end-to-end latency",
             "odradek.cli.bench.latency",
             examples=("odradek bench latency speed -n 100", "odradek bench latency speed -n 20 --rate 100 -o json"),
         ),

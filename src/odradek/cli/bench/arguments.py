@@ -18,22 +18,22 @@ def add_bench_arguments(parser: argparse.ArgumentParser, *, count_default: int |
     """Add the topic, record count and cluster options."""
     parser.add_argument("topic", metavar="TOPIC")
     parser.add_argument("-n", "--count", type=count, default=count_default, metavar="N", help=counted)
-    parser.add_argument("--set", action="append", default=[], metavar="NAME=VALUE", help="a setting of Kafka's clients; can be repeated")
+    parser.add_argument("--set", action="append", default=[], metavar="NAME=VALUE", help="a Kafka client setting; can be repeated")
     add_output_argument(parser)
     add_bootstrap_arguments(parser)
 
 
 def add_writing_arguments(parser: argparse.ArgumentParser, *, size_default: int) -> None:
     """Add the producer options."""
-    parser.add_argument("--size", type=count, default=size_default, metavar="N", help=f"bytes of a record; default: {size_default}")
-    parser.add_argument("--rate", type=count, metavar="N", help="at most so many records a second; default: no limit")
-    parser.add_argument("--acks", choices=("all", "1", "0"), default="all", help="who has to hold a record before it counts; default: all")
+    parser.add_argument("--size", type=count, default=size_default, metavar="N", help=f"record size in bytes; default: {size_default}")
+    parser.add_argument("--rate", type=count, metavar="N", help="maximum records per second; default: no limit")
+    parser.add_argument("--acks", choices=("all", "1", "0"), default="all", help="required acknowledgements; default: all")
     parser.add_argument("-z", "--compression", choices=CODECS, default="none")
 
 
 def add_clients_argument(parser: argparse.ArgumentParser) -> None:
     """Add `--clients`. Each client is a process, because a Python process uses one core."""
-    parser.add_argument("--clients", type=_clients, default=1, metavar="N", help="share the work among so many processes; default: 1")
+    parser.add_argument("--clients", type=_clients, default=1, metavar="N", help="number of client processes; default: 1")
 
 
 def _clients(text: str) -> int:
@@ -41,7 +41,7 @@ def _clients(text: str) -> int:
 
     number = count(text)
     if number > CLIENTS_MAX:
-        raise argparse.ArgumentTypeError(f"{number} clients are more than {CLIENTS_MAX}")
+        raise argparse.ArgumentTypeError(f"{number} clients exceed the limit of {CLIENTS_MAX}")
     return number
 
 

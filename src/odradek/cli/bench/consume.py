@@ -10,7 +10,7 @@ from odradek.config.client.consumer_settings import CONSUMER_SETTINGS
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_clients_argument(parser)
-    add_bench_arguments(parser, count_default=None, counted="how many records; default: all that are there")
+    add_bench_arguments(parser, count_default=None, counted="number of records; default: all")
 
 
 def run(options: argparse.Namespace) -> int:

@@ -11,7 +11,7 @@ from odradek.config.client.producer_settings import PRODUCER_SETTINGS
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.set_defaults(clients=1)
     add_writing_arguments(parser, size_default=100)
-    add_bench_arguments(parser, count_default=1_000, counted="how many records, one after the other; default: 1000")
+    add_bench_arguments(parser, count_default=1_000, counted="number of records, sent one at a time; default: 1000")
 
 
 def run(options: argparse.Namespace) -> int:

@@ -11,7 +11,7 @@ from odradek.config.client.producer_settings import PRODUCER_SETTINGS
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_writing_arguments(parser, size_default=1_000)
     add_clients_argument(parser)
-    add_bench_arguments(parser, count_default=100_000, counted="how many records; default: 100000")
+    add_bench_arguments(parser, count_default=100_000, counted="number of records; default: 100000")
 
 
 def run(options: argparse.Namespace) -> int:

@@ -105,7 +105,7 @@ async def _in_processes(plans: Sequence[Plan], show: Any) -> Measured:
                 raise CommandFailed(said[index]["error"], help_line=said[index]["help"])
             show(_together(said))
         if await process.wait() or not said[index].get("is_done"):
-            raise CommandFailed(f"client {index + 1} of {len(plans)} ended before it was done")
+            raise CommandFailed(f"client {index + 1} of {len(plans)} exited before it finished")
 
     async def begin(process: asyncio.subprocess.Process, plan: Plan) -> None:
         assert process.stdin is not None
@@ -114,7 +114,7 @@ async def _in_processes(plans: Sequence[Plan], show: Any) -> Measured:
         line = await process.stdout.readline()
         if line != b'"ready"\n':
             found = json.loads(line or b"{}")
-            raise CommandFailed(found.get("error", "a client ended before it began"), help_line=found.get("help"))
+            raise CommandFailed(found.get("error", "a client exited before it started"), help_line=found.get("help"))
 
     try:
         await asyncio.gather(*map(begin, processes, plans))
@@ -152,7 +152,7 @@ async def _client(plan: Plan) -> None:
         _say("ready")
         # Blocking is fine: this process has nothing to do until all clients are ready.
         if not sys.stdin.readline():
-            raise CommandFailed("the command that started this client has ended")
+            raise CommandFailed("the parent command of this client has exited")
 
     def tell(measured: Measured) -> None:
         _say({"records": measured.records, "bytes": measured.bytes, "seconds": measured.seconds})

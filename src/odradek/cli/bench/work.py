@@ -97,7 +97,7 @@ async def _produce(plan: Plan, ready: Ready, tell: Tell, stopped: asyncio.Event)
             if delivery.error is not None:
                 errors.append(delivery.error)
 
-        assert plan.count is not None, "producing has no end of its own"
+        assert plan.count is not None, "producing requires a record count"
         for number in range(1, plan.count + 1):
             if plan.rate is not None:
                 await _wait(pace, stopped)
@@ -136,9 +136,7 @@ async def _consume(plan: Plan, ready: Ready, tell: Tell, stopped: asyncio.Event)
     async with Consumer(plan.bootstrap, {"allow.auto.create.topics": "false", **plan.settings}) as consumer:
         count = await consumer.partition_count(plan.topic)
         if plan.clients > count:
-            raise CommandFailed(
-                f"{plan.topic} has {count} partitions, which {plan.clients} clients cannot share", help_line="fewer --clients"
-            )
+            raise CommandFailed(f"{plan.topic} has {count} partitions, too few for {plan.clients} clients", help_line="fewer --clients")
         partitions = [TopicPartition(plan.topic, index) for index in range(plan.client, count, plan.clients)]
         await consumer.assign(partitions)
         begins, ends = [await consumer.offsets_at(moment, partitions) for moment in (EARLIEST_TIMESTAMP, LATEST_TIMESTAMP)]
@@ -177,7 +175,7 @@ async def _round_trips(plan: Plan, ready: Ready, tell: Tell, stopped: asyncio.Ev
         await ready()
         began_s = told_s = time.perf_counter()
         pace = Pace(plan.rate, began_s)
-        assert plan.count is not None, "writing has no end of its own"
+        assert plan.count is not None, "producing requires a record count"
         while measured.records < plan.count and not stopped.is_set():
             await _wait(pace, stopped)
             value = next(values)
@@ -185,7 +183,7 @@ async def _round_trips(plan: Plan, ready: Ready, tell: Tell, stopped: asyncio.Ev
             await producer.send(plan.topic, value)
             while not any(record.value == value for record in await consumer.get_many(timeout_s=ROUND_TRIP_S_MAX)):
                 if time.perf_counter() - sent_s > ROUND_TRIP_S_MAX:
-                    raise CommandFailed(f"a record that was written to {plan.topic} did not come back within {ROUND_TRIP_S_MAX:g} s")
+                    raise CommandFailed(f"a record written to {plan.topic} was not consumed within {ROUND_TRIP_S_MAX:g} s")
             now_s = time.perf_counter()
             measured.latencies.add(now_s - sent_s)
             pace.count()

@@ -28,7 +28,7 @@ ROUNDS_MAX: Final = 10
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("brokers", metavar="BROKER", type=node_number, nargs="+", help="the id of a broker; several are drained together")
+    parser.add_argument("brokers", metavar="BROKER", type=node_number, nargs="+", help="broker id; several are drained together")
     add_move_arguments(parser)
 
 
@@ -45,8 +45,8 @@ def run(options: argparse.Namespace) -> int:
             return report
         report.notes += await throttle.remove()
         if not report.failures:
-            stop = "stop what still runs, then " if layout.brokers.live.intersection(leaving) else ""
-            report.notes.append(f"{_named(leaving)} no replica any more: {stop}`odradek broker remove {' '.join(map(str, leaving))}`")
+            stop = "stop them if still running, then " if layout.brokers.live.intersection(leaving) else ""
+            report.notes.append(f"{_named(leaving)} no replicas left: {stop}`odradek broker remove {' '.join(map(str, leaving))}`")
         return report
 
     return change(options, effect)
@@ -77,7 +77,7 @@ async def _drain(
         if moves:
             report.failures.append(
                 CommandFailed(
-                    f"{_named(leaving)} replicas again: new partitions keep being placed there",
+                    f"{_named(leaving)} replicas again: new partitions are still being assigned there",
                     help_line="set cordoned.log.dirs=* on the broker, then drain it again",
                 )
             )
@@ -112,7 +112,7 @@ def refuse_unknown(broker_ids: Collection[int], known: Collection[int]) -> None:
     """
     for broker_id in broker_ids:
         if broker_id not in known:
-            raise CommandFailed(f"there is no broker {broker_id}; there are {', '.join(map(str, sorted(known)))}")
+            raise CommandFailed(f"broker {broker_id} does not exist; brokers: {', '.join(map(str, sorted(known)))}")
 
 
 async def refuse_hidden_topics(admin: AdminClient, cluster: Cluster, broker_ids: Collection[int]) -> None:
@@ -124,7 +124,7 @@ async def refuse_hidden_topics(admin: AdminClient, cluster: Cluster, broker_ids:
     if hidden := await hidden_topics(admin, cluster, broker_ids):
         more = f" and {len(hidden) - 1} more" if len(hidden) > 1 else ""
         raise CommandFailed(
-            f"the broker can have replicas of topics that this user may not describe: {hidden[0]}{more}",
+            f"the broker may have replicas of topics that this user is not authorized to describe: {hidden[0]}{more}",
             help_line="run the command as a user with the Describe permission on all topics",
         )
 
@@ -149,7 +149,8 @@ def refuse_too_few(leaving: Sequence[int], replicas: ReplicaIds, brokers: Broker
     raise CommandFailed(
         f"{named} cannot be drained: {topics[0]}{further} has up to {factor} replicas, and {left} left",
         why=f"cordoned brokers take no new replicas: {cordoned}" if cordoned else None,
-        help_line="start another node first (`odradek up --join HOST:PORT`)" + (f", or keep fewer: `{fewer}`" if taking else ""),
+        help_line="start another node first (`odradek up --join HOST:PORT`)"
+        + (f", or lower the replication factor: `{fewer}`" if taking else ""),
     )
 
 
@@ -159,9 +160,9 @@ def _leaderless(cluster: Cluster, partitions: Collection[TopicPartition]) -> lis
 
 def _lost(partition: TopicPartition, replica_ids: Sequence[int]) -> CommandFailed:
     return CommandFailed(
-        f"{partition} is not moved: it has no leader to copy from",
+        f"cannot move {partition}: it has no leader to replicate from",
         why=f"its replicas are on broker {', '.join(map(str, replica_ids))}",
-        help_line=f"start a broker that has it, or delete the topic: `odradek topic describe {partition.topic} --why` has more",
+        help_line=f"start one of those brokers, or delete the topic; see `odradek topic describe {partition.topic} --why`",
     )
 
 

@@ -57,6 +57,6 @@ def run(options: argparse.Namespace) -> int:
                     ),
                 }
             )
-        return listing(options.output, _COLUMNS, rows, none="there is no broker")
+        return listing(options.output, _COLUMNS, rows, none="no brokers")
 
     return look(options, report)

@@ -21,7 +21,7 @@ from odradek.client.errors import UnsupportedByBroker
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("brokers", metavar="BROKER", type=node_number, nargs="+", help="the id of a broker that does not run any more")
+    parser.add_argument("brokers", metavar="BROKER", type=node_number, nargs="+", help="the id of a stopped broker")
     add_cluster_arguments(parser)
     add_change_arguments(parser)
 
@@ -36,7 +36,7 @@ def run(options: argparse.Namespace) -> int:
         fixed = [broker_id for broker_id, voter in voters.items() if voter.directory_id == ZERO_UUID]
         named = ", ".join(map(str, broker_ids))
         if not options.dry_run:
-            if not is_wanted(options, f"Have the cluster forget broker {named}, and take its vote away if it has one?"):
+            if not is_wanted(options, f"Unregister broker {named}, and remove it from the quorum if it is a voter?"):
                 return not_wanted()
             if not options.yes:
                 # A broker can return or get replicas while the prompt waits.
@@ -47,11 +47,11 @@ def run(options: argparse.Namespace) -> int:
                     await admin.remove_voter(broker_id, voters[broker_id].directory_id)
                 await admin.unregister_broker(broker_id)
         rows = [{"broker": broker_id, "result": "would be removed" if options.dry_run else "removed"} for broker_id in broker_ids]
-        notes = [f"its vote is fixed: take {one}@... out of controller.quorum.voters of the other nodes" for one in fixed]
+        notes = [f"it is a static voter: remove {one}@... from controller.quorum.voters on the other nodes" for one in fixed]
         if quorum is not None and not options.dry_run and len(voters) > len(fixed) and (left := len(quorum.voters) - len(voters)) % 2 == 0:
             notes.append(
-                f"the quorum has {left} voters left: a node of `odradek up --join` takes the free vote within seconds, "
-                "any other needs `odradek quorum add-voter`"
+                f"the quorum has {left} voters left: a node started with `odradek up --join` becomes a voter within seconds; others need "
+                "`odradek quorum add-voter`"
             )
         return Report(lines_of(options.output, tuple(rows[0]), rows), done_count=len(rows), notes=notes)
 
@@ -71,12 +71,12 @@ def _refuse_needed(broker: BrokerListing, cluster: Cluster) -> None:
     CommandFailed: the broker runs, or has replicas.
     """
     if not broker.is_fenced:
-        raise CommandFailed(f"broker {broker.node_id} at {broker.address} serves", help_line="stop it first")
+        raise CommandFailed(f"broker {broker.node_id} at {broker.address} is still running", help_line="stop it first")
     held = sum(broker.node_id in one.replica_ids for topic in cluster.topics.values() for one in topic.partitions.values())
     if held:
         raise CommandFailed(
             f"broker {broker.node_id} has {held} replica{'' if held == 1 else 's'}",
-            help_line=f"move them to others first: odradek broker drain {broker.node_id}",
+            help_line=f"move them first: odradek broker drain {broker.node_id}",
         )
 
 

@@ -5,10 +5,10 @@ from typing import Final
 from odradek.cli.entry import Entry
 
 COMMAND: Final = Entry(
-    "make certificates, and see when they expire",
+    "create TLS certificates and check their expiry",
     verbs={
         "create": Entry(
-            "make a certificate, and an authority with the first one; prints the settings",
+            "create a certificate, and a CA on first use; prints the settings",
             "odradek.cli.certificate.create",
             examples=(
                 "odradek certificate create node1 --host node1.example,10.0.0.7",
@@ -16,7 +16,7 @@ COMMAND: Final = Entry(
             ),
         ),
         "show": Entry(
-            "show whom certificates are for, and when they expire",
+            "show the subjects and expiry dates of certificates",
             "odradek.cli.certificate.show",
             examples=("odradek certificate show certificates/alice.pem", "odradek certificate show certificates/alice.pem -o json"),
         ),

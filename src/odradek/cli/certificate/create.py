@@ -34,24 +34,24 @@ _HOST: Final = re.compile(r"(?:\*\.)?[^\s/:*@]+|[0-9a-fA-F:.]+")
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("name", type=_name, metavar="NAME", help="of the user or node")
+    parser.add_argument("name", type=_name, metavar="NAME", help="the user or node name")
     parser.add_argument(
-        "--host", action="append", default=[], type=_hosts, metavar="HOST,...", help="for a node: the names and addresses that reach it"
+        "--host", action="append", default=[], type=_hosts, metavar="HOST,...", help="for a node: its host names and IP addresses"
     )
     parser.add_argument("--valid", type=span_type(unit="d"), default=VALID_DEFAULT, metavar="TIME", help=f"default: {VALID_DEFAULT}")
     parser.add_argument(
-        "--dir", type=Path, default=DIRECTORY, metavar="DIR", help=f"where the authority and all certificates are; default: {DIRECTORY}"
+        "--dir", type=Path, default=DIRECTORY, metavar="DIR", help=f"directory of the CA and the certificates; default: {DIRECTORY}"
     )
-    parser.add_argument("--pkcs12", action="store_true", help="also NAME.p12, which has a password")
+    parser.add_argument("--pkcs12", action="store_true", help="also write a password-protected NAME.p12")
     add_password_arguments(parser)
-    parser.add_argument("--replace", action="store_true", help="renew the one that has this name")
-    parser.add_argument("--dry-run", action="store_true", help="only say what would be written")
+    parser.add_argument("--replace", action="store_true", help="renew an existing certificate")
+    parser.add_argument("--dry-run", action="store_true", help="only show what would be written")
     add_output_argument(parser)
 
 
 def _name(text: str) -> str:
     if not _NAME.fullmatch(text) or text in _TAKEN_NAMES:
-        raise argparse.ArgumentTypeError(f"{text!r} cannot be the name; take up to 64 letters, digits and . _ - @")
+        raise argparse.ArgumentTypeError(f"{text!r} is not a valid name; use up to 64 letters, digits and . _ - @")
     return text
 
 
@@ -59,22 +59,22 @@ def _hosts(text: str) -> list[str]:
     found = [part.strip() for part in text.split(",") if part.strip()]
     for host in found or [text]:
         if not _HOST.fullmatch(host):
-            raise argparse.ArgumentTypeError(f"{host!r} is no name or address; leave out protocol and port")
+            raise argparse.ArgumentTypeError(f"{host!r} is not a host name or IP address; omit the protocol and port")
     return [host if host.isascii() else host.encode("idna").decode() for host in found]
 
 
 def run(options: argparse.Namespace) -> int:
     if (options.password_file or options.password_stdin) and not options.pkcs12:
-        raise CommandFailed("only --pkcs12 needs a password", code=ExitCode.WRONG_USAGE)
+        raise CommandFailed("a password applies only to --pkcs12", code=ExitCode.WRONG_USAGE)
     try:
         from odradek.security.self_signed import as_pkcs12, expiry_of, issued, new_authority
     except ImportError as error:
-        raise CommandFailed("certificates need a library", help_line=install_command("security")) from error
+        raise CommandFailed("certificates need a library that is not installed", help_line=install_command("security")) from error
     hosts = list(dict.fromkeys(host for some in options.host for host in some))
     folder, now = SecurityFolder(options.dir.absolute()), datetime.datetime.now(datetime.UTC)
     file, store = (folder.directory / f"{options.name}.{ending}" for ending in ("pem", "p12"))
     if not options.replace and (file.exists() or (options.pkcs12 and store.exists())):
-        raise CommandFailed(f"there is a certificate {file} already", help_line="add --replace to renew it, or take another name")
+        raise CommandFailed(f"certificate {file} already exists", help_line="add --replace to renew it, or choose another name")
     contents: dict[Path, str | bytes] = {}
     try:
         if not folder.authority.exists():
@@ -94,7 +94,8 @@ def run(options: argparse.Namespace) -> int:
         raise CommandFailed(f"{error.filename or folder.directory} cannot be used: {(error.strerror or str(error)).lower()}") from error
     except ValueError as error:
         raise CommandFailed(
-            f"{folder.authority} can sign nothing: {error}", help_line="another --dir gets a new one, which nodes and clients have to trust"
+            f"cannot sign with {folder.authority}: {error}",
+            help_line="use another --dir to create a new CA, which nodes and clients must then trust",
         ) from error
     return _report(options, hosts, list(contents), folder, expiry_of(certificate)).show()
 
@@ -123,7 +124,7 @@ def _report(options: argparse.Namespace, hosts: list[str], files: list[Path], fo
         return Report(json_lines([row]))
     notes = [f"{'would write' if options.dry_run else 'wrote'} {', '.join(map(str, files))}", f"valid until {expires:%Y-%m-%d}"]
     if not hosts:
-        notes.append(f"nodes know its bearer as User:CN={options.name}, where ssl.client.auth=required")
+        notes.append(f"with ssl.client.auth=required, its principal is User:CN={options.name}")
     settings = format_properties(_settings(folder.directory / f"{options.name}.pem", folder.certificate, is_node=bool(hosts)))
     return Report(settings.splitlines(), notes=notes)
 

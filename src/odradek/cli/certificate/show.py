@@ -47,7 +47,7 @@ def _certificates(path: Path, options: argparse.Namespace) -> list[x509.Certific
         from cryptography import x509
         from cryptography.hazmat.primitives.serialization import pkcs12
     except ImportError as error:
-        raise CommandFailed("certificates need a library", help_line=install_command("security")) from error
+        raise CommandFailed("certificates need a library that is not installed", help_line=install_command("security")) from error
     try:
         with path.open("rb") as file:
             data = file.read(FILE_BYTES_MAX)
@@ -57,12 +57,12 @@ def _certificates(path: Path, options: argparse.Namespace) -> list[x509.Certific
         if _PEM in data:
             return x509.load_pem_x509_certificates(data)
         if data[:1] != b"\x30":
-            raise CommandFailed(f"{path} has no certificate in PEM, and is no PKCS#12")
+            raise CommandFailed(f"{path} is neither a PEM certificate nor a PKCS#12 file")
         password = given_password(options, path.name, is_new=False) if has_password_source(options) else ""
         store = pkcs12.load_pkcs12(data, password.encode())
     except ValueError as error:
-        help_line = "--password-file or --password-stdin give the password of a PKCS#12 file"
-        raise CommandFailed(f"{path} is damaged, or has another password", help_line=help_line) from error
+        help_line = "pass the password of a PKCS#12 file with --password-file or --password-stdin"
+        raise CommandFailed(f"{path} is corrupt, or the password is wrong", help_line=help_line) from error
     return [one.certificate for one in (store.cert, *store.additional_certs) if one is not None]
 
 

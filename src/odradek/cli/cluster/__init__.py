@@ -5,15 +5,15 @@ from typing import Final
 from odradek.cli.entry import Entry
 
 COMMAND: Final = Entry(
-    "show how a cluster is doing, and balance it",
+    "show cluster health, and balance the cluster",
     verbs={
         "status": Entry(
-            "show nodes, the leader of the quorum, and partitions that lack replicas in sync",
+            "show nodes, the quorum leader and under-replicated partitions",
             "odradek.cli.cluster.status",
             examples=("odradek cluster status -b 127.0.0.1:9093", "odradek cluster status -o json"),
         ),
         "balance": Entry(
-            "give every broker its share of replicas and leaderships, also one that is new",
+            "spread replicas and leaders evenly over all brokers, including new ones",
             "odradek.cli.cluster.balance",
             examples=("odradek cluster balance --dry-run", "odradek cluster balance --throttle 50MB --yes"),
         ),

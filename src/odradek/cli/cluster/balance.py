@@ -27,7 +27,7 @@ def run(options: argparse.Namespace) -> int:
         if by_partition:
             report = await carried_out(admin, options, layout, list(by_partition.values()), throttle)
         else:
-            report = Report(notes=["none: the brokers have equally many replicas, and lead equally many partitions, as far as racks allow"])
+            report = Report(notes=["none: replicas and leaders are already balanced, as far as racks allow"])
         if not options.dry_run:
             report.notes += await throttle.remove()
         return report

@@ -37,7 +37,7 @@ def add_move_arguments(parser: argparse.ArgumentParser) -> None:
         "--throttle",
         type=byte_rate,
         metavar="RATE",
-        help="bytes a second that each broker may copy for it, as 50MB or 20MiB; default: all it can",
+        help="replication limit per broker in bytes per second, such as 50MB or 20MiB; default: none",
     )
     add_cluster_arguments(parser)
     add_change_arguments(parser)
@@ -48,7 +48,7 @@ def byte_rate(text: str) -> int:
     found = _RATE.fullmatch(text.strip())
     rate = 0 if found is None else round(float(found[1]) * (1024 if found[3] else 1000) ** _POWERS.get((found[2] or "").lower(), 0))
     if rate < 1:
-        raise argparse.ArgumentTypeError(f"{text!r} is no rate; write 50MB, 20MiB or a number of bytes a second")
+        raise argparse.ArgumentTypeError(f"{text!r} is not a valid rate; use 50MB, 20MiB or a number of bytes per second")
     return rate
 
 
@@ -76,12 +76,12 @@ async def carried_out(
         refused = await move_replicas(admin, moves, sizes, lambda progress: line.show(progress_text(progress)))
     except asyncio.CancelledError:
         line.clear()
-        print("interrupted: what has begun to move goes on; the same command goes on with the rest", file=sys.stderr)
+        print("interrupted: reassignments in progress continue; run the same command to move the rest", file=sys.stderr)
         raise
     line.clear()
     done = [move for move in moves if move.partition not in refused]
     report = Report(_plan_lines(options.output, done, sizes) if options.output == JSON else [moved_text(done, sizes)], done_count=len(done))
-    report.failures = [failed(f"{partition} is not moved", error) for partition, error in refused.items()]
+    report.failures = [failed(f"cannot move {partition}", error) for partition, error in refused.items()]
     return report
 
 

@@ -115,15 +115,15 @@ def status_lines(status: ClusterStatus) -> list[str]:
     quorum = status.quorum
     facts = [
         f"cluster {status.listing.cluster_id}",
-        f"brokers {serving} of {len(status.listing.brokers)} serve",
+        f"brokers {serving} of {len(status.listing.brokers)} up",
         *([f"quorum led by node {quorum.leader_id} in epoch {quorum.leader_epoch}"] if quorum is not None else []),
     ]
     lines = [*flowing_lines(facts, width=width), *table_lines(_NODE_COLUMNS, node_rows(status.listing, quorum), width=width)]
     lines += [f"warning: {warning}" for warning in status.warnings]
     incomplete, leaderless = len(status.incomplete), status.leaderless_count
     if not incomplete:
-        return [*lines, f"partitions {status.partitions_count}, all of them with every replica in sync"]
-    lines.append(f"partitions {status.partitions_count}, {incomplete} of them without every replica in sync, {leaderless} without a leader")
+        return [*lines, f"partitions {status.partitions_count}, all fully in sync"]
+    lines.append(f"partitions {status.partitions_count}, {incomplete} under-replicated, {leaderless} without a leader")
     # Offline partitions are the most urgent, so they come first.
     shown = sorted(status.incomplete, key=lambda found: found[1].leader_id != NO_LEADER)[:PARTITIONS_SHOWN_MAX]
     lines += table_lines(_PARTITION_COLUMNS, [partition_row(*found) for found in shown], width=width)

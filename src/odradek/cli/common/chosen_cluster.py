@@ -20,10 +20,10 @@ BOOTSTRAP_DEFAULT: Final = "127.0.0.1:9092"
 BOOTSTRAP_SERVERS: Final = "bootstrap.servers"
 ENVIRONMENT: Final = "ODRADEK_CONTEXT"
 # The hint for an unreachable cluster.
-NO_BROKER: Final = "is a broker running there? -b names another; `odradek up` starts one"
+NO_BROKER: Final = "is a broker running there? use -b for another address, or `odradek up` to start one"
 
 # The hint for an unknown topic.
-TOPIC_NAMES: Final = "`odradek topic list` has the names"
+TOPIC_NAMES: Final = "`odradek topic list` shows the topics"
 # Error suffixes that suggest a listener with a different security protocol.
 _HUNG_UP: Final = ("closed the connection", "reset by peer")
 
@@ -33,7 +33,7 @@ def add_bootstrap_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "-b", "--bootstrap", "--bootstrap-server", metavar="HOST:PORT,...", help=f"default: the current context, else {BOOTSTRAP_DEFAULT}"
     )
-    parser.add_argument("--context", metavar="CONTEXT", help="a cluster of `odradek context`")
+    parser.add_argument("--context", metavar="CONTEXT", help="a cluster saved with `odradek context`")
 
 
 def choose_cluster(options: argparse.Namespace, environment: Mapping[str, str] = os.environ) -> None:
@@ -82,9 +82,9 @@ def settings_of_context(name: str | None, environment: Mapping[str, str]) -> dic
 
 def missing_context(name: str, known: Collection[str], *, named_by: str | None = None) -> CommandFailed:
     """Return the error for an unknown context."""
-    there = f"there {'is' if len(known) == 1 else 'are'} {', '.join(known)}" if known else "there is none yet"
+    there = f"there {'is' if len(known) == 1 else 'are'} {', '.join(known)}" if known else "no contexts are saved"
     return CommandFailed(
-        f"there is no context {name}" + (f", which {named_by} names" if named_by else ""),
+        f"context {name} does not exist" + (f", set by {named_by}" if named_by else ""),
         why=there,
         help_line=f"odradek context add {name} -b HOST:PORT",
         code=ExitCode.WRONG_USAGE,
@@ -141,7 +141,7 @@ def failure_of(error: CommandFailed | OdradekError | OSError) -> CommandFailed:
         reasons = dict.fromkeys(error.reason_by_address.values())
         help_line = NO_BROKER
         if any(reason.endswith(_HUNG_UP) for reason in reasons):
-            help_line = f"it may want TLS or a login: `odradek doctor -b {names.replace(' ', '')}` finds out"
+            help_line = f"it may require TLS or SASL: check with `odradek doctor -b {names.replace(' ', '')}`"
         return CommandFailed(f"cannot reach {names}: {', '.join(reasons)}", help_line=help_line)
     if isinstance(error, Refused) and error.code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
         return CommandFailed(str(error), help_line=TOPIC_NAMES)

@@ -52,7 +52,7 @@ def chosen_registry(options: argparse.Namespace) -> Iterator[RegistryClient]:
         try:
             yield client
         except RegistryUnreachable as error:
-            help_line = "--registry URL names another; `odradek registry` starts one"
+            help_line = "use --registry URL for another address, or `odradek registry` to start one"
             raise CommandFailed(str(error), help_line=help_line) from error
 
 
@@ -65,7 +65,7 @@ def with_versions(registry: RegistryClient, schema: Schema) -> Schema:
 def _latest(registry: RegistryClient, subject: str) -> int:
     there = versions_of(registry, subject)
     if not there:
-        raise CommandFailed(f"there is no {subject} to refer to", help_line="register it first")
+        raise CommandFailed(f"the referenced subject {subject} does not exist", help_line="register it first")
     return there[-1]
 
 
@@ -80,9 +80,9 @@ def parsed(registry: RegistryClient, schema: Schema, name: str, *, is_new: bool 
         return parse(schema.schema_type, schema.text, {name: one.text for name, one in others.items()}, is_new=is_new)
     except InvalidSchema as error:
         help_line = (
-            "is it Avro? then call it .avsc, or give --type AVRO" if schema.schema_type == "JSON" and '"record"' in schema.text else None
+            "if it is Avro, use the extension .avsc or --type AVRO" if schema.schema_type == "JSON" and '"record"' in schema.text else None
         )
-        raise CommandFailed(f"{name} is no schema of type {schema.schema_type}: {error}", help_line=help_line) from error
+        raise CommandFailed(f"{name} is not a valid {schema.schema_type} schema: {error}", help_line=help_line) from error
 
 
 def versions_of(registry: RegistryClient, subject: str) -> list[int]:

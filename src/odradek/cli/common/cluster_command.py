@@ -48,7 +48,7 @@ def add_cluster_arguments(parser: argparse.ArgumentParser, *, outputs: Sequence[
         type=duration_ms,
         default=TIMEOUT_DEFAULT,
         metavar="TIME",
-        help=f"for each step: seconds, 500ms, 2m; default: {TIMEOUT_DEFAULT}",
+        help=f"per step: seconds, 500ms, 2m; default: {TIMEOUT_DEFAULT}",
     )
 
 
@@ -60,14 +60,14 @@ def add_watch_argument(parser: argparse.ArgumentParser) -> None:
         type=duration_ms,
         const=WATCH_DEFAULT,
         metavar="TIME",
-        help=f"show it again every {WATCH_DEFAULT}, or TIME (in seconds)",
+        help=f"refresh every {WATCH_DEFAULT}, or every TIME seconds",
     )
 
 
 def add_change_arguments(parser: argparse.ArgumentParser) -> None:
     """Add `--dry-run` and `--yes`, for commands that change something."""
     parser.add_argument("--dry-run", action="store_true", help="show what would be done, and change nothing")
-    parser.add_argument("--yes", "--execute", action="store_true", help="do not ask for confirmation; needed without a terminal")
+    parser.add_argument("--yes", "--execute", action="store_true", help="skip the confirmation; required without a terminal")
 
 
 def look(options: argparse.Namespace, report: Callable[[AdminClient], Awaitable[Report]]) -> int:
@@ -133,7 +133,7 @@ def change(options: argparse.Namespace, effect: Callable[[AdminClient], Awaitabl
     """Change the cluster, after a confirmation or with `--yes`."""
     if not options.yes and not options.dry_run and not sys.stdin.isatty():
         raise CommandFailed(
-            "this changes the cluster, and there is no terminal for a confirmation",
+            "this changes the cluster and needs confirmation, but there is no terminal",
             help_line="add --yes to do it, or --dry-run to see what would be done",
             code=ExitCode.WRONG_USAGE,
         )
@@ -212,7 +212,7 @@ def _connected(options: argparse.Namespace, work: Callable[[Requester], Awaitabl
     except NoBrokerReached as error:
         raise failure_of(error) from error
     except DeadlinePassed as error:
-        raise CommandFailed(str(error), help_line="--timeout gives it more time", code=ExitCode.TIMED_OUT) from error
+        raise CommandFailed(str(error), help_line="increase --timeout", code=ExitCode.TIMED_OUT) from error
     except ClientError as error:
         raise CommandFailed(str(error)) from error
 

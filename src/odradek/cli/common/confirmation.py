@@ -13,7 +13,7 @@ def confirm(options: argparse.Namespace, question: str) -> None:
     """Raise CommandFailed unless the user confirms, with `--yes` or at a prompt."""
     if not options.yes and not sys.stdin.isatty():
         raise CommandFailed(
-            "this cannot be taken back, and there is no terminal for a confirmation",
+            "this cannot be undone and needs confirmation, but there is no terminal",
             help_line="add --yes to do it, or --dry-run to see what would be done",
             code=ExitCode.WRONG_USAGE,
         )

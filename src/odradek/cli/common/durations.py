@@ -24,11 +24,11 @@ def span_type(*, unit: str | None) -> Callable[[str], int]:
         if plain := _PLAIN.fullmatch(text):
             written = plain[2] or unit
             if written is None:
-                raise argparse.ArgumentTypeError(f"{text} of what? write {text}s, {text}m, {text}h or {text}d")
+                raise argparse.ArgumentTypeError(f"{text} has no unit; use {text}s, {text}m, {text}h or {text}d")
             return round(float(plain[1]) * _MS_BY_UNIT[written])
         iso = _ISO.fullmatch(text)
         if iso is None or not any(iso.groups()):
-            raise argparse.ArgumentTypeError(f"{text!r} is no span of time; write 500ms, 30s, 15m, 2h, 7d or PT2H30M")
+            raise argparse.ArgumentTypeError(f"{text!r} is not a duration; use 500ms, 30s, 15m, 2h, 7d or PT2H30M")
         days, hours, minutes, seconds = (float(part or 0) for part in iso.groups())
         return round(days * _MS_BY_UNIT["d"] + hours * _MS_BY_UNIT["h"] + minutes * _MS_BY_UNIT["m"] + seconds * 1_000)
 
@@ -44,7 +44,9 @@ def timestamp_ms(text: str) -> int:
     try:
         moment = datetime.fromisoformat(text)
     except ValueError:
-        raise argparse.ArgumentTypeError(f"{text!r} is no date and time; write 2026-01-31T12:00:00, with Z or +01:00 for a zone") from None
+        raise argparse.ArgumentTypeError(
+            f"{text!r} is not a timestamp; use 2026-01-31T12:00:00, with Z or +01:00 for a time zone"
+        ) from None
     return round((moment if moment.tzinfo is not None else moment.replace(tzinfo=UTC)).timestamp() * 1_000)
 
 

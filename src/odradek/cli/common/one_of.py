@@ -19,5 +19,5 @@ class OneOf:
         words = [part.strip().lower() for part in text.split(",")]
         unknown = [word for word in words if word not in self._word_by_lower]
         if unknown:
-            raise argparse.ArgumentTypeError(f"{', '.join(unknown)!r} is none of {', '.join(self._word_by_lower.values())}")
+            raise argparse.ArgumentTypeError(f"{', '.join(unknown)!r} is not one of {', '.join(self._word_by_lower.values())}")
         return [self._word_by_lower[word] for word in words]

@@ -62,7 +62,7 @@ def refuse_undescribed(topic: str, error_code: int) -> None:
     """
     if error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
         raise CommandFailed(
-            f"there is no topic {topic}   [{ErrorCode.UNKNOWN_TOPIC_OR_PARTITION.name} {error_code}]", help_line=TOPIC_NAMES
+            f"topic {topic} does not exist   [{ErrorCode.UNKNOWN_TOPIC_OR_PARTITION.name} {error_code}]", help_line=TOPIC_NAMES
         )
     if error_code != ErrorCode.NONE:
         raise CommandFailed(f'topic "{topic}" cannot be described: {Refused(error_code)}')
@@ -88,7 +88,7 @@ def refuse_unusable(partitions: Iterable[TopicPartition], cluster: Cluster) -> N
         refuse_undescribed(topic, cluster.topics[topic].error_code if topic in cluster.topics else ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
     missing = [partition for partition in partitions if cluster.partition(partition) is None]
     if missing:
-        raise CommandFailed(f"there is no {_listed(missing)}   [UNKNOWN_TOPIC_OR_PARTITION {int(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)}]")
+        raise CommandFailed(f"{_listed(missing)} does not exist   [UNKNOWN_TOPIC_OR_PARTITION {int(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)}]")
     headless = [one for one in partitions if (found := cluster.partition(one)) is not None and found.leader_id == NO_LEADER]
     if headless:
         raise CommandFailed(f"{_listed(headless)} has no leader now   [LEADER_NOT_AVAILABLE {int(ErrorCode.LEADER_NOT_AVAILABLE)}]")

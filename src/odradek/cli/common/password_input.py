@@ -21,8 +21,8 @@ PASSWORD_BYTES_MAX: Final = 4096
 def add_password_arguments(parser: argparse.ArgumentParser) -> None:
     """Add the password source options. Without them, the command prompts on the terminal."""
     sources = parser.add_mutually_exclusive_group()
-    sources.add_argument("--password-file", type=Path, metavar="FILE", help="take the password from a file; a terminal is asked without")
-    sources.add_argument("--password-stdin", action="store_true", help="take it from standard input")
+    sources.add_argument("--password-file", type=Path, metavar="FILE", help="read the password from a file; default: prompt for it")
+    sources.add_argument("--password-stdin", action="store_true", help="read it from standard input")
 
 
 def has_password_source(options: argparse.Namespace) -> bool:
@@ -46,7 +46,7 @@ def given_password(options: argparse.Namespace, whose: str, *, is_new: bool = Tr
         return _typed(whose, is_new=is_new)
     if not options.password_stdin:
         raise CommandFailed(
-            "there is no terminal to ask for the password",
+            "there is no terminal to prompt for the password",
             help_line="add --password-file FILE or --password-stdin",
             code=ExitCode.WRONG_USAGE,
         )
@@ -57,19 +57,19 @@ def _typed(whose: str, *, is_new: bool) -> str:
     with interruptible():
         password = getpass.getpass(f"{'New password' if is_new else 'Password'} of {whose}: ")
         if not password:
-            raise CommandFailed("an empty password is none")
+            raise CommandFailed("the password is empty")
         if is_new and getpass.getpass("Once more: ") != password:
-            raise CommandFailed("the two are not the same; nothing was changed")
+            raise CommandFailed("the passwords do not match; nothing was changed")
     return password
 
 
 def _only_line(data: bytes, name: str) -> str:
     if len(data) > PASSWORD_BYTES_MAX:
-        raise CommandFailed(f"{name} has more than {PASSWORD_BYTES_MAX} bytes, which is no password")
+        raise CommandFailed(f"{name} is larger than {PASSWORD_BYTES_MAX} bytes, too large for a password")
     try:
         lines = decoded_text(data)[0].rstrip("\r\n").splitlines()
     except ValueError as error:
-        raise CommandFailed(f"{name} has no password: {error}") from error
+        raise CommandFailed(f"cannot read a password from {name}: {error}") from error
     if len(lines) != 1 or not lines[0]:
-        raise CommandFailed(f"{name} has {len(lines)} lines, and a password is one" if lines else f"{name} is empty")
+        raise CommandFailed(f"{name} has {len(lines)} lines; a password must be a single line" if lines else f"{name} is empty")
     return lines[0]

@@ -30,6 +30,6 @@ async def find_topic(producer: Producer, topic: str, settings: Mapping[str, str]
     except DeadlinePassed as error:
         refusal = error.__cause__
         if isinstance(refusal, Refused) and refusal.code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
-            what = f"there is no topic {topic}, and the cluster makes none by itself   [{refusal.name} {refusal.code}]"
+            what = f"topic {topic} does not exist, and automatic topic creation is disabled   [{refusal.name} {refusal.code}]"
             raise CommandFailed(what, help_line=f"odradek topic create {topic}") from error
         raise

@@ -18,7 +18,7 @@ def read_text(path: Path, bytes_max: int, expected: str) -> str:
         with path.open("rb") as file:
             data = file.read(bytes_max + 1)
         if len(data) > bytes_max:
-            raise CommandFailed(f"{path} has more than {bytes_max >> 20} MiB", help_line=f"is it a {expected}?")
+            raise CommandFailed(f"{path} is larger than {bytes_max >> 20} MiB", help_line=f"is it a {expected}?")
         return decoded_text(data)[0].replace("\r\n", "\n")
     except OSError as error:
         raise CommandFailed(f"{path} cannot be read: {error.strerror}", code=ExitCode.WRONG_USAGE) from error

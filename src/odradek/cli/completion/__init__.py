@@ -5,7 +5,7 @@ from typing import Final
 from odradek.cli.entry import Entry
 
 COMMAND: Final = Entry(
-    "teach bash, zsh or fish commands, topics and groups",
+    "print a completion script for bash, zsh or fish",
     "odradek.cli.completion.script",
     examples=("odradek completion bash", "odradek completion fish > odradek.fish"),
 )

@@ -60,7 +60,7 @@ complete -c odradek -f -a '(__odradek_complete)'
 SCRIPTS: Final = {"bash": BASH, "zsh": ZSH, "fish": FISH}
 _HOW: Final = {
     "bash": 'put this into ~/.bashrc: eval "$(odradek completion bash)"',
-    "zsh": 'put this into ~/.zshrc, behind compinit: eval "$(odradek completion zsh)"',
+    "zsh": 'put this into ~/.zshrc, after compinit: eval "$(odradek completion zsh)"',
     "fish": "odradek completion fish > ~/.config/fish/completions/odradek.fish",
 }
 

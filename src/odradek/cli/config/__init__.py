@@ -8,12 +8,12 @@ COMMAND: Final = Entry(
     "show and change settings of topics, brokers and others",
     verbs={
         "describe": Entry(
-            "show the settings that a resource has of its own, with --all also what else holds",
+            "show the configuration overrides of a resource; with --all, every setting",
             "odradek.cli.config.describe",
             examples=("odradek config describe topic orders", "odradek config describe broker --all -o json"),
         ),
         "alter": Entry(
-            "set settings of resources, or take them away",
+            "set or unset settings of resources",
             "odradek.cli.config.alter",
             examples=(
                 "odradek config alter topic orders --set retention.ms=86400000 --dry-run",

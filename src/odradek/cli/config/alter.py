@@ -20,7 +20,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_resource_arguments(parser)
     parser.add_argument("--set", "--add-config", action="append", default=[], metavar="NAME=VALUE", help="can be repeated")
     parser.add_argument(
-        "--unset", "--delete-config", action="extend", type=unset_names, default=[], metavar="NAME,...", help="inherit these again"
+        "--unset", "--delete-config", action="extend", type=unset_names, default=[], metavar="NAME,...", help="revert these to the default"
     )
     add_cluster_arguments(parser)
     add_change_arguments(parser)
@@ -30,7 +30,7 @@ def run(options: argparse.Namespace) -> int:
     resources = resources_of(options)
     changes: dict[str, str | None] = {**parse_assignments(options.set, option="--set"), **dict.fromkeys(options.unset)}
     if not changes:
-        raise CommandFailed("there is nothing to change: give --set or --unset", code=ExitCode.WRONG_USAGE)
+        raise CommandFailed("nothing to change: specify --set or --unset", code=ExitCode.WRONG_USAGE)
 
     async def effect(admin: AdminClient) -> Report:
         if not options.dry_run and not is_wanted(options, f"Change {', '.join(changes)} of {', '.join(map(text_of, resources))}?"):
@@ -40,7 +40,7 @@ def run(options: argparse.Namespace) -> int:
         names = ", ".join(changes)
         result = "would be changed" if options.dry_run else "changed"
         rows = [{"resource": text_of(one), "settings": names, "result": result} for one in resources if one not in outcomes.refused]
-        failures = [failed(f"{text_of(one)} is not changed", error) for one, error in outcomes.refused.items()]
+        failures = [failed(f"cannot change {text_of(one)}", error) for one, error in outcomes.refused.items()]
         return Report(lines_of(options.output, _COLUMNS, rows) if rows else [], failures, done_count=len(rows))
 
     return change(options, effect)

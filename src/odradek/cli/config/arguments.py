@@ -21,7 +21,7 @@ KINDS: Final[Mapping[str, ResourceType]] = {
 
 def add_resource_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("kind", metavar="KIND", choices=tuple(KINDS), help=", ".join(KINDS))
-    parser.add_argument("names", metavar="NAME", nargs="*", help="one or more; `broker` without one is the default of all brokers")
+    parser.add_argument("names", metavar="NAME", nargs="*", help="one or more; `broker` without a name means the cluster-wide default")
 
 
 def resources_of(options: argparse.Namespace) -> list[Resource]:
@@ -34,10 +34,10 @@ def resources_of(options: argparse.Namespace) -> list[Resource]:
     if not options.names and kind is ResourceType.BROKER:
         return [Resource(kind, CLUSTER_DEFAULT)]
     if not options.names:
-        raise CommandFailed(f"which {options.kind}? name one or more", code=ExitCode.WRONG_USAGE)
+        raise CommandFailed(f"specify at least one {options.kind}", code=ExitCode.WRONG_USAGE)
     for name in options.names:
         if kind in (ResourceType.BROKER, ResourceType.BROKER_LOGGER) and not (name.isascii() and name.isdecimal()):
-            raise CommandFailed(f"{name!r} is no id of a broker", help_line="odradek broker list", code=ExitCode.WRONG_USAGE)
+            raise CommandFailed(f"{name!r} is not a broker id", help_line="odradek broker list", code=ExitCode.WRONG_USAGE)
     return [Resource(kind, name) for name in dict.fromkeys(options.names)]
 
 

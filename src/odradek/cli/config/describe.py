@@ -23,7 +23,7 @@ _OWN_SOURCE: Final = {
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_resource_arguments(parser)
-    parser.add_argument("--all", action="store_true", help="also what is inherited or a default")
+    parser.add_argument("--all", action="store_true", help="include inherited and default values")
     add_cluster_arguments(parser)
     add_watch_argument(parser)
 
@@ -44,9 +44,9 @@ def run(options: argparse.Namespace) -> int:
             for name, setting in sorted(outcomes.done.get(resource, {}).items())
             if options.all or setting.source is _own_source(resource)
         ]
-        none = f"{', '.join(map(text_of, resources))} has no settings of its own; --all shows what holds"
+        none = f"{', '.join(map(text_of, resources))} has no overrides; --all shows every setting"
         shown = Report() if outcomes.refused and not rows else listing(options.output, _COLUMNS, rows, none=none)
-        shown.failures = [failed(f"{text_of(one)} is not described", error) for one, error in outcomes.refused.items()]
+        shown.failures = [failed(f"cannot describe {text_of(one)}", error) for one, error in outcomes.refused.items()]
         shown.done_count = len(outcomes.done)
         return shown
 

@@ -25,7 +25,7 @@ COMMAND: Final = Entry(
             examples=("odradek connect validate orders-to-search.json", "odradek connect validate orders-to-search.json -o json"),
         ),
         "try": Entry(
-            "show what a sink would get of the next records, and write nothing",
+            "preview the records that a sink would receive, without writing",
             "odradek.cli.connect.dry_run",
             examples=(
                 "odradek connect try orders-to-search.json --records 10",
@@ -48,7 +48,7 @@ COMMAND: Final = Entry(
             examples=("odradek connect status orders-to-search", "odradek connect status orders-to-search --trace"),
         ),
         "logs": Entry(
-            "show what a connector has logged lately",
+            "show the recent log lines of a connector",
             "odradek.cli.connect.logs",
             examples=("odradek connect logs orders-to-search", "odradek connect logs orders-to-search -o json"),
         ),

@@ -37,7 +37,7 @@ class ConnectClient:
         self.url: str = options.url or os.environ.get(ENVIRONMENT) or URL_DEFAULT
         self._address = urlsplit(self.url if "//" in self.url else f"http://{self.url}")
         if self._address.scheme not in ("http", "https") or not self._address.hostname:
-            raise CommandFailed("--url is not the address of a worker", help_line=f"such as {URL_DEFAULT}", code=ExitCode.WRONG_USAGE)
+            raise CommandFailed("--url is not a valid worker URL", help_line=f"such as {URL_DEFAULT}", code=ExitCode.WRONG_USAGE)
 
     def ask(self, method: str, *path: str, query: str = "", body: object = None) -> Any:
         """Send a request and return the JSON response, or None if the body is empty.

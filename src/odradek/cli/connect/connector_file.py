@@ -33,9 +33,7 @@ class ConnectorFile:
         """Raises CommandFailed if `connector.class` is not set."""
         found = self.config.get(CLASS, "").strip()
         if not found:
-            raise CommandFailed(
-                f"{self.name} has no {CLASS}", help_line="it says which connector the settings are for; docs/connectors.md has all"
-            )
+            raise CommandFailed(f"{self.name} has no {CLASS}", help_line="it selects the connector class; docs/connectors.md lists them")
         return found
 
 
@@ -48,18 +46,16 @@ def read_connector_file(path: Path) -> ConnectorFile:
     except (ValueError, RecursionError) as error:
         raise CommandFailed(f"{path} is neither JSON nor properties: {error}") from error
     if not isinstance(read, dict):
-        raise CommandFailed(f"{path} has {type(read).__name__}, and a connector is an object of settings")
+        raise CommandFailed(f"{path} contains {type(read).__name__}, but a connector configuration must be an object")
     name, config = read.get(NAME), read.get("config")
     if isinstance(config, dict):
         read, name = config, name or config.get(NAME)
     wrong = next((key for key, value in read.items() if isinstance(value, dict | list)), None)
     if wrong is not None:
-        raise CommandFailed(
-            f"{path} has a value for {wrong} that is no text", help_line="several values are written in one text, with commas"
-        )
+        raise CommandFailed(f"{path} has a value for {wrong} that is not a string", help_line="write a list as one comma-separated string")
     settings = {str(key): _text(value) for key, value in read.items() if value is not None}
     if not settings:
-        raise CommandFailed(f"{path} has no settings", help_line="was it saved?")
+        raise CommandFailed(f"{path} has no settings", help_line="was the file saved?")
     return ConnectorFile(str(name or path.stem), settings)
 
 

@@ -13,7 +13,7 @@ from odradek.cli.problems import CommandFailed
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
-        "files", nargs="+", type=Path, metavar="FILE", help="JSON or properties; without a name in it the file's own counts"
+        "files", nargs="+", type=Path, metavar="FILE", help="JSON or properties; the connector name defaults to the file name"
     )
     add_worker_arguments(parser)
 

@@ -34,6 +34,6 @@ def run(options: argparse.Namespace) -> int:
         # With a slow target, one request retries only some of the records.
         ids = done["untried"]
         if ids:
-            print(f"{counted(report.done_count)} written, {len(ids)} to go", file=sys.stderr)
+            print(f"{counted(report.done_count)} written, {len(ids)} remaining", file=sys.stderr)
     report.lines.append(f"{counted(report.done_count)} written")
     return report.show()

@@ -24,9 +24,9 @@ COLUMNS: Final = ("from", "topic", "key", "value", "problem")
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("file", type=Path, metavar="FILE", help="the connector, as JSON or properties")
-    parser.add_argument("--records", type=int, default=RECORDS_DEFAULT, metavar="N", help=f"how many; default: {RECORDS_DEFAULT}")
+    parser.add_argument("--records", type=int, default=RECORDS_DEFAULT, metavar="N", help=f"number of records; default: {RECORDS_DEFAULT}")
     parser.add_argument("--latest", action="store_true", help="the last records of each partition instead of the first")
-    parser.add_argument("--config", type=Path, metavar="FILE", help="the worker.properties whose converters would count")
+    parser.add_argument("--config", type=Path, metavar="FILE", help="the worker.properties whose converters to use")
     add_bootstrap_arguments(parser)
     add_output_argument(parser)
 
@@ -34,7 +34,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(options: argparse.Namespace) -> int:
     file = read_connector_file(options.file)
     if options.records < 1:
-        raise CommandFailed(f"--records {options.records}: nothing would be tried", code=ExitCode.WRONG_USAGE)
+        raise CommandFailed(f"--records {options.records}: at least one record is required", code=ExitCode.WRONG_USAGE)
     worker = {} if options.config is None else parse_properties(read_configuration(options.config))
     worker = {**worker, "bootstrap.servers": options.bootstrap, **options.client_settings}
     providers = ConfigProviders.of(worker)
@@ -62,11 +62,11 @@ async def _try(options: argparse.Namespace, worker: Config, config: Config) -> R
             rows.append(
                 {"from": _shown(brought.original.source_offset), **shown, "problem": _problem(brought.error, is_dropped=out is None)}
             )
-    report = listing(options.output, COLUMNS, rows, none="there are no records to try it with")
+    report = listing(options.output, COLUMNS, rows, none="no records to preview")
     report.notes.append("nothing was written")
     failed = sum(row["problem"] not in (None, _DROPPED) for row in rows)
     if failed:
-        report.failures.append(CommandFailed(f"{failed} of {len(rows)} records could not be moved"))
+        report.failures.append(CommandFailed(f"{failed} of {len(rows)} records failed"))
     return report
 
 

@@ -24,5 +24,5 @@ def run(options: argparse.Namespace) -> int:
         worker = f"{one['worker_id']}  " if has_several else ""
         report.lines.append(json.dumps(one, ensure_ascii=False) if options.output == JSON else f"{worker}{one['line']}")
     if not lines:
-        report.notes.append(f"none: {options.connector} has given no warning; workers that are started with --log-level INFO say more")
+        report.notes.append(f"none: {options.connector} has logged no warnings; start workers with --log-level INFO for more")
     return report.show()

@@ -19,7 +19,7 @@ _PAUSE_S: Final = 0.2
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("connector", metavar="CONNECTOR")
-    parser.add_argument("--reset", action="store_true", help="forget them, so that the connector begins anew")
+    parser.add_argument("--reset", action="store_true", help="reset them, so that the connector starts from scratch")
     add_change_arguments(parser)
     add_worker_arguments(parser)
     add_output_argument(parser)
@@ -28,13 +28,13 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(options: argparse.Namespace) -> int:
     client = ConnectClient(options)
     if options.reset and not options.dry_run:
-        confirm(options, f"have {options.connector} begin anew?")
+        confirm(options, f"reset the offsets of {options.connector}?")
         print(_reset(client, options.connector))
         return 0
     found = client.ask("GET", "connectors", options.connector, "offsets")["offsets"]
     report = listing(options.output, COLUMNS, found, none=f"{options.connector} has stored no offsets")
     if options.reset:
-        report.notes.append(f"these would be forgotten, and {options.connector} begin anew")
+        report.notes.append(f"these offsets would be reset, and {options.connector} would start from scratch")
     return report.show()
 
 

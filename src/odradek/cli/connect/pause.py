@@ -10,7 +10,7 @@ from odradek.cli.connect.each import each
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_connectors_argument(parser)
-    parser.add_argument("--stop", action="store_true", help="give up connections too, as is needed before offsets are changed")
+    parser.add_argument("--stop", action="store_true", help="also close connections; required before changing offsets")
     add_worker_arguments(parser)
 
 

@@ -10,7 +10,7 @@ from odradek.cli.connect.each import each
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_connectors_argument(parser)
-    parser.add_argument("--failed", action="store_true", help="only what has failed")
+    parser.add_argument("--failed", action="store_true", help="only failed connectors and tasks")
     add_worker_arguments(parser)
 
 
@@ -19,6 +19,6 @@ def run(options: argparse.Namespace) -> int:
         query = f"includeTasks=true&onlyFailed={str(options.failed).lower()}"
         planned = client.ask("POST", "connectors", name, "restart", query=query)
         count = sum(one["state"] == "RESTARTING" for one in planned["tasks"])
-        return f"{name} starts {count} task{'' if count == 1 else 's'} anew"
+        return f"{name} restarts {count} task{'' if count == 1 else 's'}"
 
     return each(options, act)

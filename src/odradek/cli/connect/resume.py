@@ -16,6 +16,6 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(options: argparse.Namespace) -> int:
     def act(client: ConnectClient, name: str) -> str:
         client.ask("PUT", "connectors", name, "resume")
-        return f"{name} goes on"
+        return f"{name} is resumed"
 
     return each(options, act)

@@ -24,16 +24,14 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         nargs="*",
         type=Path,
         metavar="CONNECTOR",
-        help="files with connectors (JSON or properties) to run in this worker alone",
+        help="connector files (JSON or properties) to run in this worker only",
     )
     add_bootstrap_arguments(parser)
-    parser.add_argument("--config", type=Path, metavar="FILE", help="a worker.properties, as Kafka's workers have it")
+    parser.add_argument("--config", type=Path, metavar="FILE", help="a Kafka Connect worker.properties")
     parser.add_argument("--host", help="address to listen on; default: 127.0.0.1, this machine only")
-    parser.add_argument("--port", type=port_number, help=f"default: {PORT_DEFAULT}; 0 takes any free one")
-    parser.add_argument(
-        "--set", action="append", default=[], metavar="NAME=VALUE", help="a setting of the worker, such as group.id=billing"
-    )
-    parser.add_argument("--users", type=Path, metavar="FILE", help="let only these in, with Basic or Bearer login; default: everybody")
+    parser.add_argument("--port", type=port_number, help=f"default: {PORT_DEFAULT}; 0 picks a free port")
+    parser.add_argument("--set", action="append", default=[], metavar="NAME=VALUE", help="a worker setting, such as group.id=billing")
+    parser.add_argument("--users", type=Path, metavar="FILE", help="require Basic or Bearer authentication; default: off")
     add_log_arguments(parser, level_default="WARN")
 
 

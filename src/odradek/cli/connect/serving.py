@@ -99,7 +99,7 @@ async def _serve(plan: WorkerPlan, files: list[ConnectorFile], on_serving: Calla
         for one in files:
             await _create(worker, one)
         if on_serving is None:
-            kept = "connectors end with it" if plan.is_alone else f"group: {worker.group}"
+            kept = "connectors are not persisted" if plan.is_alone else f"group: {worker.group}"
             print_line(f"Odradek moves data at {worker.url}   cluster: {plan.config['bootstrap.servers']}   {kept}   stop: Ctrl-C")
         else:
             on_serving(worker.url)

@@ -14,7 +14,7 @@ COLUMNS = ("task", "state", "worker", "reason")
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("connector", metavar="CONNECTOR")
-    parser.add_argument("--trace", action="store_true", help="show the whole trace of what has failed")
+    parser.add_argument("--trace", action="store_true", help="show the full stack trace of failures")
     add_worker_arguments(parser)
     add_output_argument(parser)
 
@@ -26,7 +26,7 @@ def run(options: argparse.Namespace) -> int:
     if options.trace:
         report.lines += [line for _, one in parts if one.get("trace") for line in ("", *one["trace"].rstrip().split("\n"))]
     if not status["tasks"] and status["connector"]["state"] == "RUNNING":
-        report.notes.append("no tasks yet: they are being shared out, or the connector has nothing to do")
+        report.notes.append("no tasks yet: they are being assigned, or the connector has nothing to do")
     failed = [one for _, one in parts if one["state"] == "FAILED"]
     if failed:
         what = f"{len(failed)} of {len(parts)} parts of {options.connector} {'have' if len(failed) > 1 else 'has'} failed"

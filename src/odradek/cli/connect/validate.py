@@ -26,7 +26,7 @@ def run(options: argparse.Namespace) -> int:
     if options.output == JSON:
         report.lines = json_lines(found)
     else:
-        report.lines = [str(one["problem"]) for one in found] or [f"{file.name} is fine"]
+        report.lines = [str(one["problem"]) for one in found] or [f"{file.name} is valid"]
     if found:
         report.failures.append(CommandFailed(f"{options.file} has {len(found)} problem{'s' if len(found) > 1 else ''}"))
     return report.show()

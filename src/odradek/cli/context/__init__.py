@@ -5,10 +5,10 @@ from typing import Final
 from odradek.cli.entry import Entry
 
 COMMAND: Final = Entry(
-    "keep several clusters by name, with address and password",
+    "save clusters by name, with address and credentials",
     verbs={
         "add": Entry(
-            "save how a cluster is reached",
+            "save the connection settings of a cluster",
             "odradek.cli.context.add",
             examples=(
                 "odradek context add local -b 127.0.0.1:9092",
@@ -21,7 +21,7 @@ COMMAND: Final = Entry(
             examples=("odradek context list", "odradek context list -o json"),
         ),
         "use": Entry(
-            "make a saved cluster the one that commands ask without -b",
+            "set the cluster that commands use without -b",
             "odradek.cli.context.use",
             examples=("odradek context use production", "ODRADEK_CONTEXT=local odradek topic list"),
         ),
@@ -31,7 +31,7 @@ COMMAND: Final = Entry(
             examples=("odradek context show", "odradek context show production -o yaml"),
         ),
         "remove": Entry(
-            "forget saved clusters",
+            "remove saved clusters",
             "odradek.cli.context.remove",
             examples=("odradek context remove local", "odradek context remove local production"),
         ),

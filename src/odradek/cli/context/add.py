@@ -26,19 +26,19 @@ _LOCATION: Final = ".location"
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("name", metavar="NAME", type=context_name)
-    parser.add_argument("-b", "--bootstrap", "--bootstrap-server", metavar="HOST:PORT,...", help="where the cluster is found")
-    parser.add_argument("--set", action="append", default=[], metavar="NAME=VALUE", help="a setting of Kafka's clients; can be repeated")
-    parser.add_argument("--config", type=Path, metavar="FILE", help="a client.properties, as Kafka's tools have it")
-    parser.add_argument("--password-stdin", action="store_true", help="take sasl.password from standard input; a terminal is asked anyway")
-    parser.add_argument("--use", action="store_true", help="make it the current one, as the first one always is")
-    parser.add_argument("--replace", action="store_true", help="replace the context that has this name")
+    parser.add_argument("-b", "--bootstrap", "--bootstrap-server", metavar="HOST:PORT,...", help="the bootstrap servers")
+    parser.add_argument("--set", action="append", default=[], metavar="NAME=VALUE", help="a Kafka client setting; can be repeated")
+    parser.add_argument("--config", type=Path, metavar="FILE", help="a Kafka client.properties")
+    parser.add_argument("--password-stdin", action="store_true", help="read sasl.password from standard input; default: prompt")
+    parser.add_argument("--use", action="store_true", help="make it the current context; the first always is")
+    parser.add_argument("--replace", action="store_true", help="replace an existing context")
 
 
 def run(options: argparse.Namespace) -> int:
     path, contexts = saved_contexts()
     existing = contexts.spelt(options.name)
     if existing is not None and not options.replace:
-        raise CommandFailed(f"there is a context {existing} already", help_line="add --replace, or take another name")
+        raise CommandFailed(f"context {existing} already exists", help_line="add --replace, or choose another name")
     settings = _settings(options)
     _check(settings)
     changed = (contexts if existing is None else contexts.without(existing)).with_context(options.name, settings)
@@ -58,7 +58,7 @@ def _settings(options: argparse.Namespace) -> dict[str, str]:
     if options.password_stdin:
         settings[SASL_PASSWORD.name] = sys.stdin.readline().rstrip("\r\n")
     elif SASL_USERNAME.name in settings and not {SASL_PASSWORD.name, SASL_JAAS_CONFIG.name} & set(settings) and sys.stdin.isatty():
-        settings[SASL_PASSWORD.name] = getpass.getpass(f"Password of {settings[SASL_USERNAME.name]}: ")
+        settings[SASL_PASSWORD.name] = getpass.getpass(f"Password for {settings[SASL_USERNAME.name]}: ")
     # Make paths absolute, because the context is used from any working directory.
     return {name: str(Path(value).absolute()) if name.endswith(_LOCATION) and value else value for name, value in settings.items()}
 
@@ -73,4 +73,4 @@ def _check(settings: dict[str, str]) -> None:
         if of_registry := {name: one for name, one in settings.items() if is_of_registry(name)}:
             registry_client(of_registry)
     except (Misuse, SettingError) as error:
-        raise CommandFailed(f"the context is not saved: {error}", code=ExitCode.WRONG_USAGE) from error
+        raise CommandFailed(f"cannot save the context: {error}", code=ExitCode.WRONG_USAGE) from error

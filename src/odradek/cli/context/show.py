@@ -13,7 +13,7 @@ from odradek.cli.problems import CommandFailed
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("name", metavar="CONTEXT", nargs="?", help="default: the one that counts now")
+    parser.add_argument("name", metavar="CONTEXT", nargs="?", help="default: the current context")
     add_output_argument(parser)
 
 
@@ -21,7 +21,7 @@ def run(options: argparse.Namespace) -> int:
     path, contexts = saved_contexts()
     wanted = options.name or os.environ.get(ENVIRONMENT) or contexts.current
     if wanted is None:
-        raise CommandFailed("there is no current context", help_line="odradek context list shows those that there are")
+        raise CommandFailed("there is no current context", help_line="odradek context list shows the saved contexts")
     name = found_context(contexts, wanted)
     settings = shown_settings(contexts.settings(name))
     if options.output == TABLE:

@@ -33,7 +33,7 @@ _HEADING: Final = re.compile(r"\s*\[\s*([^\s\[\]]+)\s*\]\s*")
 _NAME: Final = re.compile(r"[^\W_][\w.-]{0,99}")
 _BLANK: Final = "\\u0020"
 _BEGINNING: Final = """\
-# Clusters by name, for `odradek context`. Below a [name] stands what Kafka's tools have in a client.properties.
+# Saved clusters of `odradek context`. Each [name] section holds the settings of a Kafka client.properties.
 """
 
 
@@ -134,7 +134,7 @@ def contexts_path(environment: Mapping[str, str]) -> Path:
     try:
         return Path.home() / ".config" / "odradek" / FILE_NAME
     except RuntimeError as error:
-        what = "there is no place for contexts, because this user has no home directory"
+        what = "cannot store contexts, because this user has no home directory"
         raise CommandFailed(what, help_line="set XDG_CONFIG_HOME to a directory", code=ExitCode.WRONG_USAGE) from error
 
 
@@ -153,10 +153,10 @@ def read_contexts(path: Path) -> Contexts:
         raise CommandFailed(f"cannot read {path}: {(error.strerror or str(error)).lower()}") from error
     try:
         if len(data) > FILE_BYTES_MAX:
-            raise ValueError(f"it has more than {FILE_BYTES_MAX} bytes")
+            raise ValueError(f"it is larger than {FILE_BYTES_MAX} bytes")
         return parse_contexts(decoded_text(data)[0])
     except ValueError as error:
-        raise CommandFailed(f"{path} cannot be understood: {error}", help_line="mend it with an editor, or move it away") from error
+        raise CommandFailed(f"cannot parse {path}: {error}", help_line="fix it in an editor, or move it away") from error
 
 
 def write_contexts(path: Path, contexts: Contexts) -> None:
@@ -188,5 +188,7 @@ def write_contexts(path: Path, contexts: Contexts) -> None:
 def context_name(text: str) -> str:
     """An argparse type for a context name."""
     if _NAME.fullmatch(text) is None:
-        raise argparse.ArgumentTypeError(f"{text!r} is no name: take letters, digits, points and hyphens, with a letter or digit first")
+        raise argparse.ArgumentTypeError(
+            f"{text!r} is not a valid name: use letters, digits, dots and hyphens, starting with a letter or digit"
+        )
     return text

@@ -22,5 +22,5 @@ def run(options: argparse.Namespace) -> int:
     write_contexts(path, contexts.with_current(name))
     print(f"{name} is the current context", file=sys.stderr)
     if os.environ.get(ENVIRONMENT):
-        print(f"warning: {ENVIRONMENT}={os.environ[ENVIRONMENT]} counts more, as long as it is set", file=sys.stderr)
+        print(f"warning: {ENVIRONMENT}={os.environ[ENVIRONMENT]} takes precedence while it is set", file=sys.stderr)
     return ExitCode.DONE

@@ -16,11 +16,11 @@ from odradek.client.connection.core.address import Address
 from odradek.protocol.messages.api_versions import ApiVersionsRequest
 
 # Hints for OpenSSL's certificate verification errors (X509_V_ERR_...).
-_UNKNOWN_AUTHORITY: Final = "set ssl.truststore.location to a PEM file with the certificate of the authority that has signed the broker's"
-_EXPIRED: Final = "the broker needs a new one (its ssl.keystore.location); if that is in order, check the clock of this machine"
+_UNKNOWN_AUTHORITY: Final = "set ssl.truststore.location to a PEM file with the CA certificate that signed the broker's certificate"
+_EXPIRED: Final = "renew the broker's certificate (ssl.keystore.location); if it is still valid, check this machine's clock"
 _OTHER_HOST: Final = (
-    "use a name that the certificate has, give the broker a certificate with this one, "
-    "or set ssl.endpoint.identification.algorithm to nothing, which trusts every host of the authority"
+    "use a host name that is in the certificate, add this one to the broker's certificate, or leave "
+    "ssl.endpoint.identification.algorithm empty, which trusts every certificate from the CA"
 )
 _HELP_BY_VERIFY_CODE: Final[Mapping[int, str]] = {
     **dict.fromkeys((2, 18, 19, 20, 21), _UNKNOWN_AUTHORITY),
@@ -51,17 +51,19 @@ def mismatch(address: Address, spoken: Spoken, login: ClientLogin) -> Finding | 
     if not spoken.apis:
         # The TLS listener answered no request. It may require a client certificate.
         return (
-            None if login.is_tls else Finding(f"{address} speaks TLS", "set security.protocol to SSL, or to SASL_SSL if it has passwords")
+            None
+            if login.is_tls
+            else Finding(f"{address} speaks TLS", "set security.protocol to SSL, or to SASL_SSL if it requires a password")
         )
     if not spoken.is_open and not spoken.mechanisms:
         return Finding(
-            f"{address} speaks Kafka's protocol, and ends the connection when it is asked for more",
-            "it asks for a password (security.protocol=SASL_PLAINTEXT), or this is the port of a controller: take that of a broker",
+            f"{address} speaks the Kafka protocol, but closes the connection after ApiVersions",
+            "it requires SASL (security.protocol=SASL_PLAINTEXT), or this is a controller port: use a broker port",
         )
     if login.protocol != spoken.protocol:
         wants = [] if spoken.is_tls == login.is_tls else ["speaks TLS" if spoken.is_tls else "does not speak TLS"]
         if bool(spoken.mechanisms) != login.protocol.startswith("SASL"):
-            wants.append(f"asks for a login by {' or '.join(spoken.mechanisms)}" if spoken.mechanisms else "has no logins")
+            wants.append(f"requires authentication with {' or '.join(spoken.mechanisms)}" if spoken.mechanisms else "does not use SASL")
         more = (
             ""
             if login.mechanism or not spoken.mechanisms
@@ -70,7 +72,7 @@ def mismatch(address: Address, spoken: Spoken, login: ClientLogin) -> Finding | 
         return Finding(f"{address} {' and '.join(wants)}", f"set security.protocol to {spoken.protocol}{more}")
     if login.mechanism and login.mechanism not in spoken.mechanisms:
         return Finding(
-            f"{address} has logins by {' or '.join(spoken.mechanisms)}, not by {login.mechanism}",
+            f"{address} supports the SASL mechanism {' or '.join(spoken.mechanisms)}, not {login.mechanism}",
             f"set sasl.mechanism to {spoken.mechanisms[0]}",
         )
     return None
@@ -93,23 +95,25 @@ async def login_ailment(address: Address, spoken: Spoken, login: ClientLogin, ti
         return Finding(f"{address} does not respond to this client within {timeout_s:g} s", "check security.protocol")
     except (OSError, OdradekError) as error:
         return _explained(address, error, login)
-    return _no_certificate(address) if spoken.is_certificate_wanted else Finding(f"{address} ends the connection", "look into its log")
+    return (
+        _no_certificate(address) if spoken.is_certificate_wanted else Finding(f"{address} closes the connection", "check the broker's log")
+    )
 
 
 def _explained(address: Address, error: Exception, login: ClientLogin) -> Finding:
     cause = error.__cause__ if isinstance(error.__cause__, ssl.SSLError) else error
     if isinstance(cause, ssl.SSLCertVerificationError):
-        help_line = _HELP_BY_VERIFY_CODE.get(cause.verify_code, "look at it: openssl s_client -showcerts -connect " + str(address))
+        help_line = _HELP_BY_VERIFY_CODE.get(cause.verify_code, "inspect it: openssl s_client -showcerts -connect " + str(address))
         return Finding(f"{address} has a certificate that this client does not accept: {cause.verify_message.rstrip('.')}", help_line)
     if isinstance(cause, ssl.SSLError) and is_certificate_missing(cause):
         return _no_certificate(address)
     if login.mechanism and isinstance(error, OdradekError):
-        return Finding(f"{address} does not let this client in: {error}", "check sasl.username and sasl.password")
-    return Finding(f"{address} does not let this client in: {error}", "check security.protocol")
+        return Finding(f"{address} failed to authenticate this client: {error}", "check sasl.username and sasl.password")
+    return Finding(f"{address} failed to authenticate this client: {error}", "check security.protocol")
 
 
 def _no_certificate(address: Address) -> Finding:
     return Finding(
-        f"{address} wants a certificate of this client that it trusts",
-        "set ssl.keystore.location to a PEM file with key and certificate, signed by an authority that is in the broker's truststore",
+        f"{address} requires a trusted client certificate",
+        "set ssl.keystore.location to a PEM file with key and certificate, signed by a CA in the broker's truststore",
     )

@@ -23,7 +23,7 @@ OFFSETS_TOPIC: Final = "__consumer_offsets"
 _FACTORS: Final = {
     "offsets.topic.replication.factor": OFFSETS_TOPIC,
     "transaction.state.log.replication.factor": "__transaction_state",
-    "default.replication.factor": "a topic without a factor of its own",
+    "default.replication.factor": "a topic with the default replication factor",
 }
 
 
@@ -40,7 +40,7 @@ async def check_cluster(admin: AdminClient, listing: ClusterListing) -> AsyncIte
     if leaderless:
         names = ", ".join(sorted(leaderless)[:5])
         yield Finding(
-            f"{len(leaderless)} partitions have no leader: {names}", "`odradek topic describe --all-topics --why` says what they wait for"
+            f"{len(leaderless)} partitions have no leader: {names}", "`odradek topic describe --all-topics --why` shows the reason"
         )
     else:
         yield Finding(f"all partitions of {len(cluster.topics)} topics have leaders")
@@ -70,7 +70,7 @@ async def _check_factors(admin: AdminClient, listing: ClusterListing, topics: Co
         found = settings.get(name)
         if found is not None and found.value is not None and int(found.value) > len(serving) and topic not in topics:
             yield Finding(
-                f"{topic} cannot be made: it is to have {found.value} copies, with {_brokers(len(serving))} to keep them",
+                f"{topic} cannot be created: its replication factor is {found.value}, but the cluster has {_brokers(len(serving))}",
                 f"set {name} to {len(serving)} on every broker, or start more",
             )
 
@@ -82,10 +82,10 @@ async def _check_group(admin: AdminClient, *, is_anything_seen: bool) -> Finding
     except Refused as error:
         if error.code != ErrorCode.GROUP_AUTHORIZATION_FAILED:
             return _no_coordinator(error)
-        rights = "somebody who may has to give it rights: `odradek acl create --user NAME --read TOPIC --read group:ID`"
+        rights = "an administrator must grant access: `odradek acl create --user NAME --read TOPIC --read group:ID`"
         if is_anything_seen:
-            return Finding(f"this client may see topics, but not the group {CLIENT_ID}", rights, is_hint=True)
-        return Finding("this client has no rights: it sees no topic, and may not read as a group", rights)
+            return Finding(f"this client can describe topics, but not the group {CLIENT_ID}", rights, is_hint=True)
+        return Finding("this client has no permissions: it can describe no topic and cannot use a consumer group", rights)
     except ClientError as error:
         return _no_coordinator(error)
     return Finding("consumer groups have a coordinator")
@@ -94,8 +94,8 @@ async def _check_group(admin: AdminClient, *, is_anything_seen: bool) -> Finding
 def _no_coordinator(error: ClientError) -> Finding:
     return Finding(
         f"consumer groups have no coordinator: {error}",
-        f"look into the log of the controller: {OFFSETS_TOPIC} has no leader, or cannot be made "
-        "(offsets.topic.replication.factor may be greater than the number of brokers)",
+        f"check the controller's log: {OFFSETS_TOPIC} has no leader, or cannot be created (offsets.topic.replication.factor may be "
+        "greater than the number of brokers)",
     )
 
 
@@ -112,7 +112,7 @@ async def _check_clock(admin: AdminClient) -> AsyncIterator[Finding]:
         direction = "ahead of" if ahead_ms > 0 else "behind"
         yield Finding(
             f"the clock of controller {quorum.leader_id} is {abs(ahead_ms) / 1_000:.0f} s {direction} this machine's",
-            "have both follow a time server",
+            "synchronize both clocks with NTP",
         )
     else:
         yield Finding("the clocks agree")

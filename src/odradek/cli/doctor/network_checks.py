@@ -33,8 +33,8 @@ class _Reached:
             return None
         first, there = self.numbers[0], self.numbers[-1]
         return (
-            f"{address.host} is {first} first, where nobody listens: give {there} to clients that try only one address, "
-            f"or have the broker listen at {first} too (listeners)"
+            f"{address.host} resolves to {first} first, where nothing is listening: use {there} in clients that try only one address, or "
+            f"add {first} to the broker's listeners"
         )
 
 
@@ -46,14 +46,14 @@ async def check_port(address: Address, timeout_s: float, login: ClientLogin = OP
     spoken = await inspect_port(address, timeout_s)
     if spoken is Stranger.HTTP:
         return Finding(
-            f"{address} speaks HTTP", "this is the port of a registry, of Connect or of a console; a broker has another one, mostly 9092"
+            f"{address} speaks HTTP", "this is the port of a schema registry, Connect or a web console; brokers usually listen on 9092"
         )
     if not isinstance(spoken, Spoken):
-        return Finding(f"{address}: somebody listens, but does not speak Kafka's protocol", "check the port")
+        return Finding(f"{address}: the port is open, but does not speak the Kafka protocol", "check the port")
     ailment = _check_versions(address, spoken) or mismatch(address, spoken, login) or await login_ailment(address, spoken, login, timeout_s)
     if ailment is not None:
         return ailment
-    how = "speaks Kafka's protocol, and lets everybody in" if login.protocol == OPEN.protocol else "lets this client in"
+    how = "speaks the Kafka protocol and requires no authentication" if login.protocol == OPEN.protocol else "accepts this client"
     return Finding(f"{address} {how}", reached.hint(address), is_hint=True)
 
 
@@ -63,11 +63,11 @@ async def _reach(address: Address, timeout_s: float) -> _Reached | Finding:
         async with asyncio.timeout(timeout_s):
             found = await asyncio.get_running_loop().getaddrinfo(address.host, address.port, type=socket.SOCK_STREAM)
     except TimeoutError:
-        return Finding(f"{address}: the name server does not respond", "check the network, or give an IP address")
+        return Finding(f"{address}: the DNS server does not respond", "check the network, or use an IP address")
     except OSError:
         return Finding(
-            f"{address}: this machine knows no {address.host}",
-            "check the spelling; the name of a container is known only in its own network, elsewhere the port has to be published",
+            f"{address}: cannot resolve {address.host}",
+            "check the spelling; a container name resolves only inside its network, so from outside use a published port",
         )
     numbers = list(dict.fromkeys(str(one[4][0]) for one in found))[:NUMBERS_MAX]
     errors: list[OSError] = []
@@ -87,9 +87,9 @@ async def _reach(address: Address, timeout_s: float) -> _Reached | Finding:
 
 def _unreached(where: str, errors: list[OSError], timeout_s: float) -> Finding:
     if any(isinstance(error, TimeoutError) for error in errors):
-        return Finding(f"{where}: no response within {timeout_s:g} s", "a firewall or a wrong address; ask who runs the broker")
+        return Finding(f"{where}: no response within {timeout_s:g} s", "check the address and any firewall")
     if any(isinstance(error, ConnectionRefusedError) for error in errors):
-        return Finding(f"{where}: nobody listens there", "start the broker, or give the port that it names when it starts")
+        return Finding(f"{where}: nothing is listening", "start the broker, or use the port that it prints at startup")
     return Finding(f"{where}: {(errors[0].strerror or str(errors[0])).lower()}", "check the network")
 
 
@@ -99,7 +99,7 @@ def _check_versions(address: Address, spoken: Spoken) -> Finding | None:
         return None
     range_by_key = {api.api_key: api for api in spoken.apis}
     if MetadataRequest.API_KEY not in range_by_key:
-        return Finding(f"{address} is the port of a controller", "take that of a broker: the first of its listeners, mostly 9092")
+        return Finding(f"{address} is a controller port", "use a broker port: the first of its listeners, usually 9092")
     versions = BrokerVersions(spoken.apis)
     for request in (MetadataRequest, ProduceRequest, FetchRequest):
         announced = range_by_key.get(request.API_KEY)
@@ -107,13 +107,13 @@ def _check_versions(address: Address, spoken: Spoken) -> Finding | None:
             continue
         if announced.max_version < request.VERSION_MIN:
             return Finding(
-                f"{address} is older than Kafka 2.1: it knows {request.NAME} up to version {announced.max_version}, "
-                f"and this client from {request.VERSION_MIN} on",
-                "update the broker, or use a client of its age",
+                f"{address} is older than Kafka 2.1: it supports {request.NAME} up to version {announced.max_version}, and this client "
+                f"needs at least {request.VERSION_MIN}",
+                "upgrade the broker, or use an older client",
             )
         return Finding(
-            f"{address} is too new: it knows {request.NAME} from version {announced.min_version} on, "
-            f"and this client up to {request.VERSION_MAX}",
+            f"{address} is too new: it requires {request.NAME} version {announced.min_version} or later, and this client supports up to "
+            f"{request.VERSION_MAX}",
             "upgrade Odradek from the checkout or URL that you installed it from",
         )
     return None

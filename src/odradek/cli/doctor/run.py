@@ -90,7 +90,7 @@ async def findings(addresses: Sequence[Address], timeout_s: float, login: Client
                 async for finding in check_cluster(admin, await admin.describe_cluster()):
                     yield finding
     except ClientError as error:
-        yield Finding(f"the cluster does not say what it has: {error}", "look into the logs of its brokers")
+        yield Finding(f"cannot fetch the cluster metadata: {error}", "check the brokers' logs")
 
 
 async def _check_advertised(advertised: Address, node_id: int, asked: Sequence[Address], timeout_s: float, login: ClientLogin) -> Finding:
@@ -100,7 +100,7 @@ async def _check_advertised(advertised: Address, node_id: int, asked: Sequence[A
         return Finding(f"broker {node_id} advertises {advertised}, which can be reached", finding.help_line, is_hint=True)
     where = asked[0].host
     is_own = _is_this_machine(advertised.host) and not _is_this_machine(where)
-    why = "which means this machine here, not that of the broker" if is_own else f"which cannot be reached: {finding.what}"
+    why = "which points to this machine, not to the broker's" if is_own else f"which cannot be reached: {finding.what}"
     return Finding(
         f"broker {node_id} advertises {advertised}, {why}",
         f"set advertised.listeners of that broker to an address that its clients can reach, such as {login.protocol}://{where}:{advertised.port}",

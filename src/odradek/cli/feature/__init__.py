@@ -5,7 +5,7 @@ from typing import Final
 from odradek.cli.entry import Entry
 
 COMMAND: Final = Entry(
-    "show and change what all nodes of a cluster have agreed on",
+    "show and change the feature levels of a cluster",
     verbs={
         "list": Entry(
             "list the features of the cluster, with their levels",
@@ -13,7 +13,7 @@ COMMAND: Final = Entry(
             examples=("odradek feature list -b 127.0.0.1:9093", "odradek feature list -o json"),
         ),
         "set": Entry(
-            "move features to other levels, as after an upgrade",
+            "change feature levels, for example after an upgrade",
             "odradek.cli.feature.set",
             examples=("odradek feature set kraft.version=1 --dry-run", "odradek feature set metadata.version=30 --yes"),
         ),

@@ -23,6 +23,6 @@ def run(options: argparse.Namespace) -> int:
             {"feature": name, "level": one.level, "lowest": one.supported_min, "highest": one.supported_max}
             for name, one in features.items()
         ]
-        return listing(options.output, _COLUMNS, rows, none="this cluster is from before features")
+        return listing(options.output, _COLUMNS, rows, none="this cluster does not support feature levels")
 
     return look(options, report)

@@ -17,7 +17,7 @@ _COLUMNS: Final = ("feature", "before", "level", "result")
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("levels", nargs="+", metavar="FEATURE=LEVEL", type=_feature_and_level, help="0 turns a feature off")
-    parser.add_argument("--unsafe", action="store_true", help="go down also where metadata of the cluster may be lost by it")
+    parser.add_argument("--unsafe", action="store_true", help="downgrade even if metadata may be lost")
     add_cluster_arguments(parser)
     add_change_arguments(parser)
 
@@ -36,17 +36,17 @@ def run(options: argparse.Namespace) -> int:
         known = (await admin.features.describe()).by_name
         unknown = [name for name in wanted if name not in known]
         if unknown:
-            raise CommandFailed(f"the cluster has no feature {unknown[0]!r}", help_line=f"it has {', '.join(known)}")
+            raise CommandFailed(f"the cluster has no feature {unknown[0]!r}", help_line=f"its features: {', '.join(known)}")
         moves = {name: level for name, level in wanted.items() if level != known[name].level}
         rising, falling = (
             {name: level for name, level in moves.items() if (level > known[name].level) is is_rising} for is_rising in (True, False)
         )
         if rising and falling:
-            raise CommandFailed("some features would go up and others down", help_line="give them in two commands")
+            raise CommandFailed("cannot upgrade and downgrade features in one command", help_line="use two commands")
         direction = LevelChange.UPGRADE if rising else LevelChange.UNSAFE_DOWNGRADE if options.unsafe else LevelChange.SAFE_DOWNGRADE
         if moves and not options.dry_run:
             text = ", ".join(f"{name} from {known[name].level} to {level}" for name, level in moves.items())
-            if not is_wanted(options, f"Change {text}? Most levels cannot go back."):
+            if not is_wanted(options, f"Change {text}? Most levels cannot be downgraded."):
                 return not_wanted()
         outcomes = await admin.features.update(moves, change=direction, is_dry_run=options.dry_run)
         done = "would change" if options.dry_run else "changed"
@@ -55,7 +55,7 @@ def run(options: argparse.Namespace) -> int:
             for name, level in wanted.items()
             if name not in outcomes.refused
         ]
-        failures = [failed(f"feature {name!r} does not change", error) for name, error in outcomes.refused.items()]
+        failures = [failed(f"cannot change feature {name!r}", error) for name, error in outcomes.refused.items()]
         return Report(lines_of(options.output, _COLUMNS, rows) if rows else [], failures, done_count=len(rows))
 
     return change(options, effect)

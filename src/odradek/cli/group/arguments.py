@@ -45,14 +45,14 @@ async def refused_for_members(admin: AdminClient, what: str, error: Refused, gro
     """Return the failure for a change that needs an empty group. It lists the members and explains when a dead member expires."""
     names = [f"{_name(member)} at {member.host.removeprefix('/')}" for member in group.members[:MEMBERS_NAMED_MAX]]
     further = len(group.members) - len(names)
-    lasting = "until its session.timeout.ms is over, 45 s where it has not set it"
+    lasting = "until its session.timeout.ms expires (45 s by default)"
     if group.type == CONSUMER:
         found = (await admin.session_timeouts_ms([group.group_id])).done
         lasting = f"for {found[group.group_id] / 1_000:.3g} s (consumer.session.timeout.ms)" if found else "until its session ends"
     return failed(
         what,
         error,
-        f"stop them first; one that ended without leaving the group stays a member {lasting}",
+        f"stop them first; a consumer that exited without leaving the group stays a member {lasting}",
         why=f"members: {', '.join(names)}{f' and {further} more' if further else ''}" if names else None,
     )
 
@@ -71,6 +71,6 @@ async def described_groups(cluster: ClusterView | AdminClient, options: argparse
     for group_id in wanted:
         if group_id in outcomes.refused:
             report.failures.append(
-                failed(f'group "{group_id}" cannot be described', outcomes.refused[group_id], "`odradek group list` has the names")
+                failed(f'group "{group_id}" cannot be described', outcomes.refused[group_id], "`odradek group list` shows the groups")
             )
     return [outcomes.done[group_id] for group_id in wanted if group_id in outcomes.done], report

@@ -22,7 +22,7 @@ def run(options: argparse.Namespace) -> int:
     async def effect(admin: AdminClient) -> Report:
         group_ids = await named_groups(admin, options)
         if not group_ids:
-            return Report(notes=["none: there is no consumer group"])
+            return Report(notes=["none: no consumer groups"])
         if options.dry_run:
             return await _preview(admin, group_ids, options.output)
         if not is_wanted(options, f"Delete {', '.join(group_ids)} with all committed offsets?"):
@@ -48,7 +48,7 @@ async def _report(admin: AdminClient, deleted: list[str], refused: dict[str, Cli
     full = [group_id for group_id, error in refused.items() if isinstance(error, Refused) and error.code == ErrorCode.NON_EMPTY_GROUP]
     described = (await admin.describe_groups(full)).done
     for group_id, error in refused.items():
-        what = f'group "{group_id}" is not deleted'
+        what = f'cannot delete group "{group_id}"'
         if group_id in described and isinstance(error, Refused):
             report.failures.append(await refused_for_members(admin, what, error, described[group_id]))
         else:

@@ -44,14 +44,14 @@ def run(options: argparse.Namespace) -> int:
         try:
             errors = await admin.delete_offsets(options.group, partitions)
         except Refused as error:
-            raise failed(f'no offset of group "{options.group}" is deleted', error) from error
+            raise failed(f'cannot delete the offsets of group "{options.group}"', error) from error
         done = [row for row, partition in zip(rows, partitions, strict=True) if errors.get(partition) is None]
         report = Report(lines_of(options.output, columns, done) if done else [], done_count=len(done))
         # Most errors apply to a whole topic, so report each distinct error once.
         refusals = {str(refusal): refusal for refusal in errors.values() if refusal is not None}
         for text, refusal in refusals.items():
             alike = compact(partition for partition, other in errors.items() if str(other) == text)
-            report.failures.append(failed(f"the committed offsets of {options.group} for {alike} are not deleted", refusal))
+            report.failures.append(failed(f"cannot delete the committed offsets of {options.group} for {alike}", refusal))
         return report
 
     return change(options, effect)

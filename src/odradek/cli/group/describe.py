@@ -27,7 +27,7 @@ def run(options: argparse.Namespace) -> int:
     async def report(cluster: ClusterView) -> Report:
         groups, described = await described_groups(cluster, options)
         if not groups and not described.failures and options.output != JSON:
-            described.notes.append("none: there is no consumer group")
+            described.notes.append("none: no consumer groups")
         lags = await cluster.group_lags(groups)
         for number, group in enumerate(groups):
             rows = lags[group.group_id]

@@ -23,7 +23,7 @@ _COLUMNS: Final = ("group", "type", "protocol", "state", "coordinator")
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--state", type=OneOf(STATES), action="extend", default=[], metavar="STATE,...", help=f"of {', '.join(STATES)}")
     parser.add_argument("--type", type=OneOf(TYPES), action="extend", default=[], metavar="TYPE,...", help=f"of {', '.join(TYPES)}")
-    parser.add_argument("--lag", action="store_true", help="also the number of members, and the lag over all partitions")
+    parser.add_argument("--lag", action="store_true", help="also show the member count and the total lag")
     add_cluster_arguments(parser)
     add_watch_argument(parser)
 
@@ -36,7 +36,7 @@ def run(options: argparse.Namespace) -> int:
         if options.lag:
             columns += ["members", "lag"]
             await _add_lag(cluster, rows)
-        none = "no group matches" if options.state or options.type else "there is no group yet"
+        none = "no group matches" if options.state or options.type else "no groups yet"
         return listing(options.output, columns, rows, none=none, dispensable=("coordinator", "protocol"))
 
     return glance(options, report)

@@ -55,7 +55,7 @@ def read_plan(path: Path, groups: Sequence[str]) -> OffsetsByGroup:
         except CommandFailed as failure:
             failures.append(failure)
         except csv.Error as error:
-            failures.append(CommandFailed(f"{path} is no CSV", why=str(error)))
+            failures.append(CommandFailed(f"{path} is not valid CSV", why=str(error)))
     raise failures[0]
 
 
@@ -98,7 +98,7 @@ def _plan(path: Path, rows: Iterator[tuple[int, list[str]]], groups: Sequence[st
         first_line = line_of.setdefault((group, partition), line)
         if before != offset:
             what = f"sets {partition} to {offset}, and line {first_line} to {before}"
-            raise _wrong(path, line, what, "leave one of the two lines")
+            raise _wrong(path, line, what, "remove one of the two lines")
     return plan
 
 
@@ -107,8 +107,8 @@ def _heading_positions(path: Path, line: int, cells: Sequence[str]) -> list[int]
     names = [cell.lower().replace("-", "_").replace(" ", "_") for cell in cells]
     names = [_OTHER_HEADINGS.get(name, name) for name in names]
     if any(names.count(column) != 1 for column in _COLUMNS[1:]) or names.count("group") > 1:
-        what = f"has no offset, and no headings that name the columns: {','.join(cells)!r}"
-        raise _wrong(path, line, what, "call the columns group, topic, partition and offset, or leave the line out")
+        what = f"has neither an offset nor column headings: {','.join(cells)!r}"
+        raise _wrong(path, line, what, "name the columns group, topic, partition and offset, or remove the line")
     return [names.index(column) for column in _COLUMNS if column in names]
 
 

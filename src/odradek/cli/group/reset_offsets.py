@@ -57,11 +57,11 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     scope.add_argument("--topic", type=partition_selection, action="append", default=[], metavar="TOPIC[:P,...]", help="can be repeated")
     scope.add_argument("--all-topics", action="store_true", help="every partition that the group has committed an offset for")
     where = parser.add_argument_group("where to").add_mutually_exclusive_group(required=True)
-    where.add_argument("--to-earliest", dest="target", action="store_const", const=ToEarliest(), help="the first record there is")
+    where.add_argument("--to-earliest", dest="target", action="store_const", const=ToEarliest(), help="the log start offset")
     where.add_argument("--to-latest", dest="target", action="store_const", const=ToLatest(), help="the end")
-    where.add_argument("--to-current", dest="target", action="store_const", const=ToCurrent(), help="what is committed, else the end")
-    where.add_argument("--to-offset", dest="target", type=_to_offset, metavar="N", help="kept within what there is")
-    where.add_argument("--shift-by", dest="target", type=_shift_by, metavar="N", help="from what is committed; may be negative")
+    where.add_argument("--to-current", dest="target", action="store_const", const=ToCurrent(), help="the committed offset, else the end")
+    where.add_argument("--to-offset", dest="target", type=_to_offset, metavar="N", help="clamped to the available range")
+    where.add_argument("--shift-by", dest="target", type=_shift_by, metavar="N", help="from the committed offset; may be negative")
     where.add_argument(
         "--to-datetime",
         dest="target",
@@ -69,7 +69,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="TIME",
         help="ISO 8601; UTC without a zone",
     )
-    where.add_argument("--by-duration", type=span_type(unit=None), metavar="SPAN", help="that long before now: 90m, 7d, PT2H")
+    where.add_argument("--by-duration", type=span_type(unit=None), metavar="SPAN", help="this long ago: 90m, 7d, PT2H")
     where.add_argument("--from-file", type=Path, metavar="FILE", help="CSV, as -o csv prints it")
     add_cluster_arguments(parser, outputs=(*OUTPUTS, CSV))
     add_change_arguments(parser)
@@ -78,14 +78,14 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(options: argparse.Namespace) -> int:
     has_scope = bool(options.topic) or options.all_topics
     if not has_scope and options.from_file is None:
-        raise CommandFailed("which partitions? add --topic TOPIC, TOPIC:0,1 or --all-topics", code=ExitCode.WRONG_USAGE)
+        raise CommandFailed("no partitions selected; add --topic TOPIC, TOPIC:0,1 or --all-topics", code=ExitCode.WRONG_USAGE)
     if has_scope and options.from_file is not None:
-        raise CommandFailed("--from-file has the partitions; leave out --topic and --all-topics", code=ExitCode.WRONG_USAGE)
+        raise CommandFailed("--from-file specifies the partitions; omit --topic and --all-topics", code=ExitCode.WRONG_USAGE)
 
     async def effect(admin: AdminClient) -> Report:
         group_ids = await named_groups(admin, options)
         if not group_ids:
-            return Report(notes=["none: there is no consumer group"])
+            return Report(notes=["none: no consumer groups"])
         given = read_plan(options.from_file, group_ids) if options.from_file is not None else None
         plans, failures = await _plans(admin, options, group_ids, given)
         if not options.dry_run and plans:
@@ -145,14 +145,14 @@ async def _plans(
                 raise refusal
             if refusal is None and described_groups.done[group_id].has_members:
                 group = described_groups.done[group_id]
-                error = Refused(ErrorCode.NON_EMPTY_GROUP, f"it is {group.state}, and its members would commit over it")
-                failures.append(await refused_for_members(admin, f'group "{group_id}" is not reset', error, group))
+                error = Refused(ErrorCode.NON_EMPTY_GROUP, f"it is {group.state}, and its members would overwrite the offsets")
+                failures.append(await refused_for_members(admin, f'cannot reset group "{group_id}"', error, group))
                 continue
             plans.append(_GroupPlan(group_id, committed[group_id], await _plan(admin, options, group_id, committed[group_id], given)))
         except (DeadlinePassed, NoBrokerReached):
             raise
         except ClientError as error:
-            failures.append(failed(f'group "{group_id}" is not reset', error))
+            failures.append(failed(f'cannot reset group "{group_id}"', error))
     for one in plans:
         for warning in one.plan.warnings:
             print(f"warning: {warning}", file=sys.stderr)
@@ -173,7 +173,7 @@ async def _plan(
     else:
         partitions = list(committed) if options.all_topics else selected(options.topic, cluster)
     if not partitions:
-        raise ClientError("it has no committed offsets" if options.all_topics else "the file does not have it")
+        raise ClientError("it has no committed offsets" if options.all_topics else "it is not in the file")
     refuse_unusable(partitions, cluster)
     return await admin.plan_offsets(target, partitions, committed)
 
@@ -197,12 +197,12 @@ async def _carried_out(admin: AdminClient, options: argparse.Namespace, plans: S
             try:
                 errors_by_group[one.group_id] = await admin.commit_offsets(one.group_id, one.plan.offsets)
             except Refused as error:
-                report.failures.append(failed(f'group "{one.group_id}" is not reset', error))
+                report.failures.append(failed(f'cannot reset group "{one.group_id}"', error))
                 continue
         done.append(one)
     for group_id, errors in errors_by_group.items():
         report.failures += [
-            failed(f'{partition} of group "{group_id}" is not reset', error) for partition, error in errors.items() if error is not None
+            failed(f'cannot reset {partition} of group "{group_id}"', error) for partition, error in errors.items() if error is not None
         ]
     report.lines = _lines(options.output, done, errors_by_group)
     report.done_count = sum(_is_done(errors_by_group, one.group_id, partition) for one in done for partition in one.plan.offsets)

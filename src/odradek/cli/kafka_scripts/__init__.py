@@ -9,7 +9,7 @@ from typing import Final
 from odradek.cli.entry import Entry
 
 COMMAND: Final = Entry(
-    "list the scripts of Apache Kafka that odradek is too",
+    "list the Apache Kafka scripts that odradek provides",
     "odradek.cli.kafka_scripts.aliases",
     examples=("odradek kafka-scripts", "odradek kafka-scripts --into ./bin"),
 )

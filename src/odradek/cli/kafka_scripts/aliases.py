@@ -14,7 +14,7 @@ _EXECUTABLE: Final = 0o755
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--into", type=Path, metavar="DIR", help="write them as executable files, for scripts that call scripts")
+    parser.add_argument("--into", type=Path, metavar="DIR", help="write them as executable files, for use by other scripts")
 
 
 def run(options: argparse.Namespace) -> int:
@@ -29,7 +29,7 @@ def run(options: argparse.Namespace) -> int:
         for name in SCRIPTS:
             file = directory / f"{name}.sh"
             if file.exists() and _text(name) != file.read_text(errors="replace"):
-                raise CommandFailed(f"{file} is there already, and is not ours", help_line="name another directory")
+                raise CommandFailed(f"{file} already exists and was not written by odradek", help_line="choose another directory")
             file.write_text(_text(name))
             file.chmod(_EXECUTABLE)
     except OSError as error:

@@ -23,25 +23,25 @@ SCRIPTS: Final = {
         "list and describe groups, reset and delete their offsets", "odradek.cli.kafka_scripts.groups.consumer_groups"
     ),
     "kafka-groups": Entry("list groups of every type", "odradek.cli.kafka_scripts.groups.groups"),
-    "kafka-cluster": Entry("print the id of a cluster and where its brokers are", "odradek.cli.kafka_scripts.cluster.cluster"),
-    "kafka-client-metrics": Entry("have clients push metrics, and say which", "odradek.cli.kafka_scripts.configs.client_metrics"),
+    "kafka-cluster": Entry("print the cluster id and the broker endpoints", "odradek.cli.kafka_scripts.cluster.cluster"),
+    "kafka-client-metrics": Entry("manage client metrics subscriptions", "odradek.cli.kafka_scripts.configs.client_metrics"),
     "kafka-configs": Entry("describe and change settings, quotas and SCRAM passwords", "odradek.cli.kafka_scripts.configs.configs"),
-    "kafka-acls": Entry("list, add and remove who may do what", "odradek.cli.kafka_scripts.configs.acls"),
+    "kafka-acls": Entry("list, add and remove ACLs", "odradek.cli.kafka_scripts.configs.acls"),
     "kafka-get-offsets": Entry("print the offsets of partitions", "odradek.cli.kafka_scripts.records.get_offsets"),
     "kafka-broker-api-versions": Entry(
         "print which versions of each API the brokers offer", "odradek.cli.kafka_scripts.cluster.broker_api_versions"
     ),
-    "kafka-metadata-quorum": Entry("print who keeps the metadata", "odradek.cli.kafka_scripts.cluster.metadata_quorum"),
-    "kafka-features": Entry("show and change what all nodes have agreed on", "odradek.cli.kafka_scripts.cluster.features"),
-    "kafka-log-dirs": Entry("print how much each replica takes on the disks of brokers", "odradek.cli.kafka_scripts.topics.log_dirs"),
-    "kafka-reassign-partitions": Entry("have partitions kept by other brokers", "odradek.cli.kafka_scripts.topics.reassign_partitions"),
-    "kafka-leader-election": Entry("have partitions elect a leader", "odradek.cli.kafka_scripts.topics.leader_election"),
+    "kafka-metadata-quorum": Entry("describe the metadata quorum", "odradek.cli.kafka_scripts.cluster.metadata_quorum"),
+    "kafka-features": Entry("show and change feature levels", "odradek.cli.kafka_scripts.cluster.features"),
+    "kafka-log-dirs": Entry("print the disk usage of each replica", "odradek.cli.kafka_scripts.topics.log_dirs"),
+    "kafka-reassign-partitions": Entry("reassign partitions to other brokers", "odradek.cli.kafka_scripts.topics.reassign_partitions"),
+    "kafka-leader-election": Entry("trigger partition leader elections", "odradek.cli.kafka_scripts.topics.leader_election"),
     "kafka-delete-records": Entry("delete the records of partitions up to an offset", "odradek.cli.kafka_scripts.records.delete_records"),
-    "kafka-transactions": Entry("show transactions, find hanging ones and end them", "odradek.cli.kafka_scripts.records.transactions"),
+    "kafka-transactions": Entry("show transactions, find and abort hanging ones", "odradek.cli.kafka_scripts.records.transactions"),
     "kafka-dump-log": Entry("print segments, indexes and producer snapshots", "odradek.cli.kafka_scripts.records.dump_log"),
-    "kafka-storage": Entry("make directories into those of a node", "odradek.cli.kafka_scripts.cluster.storage"),
-    "kafka-producer-perf-test": Entry("measure how fast records are written", "odradek.cli.kafka_scripts.records.producer_perf_test"),
-    "kafka-consumer-perf-test": Entry("measure how fast records are read", "odradek.cli.kafka_scripts.records.consumer_perf_test"),
+    "kafka-storage": Entry("format the data directories of a node", "odradek.cli.kafka_scripts.cluster.storage"),
+    "kafka-producer-perf-test": Entry("measure producer throughput", "odradek.cli.kafka_scripts.records.producer_perf_test"),
+    "kafka-consumer-perf-test": Entry("measure consumer throughput", "odradek.cli.kafka_scripts.records.consumer_perf_test"),
 }
 
 

@@ -31,12 +31,12 @@ def segments_in(directory: Path) -> tuple[list[Path], str]:
 def _no_segments(directory: Path, files: list[Path]) -> CommandFailed:
     partitions = [path for path in files if path.is_dir() and any(path.glob(f"*{_SEGMENT_SUFFIX}"))]
     if not partitions:
-        return CommandFailed(f"there is no segment in {directory}", help_line="name the directory of a partition, or a file")
+        return CommandFailed(f"{directory} contains no segments", help_line="specify a partition directory or a file")
     # Internal topics come last.
     partitions.sort(key=lambda path: path.name.startswith("__"))
     named = ", ".join(path.name for path in partitions[:_PARTITIONS_NAMED_MAX])
     further = len(partitions) - _PARTITIONS_NAMED_MAX
     return CommandFailed(
-        f"there is no segment in {directory}, but there are logs below it: {named}{f' and {further} more' if further > 0 else ''}",
+        f"{directory} contains no segments, but its subdirectories do: {named}{f' and {further} more' if further > 0 else ''}",
         help_line=f"odradek log dump {partitions[0]}",
     )

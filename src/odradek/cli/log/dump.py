@@ -61,14 +61,14 @@ class DumpedEntry:
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
-        "files", metavar="FILE", nargs="+", type=Path, help="files of a partition or of a log directory; of a directory, its segments"
+        "files", metavar="FILE", nargs="+", type=Path, help="files of a partition or log directory; a directory means all its segments"
     )
     parser.add_argument(
         "--records",
         "--print-records",
         "--deep",
         action="store_true",
-        help="print the records in each batch too; those of the metadata and of snapshots are always printed",
+        help="also print the records in each batch; always on for metadata logs and snapshots",
     )
     add_output_argument(parser)
 
@@ -88,7 +88,7 @@ def run(options: argparse.Namespace) -> int:
             # The error is from stdout, not from the file.
             raise
         except FileNotFoundError:
-            raise CommandFailed(f"there is no file {path}") from None
+            raise CommandFailed(f"{path} does not exist") from None
         except OSError as error:
             raise CommandFailed(f"{path} cannot be read", why=error.strerror) from error
         except OdradekError as error:
@@ -109,7 +109,7 @@ def _files_of(named: Iterable[Path]) -> list[Path]:
             raise CommandFailed(f"{path} cannot be read", why=error.strerror) from error
         paths += segments
         if others:
-            print(f"passed over in {path}: {others}", file=sys.stderr)
+            print(f"skipped in {path}: {others}", file=sys.stderr)
     return paths
 
 
@@ -126,7 +126,7 @@ def _entries(path: Path, *, has_records: bool) -> Iterator[DumpedEntry]:
         with_records = has_records or kind is LogKind.METADATA
         return (DumpedEntry(*batch) for batch in segment_batches(path, kind, has_records=with_records))
     known = ", ".join([*_SEGMENT_SUFFIXES, *READER_BY_SUFFIX, *READER_BY_NAME])
-    raise CommandFailed(f"{path} does not have the name of a log's file", help_line=f"known are {known}")
+    raise CommandFailed(f"{path} is not a recognized log file name", help_line=f"recognized names: {known}")
 
 
 def _print_json(path: Path, entries: Iterable[DumpedEntry]) -> None:

@@ -109,7 +109,7 @@ def _coordinator_content(record: Record, module: ModuleType) -> Fields:
     key_type = next((message_type for message_type in types if message_type.NAME.endswith("Key")), None)
     value_type = next((message_type for message_type in types if message_type.NAME.endswith("Value")), None)
     if len(key) < 2 or key_type is None or value_type is None:
-        raise CorruptRecords(f"no record of a coordinator has type {number}")
+        raise CorruptRecords(f"unknown coordinator record type {number}")
     key_message, _ = key_type.decode(key, 2, key_type.VERSION_MAX)
     fields: Fields = {"type": key_type.NAME.removesuffix("Key"), "key": message_data(key_message), "data": None}
     if record.value is not None:

@@ -55,9 +55,9 @@ def _next_batch(file: BinaryIO, position: int, file_size: int) -> bytes | None:
         return None
     size = int.from_bytes(front[8:12], "big", signed=True) + 12
     if len(front) < _FRONT_SIZE or position + size > file_size:
-        raise CorruptRecords(f"the file ends inside the batch at position {position}: {file_size - position} bytes are left of it")
+        raise CorruptRecords(f"the file ends inside the batch at position {position}: only {file_size - position} bytes remain")
     if size < _FRONT_SIZE:
-        raise CorruptRecords(f"the batch at position {position} has an impossible size")
+        raise CorruptRecords(f"the batch at position {position} has an invalid size")
     return front + file.read(size - _FRONT_SIZE)
 
 

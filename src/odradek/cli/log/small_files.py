@@ -40,7 +40,7 @@ def time_index(path: Path) -> Iterator[Fields]:
     for timestamp, relative_offset in _entries(path, _TIME_INDEX_ENTRY):
         entry = (timestamp, base_offset + relative_offset)
         if entry[0] < last[0] or entry[1] < last[1]:
-            raise CorruptRecords(f"the entry for timestamp {entry[0]} and offset {entry[1]} goes behind the one before it")
+            raise CorruptRecords(f"the entry for timestamp {entry[0]} and offset {entry[1]} is out of order")
         last = entry
         yield {"timestamp": time_text(timestamp), "timestamp_ms": timestamp, "offset": entry[1]}
 
@@ -102,7 +102,7 @@ def _checkpoint(path: Path, columns: tuple[str, ...]) -> Iterator[Fields]:
     if len(lines) < 3 or lines[0] != "0" or lines[-1]:
         raise CorruptRecords("it is not a checkpoint of version 0")
     if lines[1] != str(len(lines) - 3):
-        raise CorruptRecords(f"it announces {lines[1]} entries and has {len(lines) - 3}")
+        raise CorruptRecords(f"it declares {lines[1]} entries but has {len(lines) - 3}")
     for line in lines[2:-1]:
         fields = line.split()
         if len(fields) != len(columns):
@@ -126,7 +126,7 @@ def properties_file(path: Path) -> Iterator[Fields]:
     try:
         yield dict(parse_properties(_text(path)))
     except ValueError as error:
-        raise CorruptRecords(f"it is not a file of properties: {error}") from error
+        raise CorruptRecords(f"it is not a properties file: {error}") from error
 
 
 def partition_metadata(path: Path) -> Iterator[Fields]:
@@ -149,7 +149,7 @@ def _number(text: str) -> int:
     try:
         return int(text)
     except ValueError as error:
-        raise CorruptRecords(f"{text!r} stands where a number belongs") from error
+        raise CorruptRecords(f"expected a number, found {text!r}") from error
 
 
 Reader = Callable[[Path], Iterator[Fields]]

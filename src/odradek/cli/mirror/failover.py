@@ -31,7 +31,7 @@ def run(options: argparse.Namespace) -> int:
     if len(flows) != 1:
         raise CommandFailed(
             f"there are several flows: {', '.join(map(str, flows))}",
-            help_line="name the cluster to go to with --clusters",
+            help_line="select the target cluster with --clusters",
             code=ExitCode.WRONG_USAGE,
         )
     return asyncio.run(_failover(flows[0], options)).show()
@@ -46,16 +46,16 @@ async def _failover(flow: Flow, options: argparse.Namespace) -> Report:
     moves = plan.moves
     possible = [one for one in moves if one.is_possible]
     rows = [row for one in moves for row in _rows(one)]
-    report = listing(options.output, COLUMNS, rows, none="no group has read anything that is copied")
+    report = listing(options.output, COLUMNS, rows, none="no group has committed offsets in a replicated topic")
     report.failures += [failed for one in moves if (failed := _obstacle(one, flow.target.alias)) is not None]
     if plan.lost is not None:
-        report.notes.append(f"note: {flow.source.alias} cannot be asked ({plan.lost}): these are the places of the last checkpoints")
+        report.notes.append(f"note: {flow.source.alias} is unreachable ({plan.lost}): these offsets are from the last checkpoints")
     else:
         copies = {place.copy.topic for one in moves for place in one.places}
         late = [one for one in await topic_lags(flow, wall_clock_ms()) if one.copy in copies and one.lag]
-        report.notes += [f"note: {one.lag} offsets of {one.topic} are not copied yet" for one in late]
+        report.notes += [f"note: {one.lag} offsets of {one.topic} are not replicated yet" for one in late]
     if possible and not options.dry_run:
-        confirm(options, f"Have {', '.join(one.group for one in possible)} go on in {flow.target.alias}?")
+        confirm(options, f"Fail over {', '.join((one.group for one in possible))} to {flow.target.alias}?")
         for one in possible:
             for error in await move(flow, one):
                 report.failures.append(CommandFailed(f"the group {one.group} was not moved: {error}"))
@@ -81,7 +81,7 @@ def _obstacle(planned: GroupMove, target: str) -> CommandFailed | None:
     """Return the reason why a group cannot fail over now, if any."""
     if not planned.places:
         return CommandFailed(
-            f"the group {planned.group} has no place in the copies", why="it has committed nothing in topics that are copied"
+            f"the group {planned.group} has no offsets to translate", why="it has no committed offsets in replicated topics"
         )
     if planned.used_in:
         used_in = " and ".join(planned.used_in)
@@ -90,8 +90,8 @@ def _obstacle(planned: GroupMove, target: str) -> CommandFailed | None:
         )
     if planned.missing:
         return CommandFailed(
-            f"the group {planned.group} has read more of {', '.join(planned.missing)} than {target} has",
-            why="the topic was emptied, deleted or made anew there",
-            help_line=f"choose its place with odradek group reset-offsets {planned.group}",
+            f"the group {planned.group} has read further in {', '.join(planned.missing)} than {target} reaches",
+            why="the topic was truncated, deleted or recreated there",
+            help_line=f"set its offsets with odradek group reset-offsets {planned.group}",
         )
     return None

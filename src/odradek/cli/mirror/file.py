@@ -14,15 +14,17 @@ if TYPE_CHECKING:
 
 def add_flow_arguments(parser: argparse.ArgumentParser, *, is_file_an_option: bool = False) -> None:
     """Add the options that `chosen_plan` reads. Set `is_file_an_option` if the command's positional arguments are not the file."""
-    about_file = "properties, as connect-mirror-maker takes them"
+    about_file = "a connect-mirror-maker properties file"
     if is_file_an_option:
         parser.add_argument("--file", type=Path, metavar="FILE", help=about_file)
     else:
         parser.add_argument("file", nargs="?", type=Path, metavar="FILE", help=about_file)
-    parser.add_argument("--from", dest="source", metavar="ALIAS=HOST:PORT", help="copy from this cluster; needs no file")
-    parser.add_argument("--to", dest="target", metavar="ALIAS=HOST:PORT", help="copy to this cluster")
+    parser.add_argument("--from", dest="source", metavar="ALIAS=HOST:PORT", help="the source cluster; needs no file")
+    parser.add_argument("--to", dest="target", metavar="ALIAS=HOST:PORT", help="the target cluster")
     parser.add_argument("--topics", metavar="REGEX,...", help="which topics; default: all")
-    parser.add_argument("--groups", metavar="REGEX,...", help="have these groups go on in the copies too, while nobody uses them there")
+    parser.add_argument(
+        "--groups", metavar="REGEX,...", help="sync the offsets of these groups to the target while they are inactive there"
+    )
     parser.add_argument("--clusters", metavar="ALIAS,...", help="only flows into these clusters of the file")
     parser.add_argument("--set", action="append", default=[], metavar="NAME=VALUE", help="a setting, as in the file")
 
@@ -46,8 +48,8 @@ def chosen_plan(options: argparse.Namespace) -> MirrorPlan:
             raise CommandFailed(f"{options.file} cannot be read: {error}") from error
     if (options.source is None) != (options.target is None) or (options.file is None and options.source is None):
         raise CommandFailed(
-            "no flow is named",
-            help_line="give a FILE, or --from east=HOST:PORT --to west=HOST:PORT",
+            "no replication flow is specified",
+            help_line="pass a FILE, or --from east=HOST:PORT --to west=HOST:PORT",
             code=ExitCode.WRONG_USAGE,
         )
     if options.source is not None:

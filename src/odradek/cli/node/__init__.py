@@ -5,7 +5,7 @@ from typing import Final
 from odradek.cli.entry import Entry
 
 UP: Final = Entry(
-    "start a node or a cluster; an empty data directory is set up",
+    "start a node or a cluster; formats an empty data directory",
     "odradek.cli.node.up",
     examples=("odradek up --nodes 3", "odradek up --data ./data --port 19092 --set num.partitions=3"),
 )

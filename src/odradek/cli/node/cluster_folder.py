@@ -57,9 +57,7 @@ def described_cluster(folder: Path) -> ClusterDescription | None:
         return None
     properties = read_properties_file(file).properties
     if not properties.get(_NODES, "").isdecimal() or not properties.get(_CLUSTER_ID):
-        raise CommandFailed(
-            f"{file} does not say {_NODES} and {_CLUSTER_ID}", help_line="the directories of the nodes have meta.properties"
-        )
+        raise CommandFailed(f"{file} does not specify {_NODES} and {_CLUSTER_ID}", help_line="see meta.properties in the node directories")
     return ClusterDescription(properties[_CLUSTER_ID], int(properties[_NODES]), properties.get(_CONTROLLERS))
 
 
@@ -80,7 +78,8 @@ def refuse_cluster(directory: Path) -> None:
         size = found.nodes_count
         raise CommandFailed(
             f"{directory} has the data of a cluster of {size} nodes",
-            help_line=f"go on with `odradek up --nodes {size} --data {directory}`, or begin a single node in another directory with --data",
+            help_line=f"restart it with `odradek up --nodes {size} --data {directory}`, or start a single node in another directory "
+            "with --data",
         )
 
 
@@ -91,14 +90,14 @@ def refuse_other_data(folder: Path, node_count: int) -> None:
         CommandFailed: the folder holds other data.
     """
     found = described_cluster(folder)
-    beside = f"begin a cluster of {node_count} in another directory with --data"
+    beside = f"start a cluster of {node_count} in another directory with --data"
     if found is not None:
         _refuse_other_size(folder, found, node_count, beside)
         return
     if (folder / META_PROPERTIES).exists():
         raise CommandFailed(
             f"{folder} has the data of a single node",
-            help_line=f"go on with `odradek up --data {folder}`, which others can join (--join), or {beside}",
+            help_line=f"restart it with `odradek up --data {folder}`, which other nodes can join (--join), or {beside}",
         )
     try:
         names = {path.name for path in folder.iterdir()} - HARMLESS_NAMES - {_UNFINISHED}
@@ -107,7 +106,7 @@ def refuse_other_data(folder: Path, node_count: int) -> None:
     except OSError as error:
         raise CommandFailed(f"{folder} cannot be used: {(error.strerror or str(error)).lower()}") from error
     if names:
-        raise CommandFailed(f"{folder} is not empty (it holds {min(names)}), and no data of a cluster", help_line=beside)
+        raise CommandFailed(f"{folder} is not empty (it holds {min(names)}) and is not a cluster's data directory", help_line=beside)
 
 
 def _refuse_other_size(folder: Path, found: ClusterDescription, node_count: int, beside: str) -> None:
@@ -115,16 +114,15 @@ def _refuse_other_size(folder: Path, found: ClusterDescription, node_count: int,
     what = f"{folder} has the data of a cluster of {size} nodes, not of {node_count}"
     go_on = f"`odradek up --nodes {size} --data {folder}`"
     if node_count != size and found.controllers is None:
-        raise CommandFailed(
-            what, why="an earlier version made it, and the votes of its nodes are fixed", help_line=f"go on with {go_on}, or {beside}"
-        )
+        raise CommandFailed(what, why="an earlier version created it with static voters", help_line=f"restart it with {go_on}, or {beside}")
     left = [node_directory(node_id) for node_id in range(node_count + 1, size + 1) if (folder / node_directory(node_id)).exists()]
     if left:
         drained = " ".join(str(node_id) for node_id in range(node_count + 1, size + 1))
         raise CommandFailed(
             what,
-            why=f"what {', '.join(left)} has may be nowhere else",
-            help_line=f"go on with {go_on}; to take nodes away, `odradek broker drain {drained}` first, and delete their directories",
+            why=f"{', '.join(left)} may hold the only copy of some data",
+            help_line=f"restart it with {go_on}; to remove nodes, run `odradek broker drain {drained}` first, then delete their "
+            "directories",
         )
 
 
@@ -144,8 +142,8 @@ def format_nodes(folder: Path, settings_by_node: Mapping[int, Settings], only: C
     if len(lost) * 2 >= len(former_ids):
         raise CommandFailed(
             f"{folder} lacks the data of {len(lost)} of {len(former_ids)} nodes: {', '.join(map(node_directory, lost))}",
-            why="those that are left are no majority, and what only the lost ones had is gone",
-            help_line="bring the directories back from where they are, or begin a new cluster in another one with --data",
+            why="the remaining nodes are not a majority, and data held only by the missing nodes is lost",
+            help_line="restore the directories, or start a new cluster in another directory with --data",
         )
     if cluster is None:
         cluster = _new_cluster(settings_by_node)

@@ -239,10 +239,10 @@ def _end_with(lifeline: int) -> None:
 
 
 def _ended_sentence(end: SayEnded) -> str:
-    how = f"was ended by {signal.Signals(-end.exit_code).name}" if end.exit_code < 0 else f"ended by itself with exit code {end.exit_code}"
+    how = f"was killed by {signal.Signals(-end.exit_code).name}" if end.exit_code < 0 else f"exited with code {end.exit_code}"
     if end.pause_ms is None:
         return f"node {end.node_id} {how}: without a majority of its nodes the cluster cannot start, so all of them stop"
-    return f"node {end.node_id} {how}; it is started again in {end.pause_ms / 1000:.3g} s"
+    return f"node {end.node_id} {how}; restarting it in {end.pause_ms / 1000:.3g} s"
 
 
 def _now_ms() -> int:

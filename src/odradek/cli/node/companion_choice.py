@@ -16,19 +16,19 @@ from odradek.config.broker.listeners import Endpoint
 
 
 def add_companion_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--registry", action="store_true", help="serve schemas too, as `odradek registry` does")
+    parser.add_argument("--registry", action="store_true", help="also run a schema registry, like `odradek registry`")
     parser.add_argument(
         "--registry-port",
         type=port_number,
         metavar="PORT",
-        help=f"the same, at this port; default: {registry.PORT_DEFAULT}; 0 takes any free one",
+        help=f"the same, on this port; default: {registry.PORT_DEFAULT}; 0 picks a free port",
     )
-    parser.add_argument("--connect", action="store_true", help="move data too, as `odradek connect run` does")
+    parser.add_argument("--connect", action="store_true", help="also run a Connect worker, like `odradek connect run`")
     parser.add_argument(
         "--connect-port",
         type=port_number,
         metavar="PORT",
-        help=f"the same, at this port; default: {CONNECT_PORT_DEFAULT}; 0 takes any free one",
+        help=f"the same, on this port; default: {CONNECT_PORT_DEFAULT}; 0 picks a free port",
     )
     parser.add_argument("--users", type=Path, metavar="FILE", help="the users of the registry and Connect; default with --secure: admin")
 

@@ -32,7 +32,7 @@ def main() -> int:
     else:
         from odradek.cli.registry.run import add_arguments
         from odradek.cli.registry.serving import run_registry as serve
-    server = "worker of Connect" if kind == "connect" else "registry"
+    server = "Connect worker" if kind == "connect" else "registry"
     parser = argparse.ArgumentParser()
     add_arguments(parser)
     options = parser.parse_args(words)

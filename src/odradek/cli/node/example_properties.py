@@ -6,10 +6,10 @@ import argparse
 from typing import Final
 
 EXAMPLE: Final = """\
-# One node, broker and controller at once. It is set up once and then started:
+# A combined broker and controller. Format it once, then start it:
 #   odradek storage format --standalone -t "$(odradek storage random-uuid)" -c server.properties
 #   odradek start server.properties
-# The names are those of Apache Kafka; what is not set has its default.
+# The names are those of Apache Kafka; omitted settings use their defaults.
 
 process.roles=broker,controller
 node.id=1
@@ -19,13 +19,13 @@ listeners=PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093
 controller.listener.names=CONTROLLER
 controller.quorum.bootstrap.servers=localhost:9093
 
-# One or more directories, from where the node is started; from the root is safer.
+# One or more directories, relative to the working directory; absolute paths are safer.
 log.dirs=data
 
-# Topics that clients create by writing to them.
+# Partition count of automatically created topics.
 num.partitions=1
 
-# One node keeps one replica of each topic. Kafka's default of 3 for its own topics leaves consumers and transactions waiting.
+# A single node holds one replica. Kafka's default of 3 for internal topics would block consumer groups and transactions.
 offsets.topic.replication.factor=1
 transaction.state.log.replication.factor=1
 transaction.state.log.min.isr=1

@@ -19,8 +19,8 @@ def exposure_notice(settings: Settings) -> str | None:
     endpoint = open_listeners[0]
     where = f"port {endpoint.port} of {endpoint.host or 'this machine'}"
     return (
-        f"everybody who can reach {where} can read, write and delete everything here: listener {endpoint.name} asks for no login. "
-        "`odradek up --secure` makes a user and a certificate; docs/security.md has the rest"
+        f"anyone who can reach {where} can read, write and delete all data: listener {endpoint.name} requires no authentication. "
+        "`odradek up --secure` creates a user and a certificate; see docs/security.md"
     )
 
 

@@ -60,7 +60,7 @@ def ask_cluster(addresses: Sequence[Address], login: Mapping[str, str]) -> Invit
     if all(is_loopback(one.host) for one in found.controllers) and not all(is_loopback(one.host) for one in addresses):
         raise CommandFailed(
             f"the cluster at {names} cannot be joined from another machine: its controllers listen at {found.controllers[0]}",
-            help_line="start its node again with --host NAME, the name by which other machines reach it",
+            help_line="restart its node with --host NAME, the name by which other machines reach it",
         )
     return found
 
@@ -74,8 +74,8 @@ def invitation(listing: ClusterListing, quorum: QuorumDescription) -> Invitation
     if any(voter.directory_id == ZERO_UUID for voter in quorum.voters.values()):
         raise CommandFailed(
             "the cluster cannot be joined: its voters are fixed by controller.quorum.voters",
-            help_line="`odradek feature set kraft.version=1` makes them changeable; or write a server.properties for the new "
-            "node, with process.roles=broker and the same voters: docs/cluster.md",
+            help_line="`odradek feature set kraft.version=1` enables dynamic voters; or write a server.properties for the new node, "
+            "with process.roles=broker and the same voters: docs/cluster.md",
         )
     taken = taken_node_ids(listing, quorum)
     return Invitation(listing.cluster_id, max(taken) + 1, len(listing.brokers) + 1, tuple(quorum.endpoints.values()))

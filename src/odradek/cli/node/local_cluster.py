@@ -67,13 +67,15 @@ def cluster_properties(
     chosen = sorted(CHOSEN_SETTINGS & given.keys())
     if chosen:
         raise CommandFailed(
-            f"{', '.join(chosen)} cannot be set with --nodes, which gives every node its own",
-            help_line="leave it out; --host, --port and --data say where the nodes are",
+            f"{', '.join(chosen)} cannot be set with --nodes, which sets it for each node",
+            help_line="remove it, and use --host, --port and --data instead",
             code=ExitCode.WRONG_USAGE,
         )
     first = PORT_DEFAULT if port is None else port or free_ports(node_count)
     if first + node_count - 1 > PORT_MAX:
-        raise CommandFailed(f"{node_count} nodes need the ports from {first} on, and the last one is {PORT_MAX}", code=ExitCode.WRONG_USAGE)
+        raise CommandFailed(
+            f"{node_count} nodes need consecutive ports from {first}, but the highest port is {PORT_MAX}", code=ExitCode.WRONG_USAGE
+        )
     node_ids = range(1, node_count + 1)
     # All controller ports are on the same side of the client ports, even near the end of the port range.
     first_controller = controller_port(first + node_count - 1) - node_count + 1
@@ -140,7 +142,7 @@ def free_ports(node_count: int) -> int:
             except OSError:
                 continue
         return first
-    raise CommandFailed(f"no {node_count} free ports in a row were found", help_line="name the first one with --port")
+    raise CommandFailed(f"could not find {node_count} consecutive free ports", help_line="specify the first port with --port")
 
 
 def replication_properties(node_count: int) -> dict[str, str]:

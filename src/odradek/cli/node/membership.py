@@ -72,8 +72,8 @@ def membership_of(options: argparse.Namespace, file: Mapping[str, str], assignme
         return Membership(directory, read_properties_file(kept).properties if kept.exists() else {})
     if options.host is None and not all(is_loopback(address.host) for address in options.join):
         raise CommandFailed(
-            "the other nodes have to reach this one",
-            help_line="add --host NAME, the name or the address by which they do",
+            "the other nodes must be able to reach this one",
+            help_line="add --host NAME, a host name or address that they can reach",
             code=ExitCode.WRONG_USAGE,
         )
     # Loads a client, which a node that starts alone does not need.

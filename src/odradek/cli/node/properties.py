@@ -92,7 +92,7 @@ def for_one_node(properties: Mapping[str, str]) -> dict[str, str]:
     """`properties` with replication factors and minimum ISRs capped at 1. Higher values would fail topic creation or writes."""
     lowered = [name for name in REPLICAS_PROPERTIES if properties.get(name, "").isdecimal() and int(properties[name]) > 1]
     if lowered:
-        log.warning(f"a single node keeps one replica: {', '.join(lowered)} are taken as 1")
+        log.warning(f"a single node holds one replica: {', '.join(lowered)} are lowered to 1")
     return {**properties, **dict.fromkeys(lowered, "1")}
 
 
@@ -146,7 +146,7 @@ def data_directory_default(environment: Mapping[str, str]) -> Path:
         return Path.home() / ".local" / "share" / "odradek"
     except RuntimeError as error:
         what = "there is no data directory, because this user has no home directory"
-        raise CommandFailed(what, help_line="name a directory with --data DIR", code=ExitCode.WRONG_USAGE) from error
+        raise CommandFailed(what, help_line="specify a directory with --data DIR", code=ExitCode.WRONG_USAGE) from error
 
 
 def read_properties_file(path: Path) -> PropertiesFile:
@@ -164,8 +164,8 @@ def read_properties_file(path: Path) -> PropertiesFile:
         raise CommandFailed(f"{path} is not a properties file: {error}") from error
     if file.read_otherwise:
         log.warning(
-            f"{path} is read as UTF-8; Apache Kafka reads ISO-8859-1, which changes {', '.join(file.read_otherwise)}: "
-            "write letters beyond ASCII as \\uXXXX for both"
+            f"{path} is read as UTF-8; Apache Kafka reads ISO-8859-1, which changes {', '.join(file.read_otherwise)}: write non-ASCII "
+            "characters as \\uXXXX for both"
         )
     return file
 
@@ -174,7 +174,7 @@ def _one_directory(directory: Path) -> str:
     """`directory` as the only entry of `log.dirs`, absolute, so that the printed path is valid everywhere."""
     text = str(directory.absolute())
     if "," in text:
-        raise CommandFailed(f"--data {text} has a comma in its path, which log.dirs would take for two directories")
+        raise CommandFailed(f"--data {text} has a comma in its path, which log.dirs would read as two directories")
     return text
 
 

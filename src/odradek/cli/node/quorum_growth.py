@@ -98,7 +98,7 @@ class _Candidate:
             except ClientError as error:
                 failures_count += 1
                 if failures_count == FAILURES_BEFORE_WARNING:
-                    log.warning("controller has no vote yet", extra={"node": self._node_id, "reason": str(error)})
+                    log.warning("controller is not a voter yet", extra={"node": self._node_id, "reason": str(error)})
             await asyncio.sleep(CHECK_INTERVAL_S)
         await releasing
         if self._raising is not None:
@@ -140,5 +140,5 @@ class _Candidate:
             own = self._directory_id if one == self._node_id else None
             voter = NewVoter(own or quorum.observers[one].directory_id, quorum.listener_name or "CONTROLLER", controllers[one])
             await self._admin.add_voter(one, voter)
-        log.info("controllers have a vote now", extra={"nodes": ",".join(map(str, added))})
+        log.info("controllers were added as voters", extra={"nodes": ",".join(map(str, added))})
         return True

@@ -44,7 +44,7 @@ def add_log_arguments(parser: argparse.ArgumentParser, *, level_default: str) ->
         action="append",
         default=[],
         metavar="[LOGGER=]LEVEL",
-        help=f"{', '.join(LEVEL_BY_NAME)}; of one logger with odradek.net=DEBUG; default: {level_default}",
+        help=f"{', '.join(LEVEL_BY_NAME)}; for one logger: odradek.net=DEBUG; default: {level_default}",
     )
     parser.set_defaults(log_level_default=level_default)
 
@@ -149,7 +149,7 @@ def refuse_ports_in_use(endpoints: Iterable[Endpoint]) -> None:
         host = "every address" if endpoint.host in WILDCARD_HOSTS else endpoint.host
         raise CommandFailed(
             f"cannot listen on port {endpoint.port} of {host} for listener {endpoint.name}: "
-            + (f"{owner} has it" if owner is not None else "another process has it"),
+            + (f"{owner} is using it" if owner is not None else "another process is using it"),
             help_line="stop it, or choose another port (`--port` of `odradek up`, `listeners` in a server.properties)",
         )
 
@@ -208,6 +208,6 @@ def _levels(arguments: Iterable[str]) -> Mapping[str, str]:
         name, _, level = argument.rpartition("=")
         if level.upper() not in LEVEL_BY_NAME:
             allowed = ", ".join(LEVEL_BY_NAME)
-            raise CommandFailed(f"--log-level {argument}: there is no level {level!r}; there are {allowed}", code=ExitCode.WRONG_USAGE)
+            raise CommandFailed(f"--log-level {argument}: unknown level {level!r}; choose from {allowed}", code=ExitCode.WRONG_USAGE)
         levels[name or ROOT_LOGGER_NAME] = level.upper()
     return levels

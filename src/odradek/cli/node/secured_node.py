@@ -113,14 +113,17 @@ def check_folder_of_member(data: Path) -> None:
     folder = security_folder_of(data)
     if not folder.authority.exists() or not folder.secrets.exists():
         raise CommandFailed(
-            f"this node has nothing yet with which the nodes of the cluster would let it in: {folder.directory} is missing",
-            help_line=f"copy that folder from one of them, as in: scp -r OTHER:DATA.security {folder.directory}",
+            f"this node has no credentials for the cluster: {folder.directory} is missing",
+            help_line=f"copy that folder from another node, for example: scp -r OTHER:DATA.security {folder.directory}",
         )
 
 
 def how_clients_connect(folder: SecurityFolder, address: str) -> str:
     """The connection hint that `up` prints after the ready line."""
-    return f"Clients log in with {folder.properties}, as in: odradek context add secured -b {address} --config {folder.properties} --use"
+    return (
+        f"Clients authenticate with {folder.properties}, for example: odradek context add secured -b {address} --config "
+        f"{folder.properties} --use"
+    )
 
 
 def reached_by(host: str | None, advertised: str = "") -> list[str]:

@@ -98,7 +98,7 @@ def complete_folder(folder: SecurityFolder, hosts: Sequence[str]) -> NodeSecrets
     except (Misuse, ValueError, KeyError) as error:
         raise CommandFailed(
             f"{folder.directory} cannot be used: {error}",
-            help_line="bring its files back from another node; or move it away, and new ones are made, for nodes and for clients",
+            help_line="restore its files from another node, or move it away to generate new credentials for nodes and clients",
         ) from error
     return NodeSecrets(user_password, node_password, token_secret)
 
@@ -107,7 +107,9 @@ def _renew_certificates(folder: SecurityFolder, hosts: Sequence[str]) -> None:
     try:
         from odradek.security.self_signed import is_good, issued, new_authority
     except ImportError as error:
-        raise CommandFailed("--secure makes a certificate, which needs a library", help_line=install_command("security")) from error
+        raise CommandFailed(
+            "--secure creates a certificate, which needs a library that is not installed", help_line=install_command("security")
+        ) from error
     now = datetime.datetime.now(datetime.UTC)
     is_renewed = not folder.authority.exists() or not is_good(folder.authority.read_bytes(), (), now)
     if is_renewed:

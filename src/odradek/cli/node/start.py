@@ -17,10 +17,10 @@ from odradek.config.broker.settings_file import load_broker_settings
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--example", action=PrintExample, nargs=0, help="print a server.properties that starts, and exit")
-    parser.add_argument("file", type=Path, metavar="FILE", help="a server.properties with Kafka's names")
+    parser.add_argument("--example", action=PrintExample, nargs=0, help="print a working server.properties and exit")
+    parser.add_argument("file", type=Path, metavar="FILE", help="a Kafka server.properties")
     parser.add_argument(
-        "--set", "--override", action="append", default=[], metavar="NAME=VALUE", help="one setting instead of the file's; can be repeated"
+        "--set", "--override", action="append", default=[], metavar="NAME=VALUE", help="override a setting of the file; can be repeated"
     )
     parser.add_argument(
         "--check",

@@ -48,14 +48,14 @@ log = logging.getLogger("odradek.cli")
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--nodes", type=node_count, default=1, metavar="N", help="start a cluster of N nodes on ports in a row; default: 1")
-    parser.add_argument("--join", type=cluster_addresses, metavar="HOST:PORT,...", help="become a member of the cluster that serves there")
+    parser.add_argument("--nodes", type=node_count, default=1, metavar="N", help="start N nodes on consecutive ports; default: 1")
+    parser.add_argument("--join", type=cluster_addresses, metavar="HOST:PORT,...", help="join the cluster at this address")
     parser.add_argument("--data", type=Path, metavar="DIR", help="data directory; default: ~/.local/share/odradek")
     parser.add_argument("--host", help=f"address to listen on; default: {HOST_DEFAULT}, this machine only; 0.0.0.0 is every address")
-    parser.add_argument("--port", type=port_number, help=f"default: {PORT_DEFAULT}; 0 takes any free one")
-    parser.add_argument("--config", type=Path, metavar="FILE", help="a server.properties with Kafka's names")
-    parser.add_argument("--set", action="append", default=[], metavar="NAME=VALUE", help="one setting of Kafka's; can be repeated")
-    parser.add_argument("--secure", action="store_true", help="speak TLS and want a login; says how clients connect")
+    parser.add_argument("--port", type=port_number, help=f"default: {PORT_DEFAULT}; 0 picks a free port")
+    parser.add_argument("--config", type=Path, metavar="FILE", help="a Kafka server.properties")
+    parser.add_argument("--set", action="append", default=[], metavar="NAME=VALUE", help="a Kafka setting; can be repeated")
+    parser.add_argument("--secure", action="store_true", help="require TLS and SASL; prints how clients connect")
     add_companion_arguments(parser)
     add_metrics_argument(parser)
     add_log_arguments(parser, level_default="WARN")
@@ -66,7 +66,7 @@ def run(options: argparse.Namespace) -> int:
     file = read_properties_file(options.config) if options.config is not None else PropertiesFile()
     assignments = parse_assignments(options.set, option="--set")
     if options.nodes > 1 and options.join is not None:
-        raise CommandFailed("--nodes begins a cluster, and --join becomes a member of another: give one of them", code=ExitCode.WRONG_USAGE)
+        raise CommandFailed("--nodes starts a new cluster and --join joins an existing one: use only one", code=ExitCode.WRONG_USAGE)
     check_companions(options)
     if options.nodes > 1:
         # This imports the broker before the checks, so that every forked node starts with it loaded.

@@ -60,7 +60,7 @@ def run_cluster(options: argparse.Namespace, file: PropertiesFile, assignments: 
     if notice is not None:
         log.warning(notice)
     if options.host in WILDCARD_HOSTS:
-        log.warning("clients on other machines are told localhost for most nodes: --host NAME names this machine as they know it")
+        log.warning("most nodes advertise localhost, which clients on other machines cannot reach: set --host NAME to this machine's name")
     refuse_other_data(folder, options.nodes)
     _refuse_ports_in_use(settings_by_node)
     before = described_cluster(folder)
@@ -111,7 +111,7 @@ def _metrics_of(first: MetricsAddress | None, node_id: int) -> MetricsAddress | 
 
 def _format(folder: Path, settings_by_node: Mapping[int, Settings], only: Collection[int] | None = None) -> None:
     for node_id in format_nodes(folder, settings_by_node, only):
-        log.warning(f"node {node_id} had no data any more: it begins anew and copies what the others have")
+        log.warning(f"node {node_id} has lost its data: it starts empty and replicates from the other nodes")
 
 
 def _prepare(options: argparse.Namespace, folder: Path, settings_by_node: Mapping[int, Settings], node_id: int) -> None:

@@ -41,7 +41,7 @@ log = logging.getLogger("odradek.cli")
 PROGRAM: Final = "odradek.cli.node.companion_process"
 REGISTRY: Final = "registry"
 CONNECT: Final = "connect"
-SERVER_BY_KIND: Final = {REGISTRY: "registry", CONNECT: "worker of Connect"}
+SERVER_BY_KIND: Final = {REGISTRY: "registry", CONNECT: "Connect worker"}
 # How long a shutdown waits for in-flight requests and tasks.
 STOP_S: Final = 5.0
 
@@ -75,7 +75,7 @@ class ServerBeside:
         self._process = None
         if code >= 0:
             return False
-        log.error(f"the {SERVER_BY_KIND[self.kind]} was ended by {signal.Signals(-code).name}; it is started again")
+        log.error(f"the {SERVER_BY_KIND[self.kind]} was killed by {signal.Signals(-code).name}; restarting it")
         self.start(self._bootstrap)
         return True
 
@@ -178,7 +178,7 @@ def run_with_companions(
     """
     node_id = settings[NODE_ID]
     companions = companions_of(options, settings, logins)
-    assert companions is not None, "the options ask for some"
+    assert companions is not None, "the options enable them"
 
     def on_serving(nodes: Mapping[int, ServingNode]) -> None:
         node = nodes[node_id]

@@ -40,7 +40,7 @@ def recovery_text(progress: RecoveryProgress) -> str:
     """Format the partitions, bytes, rate and remaining time."""
     parts = [f"opening logs: {progress.logs_done:,} of {progress.logs_total:,} partitions"]
     if progress.bytes_total:
-        parts.append(f"{bytes_text(progress.bytes_done)} of {bytes_text(progress.bytes_total)} read again")
+        parts.append(f"{bytes_text(progress.bytes_done)} of {bytes_text(progress.bytes_total)} recovered")
     if progress.bytes_done and progress.bytes_per_s:
         parts.append(f"{bytes_text(progress.bytes_per_s)}/s")
         left_ms = progress.left_ms

@@ -62,7 +62,7 @@ def add_output_argument(parser: argparse.ArgumentParser, outputs: Sequence[str] 
         choices=outputs,
         action=_Output,
         default=TABLE,
-        help="json: one object a line; yaml: a list",
+        help="json: one object per line; yaml: a list",
     )
 
 

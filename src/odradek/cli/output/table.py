@@ -94,7 +94,7 @@ def fitting_columns(
 
 def not_shown(names: Sequence[str]) -> str:
     """Return the footer that lists the dropped columns."""
-    return f"(not shown: {', '.join(names)}; a wider terminal or -o json has it)"
+    return f"(not shown: {', '.join(names)}; use a wider terminal or -o json)"
 
 
 def block_lines(names: Sequence[str], rows: Sequence[Row]) -> list[str]:

@@ -24,9 +24,9 @@ LISTENER_DEFAULT: Final = "CONTROLLER"
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("node", metavar="NODE", type=node_number, help="the node id of a controller that runs and has no vote yet")
+    parser.add_argument("node", metavar="NODE", type=node_number, help="the node id of a running controller that is not a voter")
     parser.add_argument(
-        "address", metavar="HOST:PORT", type=controller_address, help="its listener for controllers, as the others reach it"
+        "address", metavar="HOST:PORT", type=controller_address, help="its controller listener, as the other nodes reach it"
     )
     add_cluster_arguments(parser)
     add_change_arguments(parser)
@@ -50,12 +50,12 @@ def run(options: argparse.Namespace) -> int:
         voter = _new_voter(quorum, node_id, options.address)
         if options.dry_run:
             return changed(options.output, node_id, "would vote", len(quorum.voters) + 1)
-        if not is_wanted(options, f"Give node {node_id} a vote, as one of {len(quorum.voters) + 1}?"):
+        if not is_wanted(options, f"Add node {node_id} as a voter, for a total of {len(quorum.voters) + 1}?"):
             return not_wanted()
         try:
             await admin.add_voter(node_id, voter)
         except Refused as error:
-            raise refused(f"node {node_id} does not get a vote", error) from error
+            raise refused(f"cannot add node {node_id} as a voter", error) from error
         return changed(options.output, node_id, "votes", len(quorum.voters) + 1)
 
     return change(options, effect)
@@ -63,12 +63,12 @@ def run(options: argparse.Namespace) -> int:
 
 def _new_voter(quorum: QuorumDescription, node_id: int, address: Address) -> NewVoter:
     if node_id in quorum.voters:
-        raise CommandFailed(f"node {node_id} votes already")
+        raise CommandFailed(f"node {node_id} is already a voter")
     observer = quorum.observers.get(node_id)
     if observer is None or observer.directory_id == ZERO_UUID:
         raise CommandFailed(
             f"the quorum does not know node {node_id}",
-            why="a controller first has to follow the quorum without a vote",
+            why="a controller must first follow the quorum as an observer",
             help_line="start it with controller.quorum.bootstrap.servers; `odradek quorum describe` then shows it as an observer",
         )
     return NewVoter(observer.directory_id, quorum.listener_name or LISTENER_DEFAULT, address)

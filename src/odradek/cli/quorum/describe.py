@@ -40,7 +40,7 @@ def quorum_lines(quorum: QuorumDescription) -> list[str]:
         f"led by node {quorum.leader_id}",
         f"epoch {quorum.leader_epoch}",
         f"high watermark {quorum.high_watermark}",
-        f"voters {len(quorum.voters)}, of which {len(quorum.voters) // 2 + 1} decide",
+        f"voters {len(quorum.voters)}, majority {len(quorum.voters) // 2 + 1}",
     ]
     rows = [
         {

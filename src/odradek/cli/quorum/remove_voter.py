@@ -13,7 +13,7 @@ from odradek.client.errors import Refused
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("node", metavar="NODE", type=node_number, help="the node id of a controller that votes")
+    parser.add_argument("node", metavar="NODE", type=node_number, help="the node id of a voter")
     add_cluster_arguments(parser)
     add_change_arguments(parser)
 
@@ -26,25 +26,23 @@ def run(options: argparse.Namespace) -> int:
         refuse_fixed_voters(quorum)
         voter = quorum.voters.get(node_id)
         if voter is None:
-            raise CommandFailed(f"node {node_id} has no vote; those that have one are {', '.join(map(str, quorum.voters))}")
+            raise CommandFailed(f"node {node_id} is not a voter; the voters are {', '.join(map(str, quorum.voters))}")
         if len(quorum.voters) == 1:
-            raise CommandFailed(
-                f"node {node_id} is the only one that votes", help_line="give another one a vote first: odradek quorum add-voter"
-            )
+            raise CommandFailed(f"node {node_id} is the only voter", help_line="add another voter first: odradek quorum add-voter")
         if options.dry_run:
             return changed(options.output, node_id, "would not vote", len(quorum.voters) - 1)
-        if not is_wanted(options, f"Take the vote of node {node_id} away, which leaves {len(quorum.voters) - 1}?"):
+        if not is_wanted(options, f"Remove node {node_id} from the voters, leaving {len(quorum.voters) - 1}?"):
             return not_wanted()
         try:
             await admin.remove_voter(node_id, voter.directory_id)
         except Refused as error:
-            raise refused(f"node {node_id} keeps its vote", error) from error
+            raise refused(f"cannot remove node {node_id} from the voters", error) from error
         done = changed(options.output, node_id, "does not vote", len(quorum.voters) - 1)
         silent_ms = quorum.silent_ms(node_id)
         if silent_ms is not None and silent_ms < SILENT_MS_MIN:
             # It may rejoin automatically (`controller.quorum.auto.join.enable`), and the next node that joins promotes all running
             # controllers.
-            done.notes.append(f"node {node_id} still runs, and may get a vote again: stop it if it is to stay without")
+            done.notes.append(f"node {node_id} is still running and may become a voter again: stop it to prevent that")
         return done
 
     return change(options, effect)

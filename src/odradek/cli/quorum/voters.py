@@ -14,7 +14,7 @@ from odradek.client.admin.core.cluster_calls import QuorumDescription
 from odradek.client.errors import Refused
 
 NODE_ID_MAX: Final = 2**31 - 1
-_HELP_BY_CODE: Final = {ErrorCode.REQUEST_TIMED_OUT: "it may still happen: look with `odradek quorum describe` before trying again"}
+_HELP_BY_CODE: Final = {ErrorCode.REQUEST_TIMED_OUT: "the change may still complete: check `odradek quorum describe` before retrying"}
 
 
 def refuse_fixed_voters(quorum: QuorumDescription) -> None:
@@ -26,7 +26,7 @@ def refuse_fixed_voters(quorum: QuorumDescription) -> None:
     if any(voter.directory_id == ZERO_UUID for voter in quorum.voters.values()):
         raise CommandFailed(
             "the voters of this cluster are fixed by controller.quorum.voters",
-            help_line="`odradek feature set kraft.version=1` makes them changeable; there is no way back",
+            help_line="`odradek feature set kraft.version=1` enables dynamic voters; this cannot be undone",
         )
 
 

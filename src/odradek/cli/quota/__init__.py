@@ -5,15 +5,15 @@ from typing import Final
 from odradek.cli.entry import Entry
 
 COMMAND: Final = Entry(
-    "say how much users, clients and addresses may use",
+    "manage quotas of users, clients and IP addresses",
     verbs={
         "list": Entry(
-            "list quotas, in plain sentences",
+            "list quotas",
             "odradek.cli.quota.list",
             examples=("odradek quota list --user alice", "odradek quota list -o json"),
         ),
         "set": Entry(
-            "set how much somebody may use",
+            "set quotas",
             "odradek.cli.quota.set",
             examples=(
                 "odradek quota set --user alice --client-id reporting --fetch 10MB --yes",
@@ -21,7 +21,7 @@ COMMAND: Final = Entry(
             ),
         ),
         "remove": Entry(
-            "take quotas away",
+            "remove quotas",
             "odradek.cli.quota.remove",
             examples=("odradek quota remove --user alice --fetch --dry-run", "odradek quota remove --ip 10.0.0.7 --yes"),
         ),

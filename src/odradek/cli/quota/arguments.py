@@ -38,23 +38,23 @@ def _limit(text: str) -> float:
     except ValueError:
         value = -1
     if not 0 < value < math.inf:
-        raise argparse.ArgumentTypeError(f"{text!r} is no number above 0")
+        raise argparse.ArgumentTypeError(f"{text!r} is not a positive number")
     return value
 
 
 # For each quota: its short option (Kafka's name is an alias), metavar, argparse type and help text.
 _QUOTAS: Final[Mapping[str, tuple[str, str, Callable[[str], float], str]]] = {
-    PRODUCER_BYTE_RATE: ("--produce", "RATE", byte_rate, "bytes a second to each broker, as 10MB or 20MiB"),
-    CONSUMER_BYTE_RATE: ("--fetch", "RATE", byte_rate, "bytes a second from each broker"),
+    PRODUCER_BYTE_RATE: ("--produce", "RATE", byte_rate, "bytes per second to each broker, such as 10MB or 20MiB"),
+    CONSUMER_BYTE_RATE: ("--fetch", "RATE", byte_rate, "bytes per second from each broker"),
     REQUEST_PERCENTAGE: ("--processor", "PERCENT", _limit, "CPU time on each broker, in percent of one core"),
-    CONTROLLER_MUTATION_RATE: ("--partitions", "N", _limit, "partitions created and deleted a second"),
-    CONNECTION_CREATION_RATE: ("--connections", "N", _limit, "new connections a second, of an address"),
+    CONTROLLER_MUTATION_RATE: ("--partitions", "N", _limit, "partitions created and deleted per second"),
+    CONNECTION_CREATION_RATE: ("--connections", "N", _limit, "new connections per second from an IP address"),
 }
 
 
 def add_whom_arguments(parser: argparse.ArgumentParser) -> None:
     """Add the entity options."""
-    parser.add_argument("--user", metavar="USER", help="'*' is whoever has no quota that names them, here and below")
+    parser.add_argument("--user", metavar="USER", help="'*' means the default quota, here and below")
     parser.add_argument("--client-id", metavar="NAME", help="with --user: this client of that user")
     parser.add_argument("--ip", metavar="ADDRESS")
 
@@ -73,10 +73,10 @@ def whom(options: argparse.Namespace) -> QuotaEntity:
     """Return the entity that the options select, which is empty if none is given."""
     given = {kind: getattr(options, option) for kind, option in _OPTION_OF.items()}
     if given[IP] is not None and (given[USER] is not None or given[CLIENT_ID] is not None):
-        raise CommandFailed("a quota is for an address, or for users and clients", code=ExitCode.WRONG_USAGE)
+        raise CommandFailed("a quota applies either to an IP address or to users and clients", code=ExitCode.WRONG_USAGE)
     for kind, name in given.items():
         if name == "":
-            raise CommandFailed(f"--{kind} names nobody", code=ExitCode.WRONG_USAGE)
+            raise CommandFailed(f"--{kind} is empty", code=ExitCode.WRONG_USAGE)
     return tuple(sorted((kind, None if name == EVERY_OTHER else name) for kind, name in given.items() if name is not None))
 
 
@@ -84,7 +84,7 @@ def named_entity(options: argparse.Namespace) -> QuotaEntity:
     """Like `whom`, but an entity is required."""
     entity = whom(options)
     if not entity:
-        raise CommandFailed("whose quota? give --user, --client-id or --ip", code=ExitCode.WRONG_USAGE)
+        raise CommandFailed("specify --user, --client-id or --ip", code=ExitCode.WRONG_USAGE)
     return entity
 
 

@@ -11,7 +11,7 @@ from odradek.client.admin.admin_client import AdminClient
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_whom_arguments(parser)
-    add_quota_arguments(parser.add_argument_group("only these, or all without any"), has_values=False)
+    add_quota_arguments(parser.add_argument_group("quotas to remove (default: all)"), has_values=False)
     add_cluster_arguments(parser)
     add_change_arguments(parser)
 

@@ -20,7 +20,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(options: argparse.Namespace) -> int:
     entity, quotas = named_entity(options), given_quotas(options)
     if not quotas:
-        raise CommandFailed("how much? give --produce, --fetch or others", code=ExitCode.WRONG_USAGE)
+        raise CommandFailed("no quota specified; use --produce, --fetch or another quota option", code=ExitCode.WRONG_USAGE)
 
     async def effect(admin: AdminClient) -> Report:
         # Validate with the cluster before prompting the user.

@@ -17,7 +17,7 @@ CONSUME: Final = Entry(
 )
 
 GENERATE: Final = Entry(
-    "make sample data: people, their orders and clicks, sensors",
+    "generate sample data: people, orders, clicks, sensors",
     "odradek.cli.records.generate",
     examples=("odradek generate orders --seed 7 > orders.ndjson", "odradek generate clicks --to clicks --rate 50 -n 100 --skew 1"),
 )

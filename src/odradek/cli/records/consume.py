@@ -55,14 +55,14 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     which.add_argument("--grep", type=_pattern, metavar="PATTERN", help="only values that match this regular expression")
     which.add_argument("--where", type=condition, metavar="CONDITION", help="such as 'value.amount > 100 and key != \"test\"'")
     parser.add_argument(
-        "-o", "--output", choices=OUTPUTS, default=VALUE, help="json, yaml: all of a record; kcat: as kcat -J; raw: no line ends"
+        "-o", "--output", choices=OUTPUTS, default=VALUE, help="json, yaml: all fields; kcat: like kcat -J; raw: no newlines"
     )
-    parser.add_argument("-f", "--format", metavar="FORMAT", help="as kcat has it: %%t %%p %%o %%k %%s %%h %%T and \\n")
+    parser.add_argument("-f", "--format", metavar="FORMAT", help="kcat's tokens: %%t %%p %%o %%k %%s %%h %%T and \n")
     add_registry_argument(parser, "decodes values with a schema")
-    parser.add_argument("--decode", choices=DECODINGS, default=BY_SCHEMA, help="msgpack: it is MessagePack; none: leave the bytes")
+    parser.add_argument("--decode", choices=DECODINGS, default=BY_SCHEMA, help="msgpack: decode MessagePack; none: raw bytes")
     parser.add_argument("--color", choices=CHOICES, default=AUTO, help="default: on a terminal, unless NO_COLOR is set")
     add_bootstrap_arguments(parser)
-    parser.add_argument("--set", action="append", default=[], metavar="NAME=VALUE", help="a setting of Kafka's consumer")
+    parser.add_argument("--set", action="append", default=[], metavar="NAME=VALUE", help="a Kafka consumer setting")
 
 
 def run(options: argparse.Namespace) -> int:

@@ -29,23 +29,23 @@ STEP_MS_DEFAULT: Final = 1_000.0
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.usage = "%(prog)s people|orders|clicks|sensors [options]"
     parser.add_argument("kind", choices=KINDS, metavar="KIND", help="people, their orders and clicks, or sensors")
-    parser.add_argument("--to", metavar="TOPIC", help="write them there; default: JSON lines on standard output")
+    parser.add_argument("--to", metavar="TOPIC", help="produce to this topic; default: print JSON lines")
     parser.add_argument("-n", "--count", type=_whole, metavar="N", help=f"default: {COUNT_DEFAULT}; with --rate, until Ctrl-C")
-    parser.add_argument("--rate", type=_positive, metavar="N", help="so many a second; default: as fast as they can be made")
+    parser.add_argument("--rate", type=_positive, metavar="N", help="records per second; default: no limit")
     parser.add_argument(
         "--keys", type=_whole, default=KEYS_DEFAULT, metavar="N", help=f"how many people or sensors; default: {KEYS_DEFAULT}"
     )
-    parser.add_argument("--skew", type=_skew, default=0.0, metavar="S", help="0: all are as busy; 1: some are much busier, as in life")
-    parser.add_argument("--seed", metavar="TEXT", help="the same text gives the same records again")
+    parser.add_argument("--skew", type=_skew, default=0.0, metavar="S", help="0: uniform keys; 1: a few hot keys")
+    parser.add_argument("--seed", metavar="TEXT", help="the same seed generates the same records")
     parser.add_argument(
-        "--start", type=timestamp_ms, metavar="TIME", help=f"of the first event; default: about now, with --seed {SEEDED_START}"
+        "--start", type=timestamp_ms, metavar="TIME", help=f"time of the first event; default: about now, with --seed {SEEDED_START}"
     )
     add_bootstrap_arguments(parser)
 
 
 def _whole(text: str) -> int:
     if not text.isascii() or not text.isdecimal() or not 1 <= int(text) <= KEYS_MAX:
-        raise argparse.ArgumentTypeError(f"{text!r} is no number from 1 to {KEYS_MAX}")
+        raise argparse.ArgumentTypeError(f"{text!r} is not a number from 1 to {KEYS_MAX}")
     return int(text)
 
 
@@ -55,7 +55,7 @@ def _positive(text: str) -> float:
     except ValueError:
         number = 0.0
     if not 0 < number < float("inf"):
-        raise argparse.ArgumentTypeError(f"{text!r} is no number above 0")
+        raise argparse.ArgumentTypeError(f"{text!r} is not a positive number")
     return number
 
 

@@ -32,25 +32,25 @@ CODECS: Final = ("none", "gzip", "snappy", "lz4", "zstd")
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.usage = "%(prog)s TOPIC [FILE...] [options]"
     parser.add_argument("topic", metavar="TOPIC")
-    parser.add_argument("files", nargs="*", default=[STANDARD_INPUT], metavar="FILE", help="default: standard input, a record a line")
-    parser.add_argument("-f", "--format", choices=FORMATS, help="default: by the name; raw: a record a file; records: as consume -o json")
+    parser.add_argument("files", nargs="*", default=[STANDARD_INPUT], metavar="FILE", help="default: standard input, one record per line")
+    parser.add_argument("-f", "--format", choices=FORMATS, help="default: by extension; raw: whole files; records: consume -o json")
     keys = parser.add_mutually_exclusive_group()
     keys.add_argument("-k", "--key", metavar="KEY", help="the key of every record")
     keys.add_argument("-K", "--key-delimiter", type=key_delimiter_of, metavar="TEXT", help="the separator between key and value in a line")
-    keys.add_argument("--key-from", metavar="FIELD", help="the field of each value that is its key, such as customer.id")
-    parser.add_argument("-H", "--header", action="append", default=[], metavar="NAME=VALUE", help="of every record; can be repeated")
+    keys.add_argument("--key-from", metavar="FIELD", help="the value field to use as the key, such as customer.id")
+    parser.add_argument("-H", "--header", action="append", default=[], metavar="NAME=VALUE", help="added to every record; can be repeated")
     parser.add_argument("-p", "--partition", type=int, metavar="N", help="default: by the key")
     parser.add_argument("--timestamp", type=timestamp_ms, metavar="TIME", help="default: now")
     parser.add_argument("-Z", "--empty-is-null", action="store_true", help="an empty value deletes its key (a tombstone)")
     parser.add_argument("-z", "--compression", choices=CODECS, default="none")
     schemas = parser.add_argument_group("Avro, Protobuf and JSON Schema")
-    add_registry_argument(schemas, "take the newest schema there")
+    add_registry_argument(schemas, "use the latest schema there")
     schemas.add_argument("--schema", type=Path, metavar="FILE", help="register and use this .avsc, .proto or .json")
-    schemas.add_argument("--message", metavar="NAME", help="which one, if a .proto has several")
+    schemas.add_argument("--message", metavar="NAME", help="the message type, if a .proto has several")
     schemas.add_argument("--subject", metavar="NAME", help="instead of TOPIC-value")
     schemas.add_argument("--schema-in-header", action="store_true", help="put the schema's id into a header")
     add_bootstrap_arguments(parser)
-    parser.add_argument("--set", action="append", default=[], metavar="NAME=VALUE", help="a setting of Kafka's producer")
+    parser.add_argument("--set", action="append", default=[], metavar="NAME=VALUE", help="a Kafka producer setting")
 
 
 def run(options: argparse.Namespace) -> int:
@@ -99,7 +99,7 @@ async def _produce(options: argparse.Namespace, settings: dict[str, str], encode
         await producer.flush()
         written, lost, reason = writing.outcome()
     if failure is not None:
-        before = f"what stands before it is written: {written:,} record{'s' * (written != 1)}" if written else None
+        before = f"the preceding input was written: {written:,} record{'s' * (written != 1)}" if written else None
         raise CommandFailed(failure.what, why=failure.why or before, help_line=failure.help_line, code=failure.code)
     if sys.stderr.isatty():
         print(f"{written:,} record{'s' * (written != 1)} written to {options.topic}", file=sys.stderr)

@@ -40,7 +40,7 @@ def condition(text: str) -> Callable[[Names], bool]:
         evaluate = _evaluator(ast.parse(text.strip(), mode="eval").body)
     except (SyntaxError, ValueError, RecursionError) as error:
         what = error.msg if isinstance(error, SyntaxError) else str(error)
-        raise argparse.ArgumentTypeError(f"{text!r} is not understood: {what}") from error
+        raise argparse.ArgumentTypeError(f"{text!r} is not a valid filter: {what}") from error
     return lambda names: bool(evaluate(names))
 
 
@@ -52,7 +52,7 @@ def _evaluator(node: ast.expr) -> Callable[[Names], Any]:
         case ast.Name():
             field = node.id
             if field not in NAMES:
-                raise ValueError(f"there is no {field}; there are {', '.join(NAMES)}, and value.{field} for a field of the value")
+                raise ValueError(f"unknown name {field}; use {', '.join(NAMES)}, or value.{field} for a field of the value")
             return lambda names: names[field]
         case ast.Attribute(value=inner, attr=name) | ast.Subscript(value=inner, slice=ast.Constant(value=name)):
             return _member(_evaluator(inner), name)
@@ -71,7 +71,7 @@ def _evaluator(node: ast.expr) -> Callable[[Names], Any]:
         case ast.Compare(left=left, ops=comparisons, comparators=others):
             return _comparison([_evaluator(one) for one in (left, *others)], [_COMPARISONS[type(one)] for one in comparisons])
         case _:
-            raise ValueError(f"{ast.unparse(node)} is more than names, values and comparisons")
+            raise ValueError(f"{ast.unparse(node)} is not allowed: use only names, literals and comparisons")
 
 
 def _member(evaluate: Callable[[Names], Any], name: Any) -> Callable[[Names], Any]:

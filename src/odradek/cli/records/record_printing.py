@@ -74,7 +74,7 @@ class RecordPrinting:
             return None
         value = envelope(_without_message_pack(self._unwanted))["value"]
         fields = f"; the last one has the fields {', '.join(list(value)[:FIELDS_MAX])}" if isinstance(value, dict) else ""
-        return f"none of {self._unwanted_count:,} records was wanted{readable(fields.encode(errors='backslashreplace'))}"
+        return f"none of {self._unwanted_count:,} records matched{readable(fields.encode(errors='backslashreplace'))}"
 
 
 def _decoding(options: argparse.Namespace, line: StatusLine | PlainLines, *, is_terminal: bool) -> tuple[list[Step], bool]:

@@ -88,7 +88,7 @@ class RecordWriting:
         where = f"record {self._count + 1:,}"
         if self._lines is not None:
             where = f"{_title(self._name)}, line {self._lines_before + self._lines.passed:,}"
-        help_line = f"--set {MAX_REQUEST_SIZE.name}=BYTES, and max.message.bytes of the topic, allow larger ones"
+        help_line = f"to allow larger records, raise --set {MAX_REQUEST_SIZE.name}=BYTES and the topic's max.message.bytes"
         return CommandFailed(f"{where}: {error}", help_line=help_line, code=ExitCode.WRONG_USAGE)
 
     async def _read_lines(self) -> AsyncGenerator[LineBlock, None]:
@@ -126,7 +126,7 @@ class RecordWriting:
         topic, index = self._options.topic, self._options.partition
         count = await self._producer.partitions(topic)
         if not 0 <= index < count:
-            raise CommandFailed(f"topic {topic} has the partitions 0 to {count - 1}, and not {index}", code=ExitCode.REFUSED)
+            raise CommandFailed(f"topic {topic} has partitions 0 to {count - 1}, not {index}", code=ExitCode.REFUSED)
 
     def _send(self, record: InputRecord) -> Delivery | None:
         """Send a record. Returns None if the producer's buffer is full."""
@@ -190,7 +190,7 @@ class RecordWriting:
     def _opened(self, name: str) -> BinaryIO:
         if name == STANDARD_INPUT:
             if sys.stdin.isatty():
-                print("type records, one a line; Ctrl-D ends", file=sys.stderr)
+                print("type one record per line; Ctrl-D to finish", file=sys.stderr)
             file = _standard_input()
         else:
             try:

@@ -55,10 +55,10 @@ class SchemaEncoder:
                 # Check the message name before registering anything.
                 self._message = self._chosen_message(schema, message, str(schema_file))
                 registered = registry.register(name, schema)
-                assert registered.id is not None, "what was registered has an id"
+                assert registered.id is not None, "a registered schema has an id"
                 self._schema = registry.schema(registered.id)
         except RegistryRefused as error:
-            help_line = "--schema FILE registers one, --subject names another" if schema_file is None else None
+            help_line = "register one with --schema FILE, or choose another with --subject" if schema_file is None else None
             raise CommandFailed(str(error), help_line=help_line, code=ExitCode.REFUSED) from error
         except ImportError as error:
             raise _missing_library(error) from error
@@ -107,12 +107,12 @@ class SchemaEncoder:
         if wanted is None:
             if len(names) > 1:
                 raise CommandFailed(
-                    "which message are the values?", why=known, help_line="--message NAME says it", code=ExitCode.WRONG_USAGE
+                    "the schema has several message types", why=known, help_line="select one with --message NAME", code=ExitCode.WRONG_USAGE
                 )
             return names[0]
         found = file.full_name_of(wanted)
         if found is None:
-            raise CommandFailed(f"there is no message {wanted}", why=known, code=ExitCode.WRONG_USAGE)
+            raise CommandFailed(f"the schema has no message {wanted}", why=known, code=ExitCode.WRONG_USAGE)
         return found
 
     def _writer(self, registered: RegisteredSchema) -> Writer:

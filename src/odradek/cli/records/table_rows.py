@@ -43,10 +43,10 @@ def rows_in(lines: Iterable[bytes], name: str) -> Iterator[dict[str, str]]:
     try:
         names = _without_empty_end(next(rows, []))
         if not names:
-            raise CommandFailed(f"{name} has no table", help_line="its first row names the columns", code=ExitCode.WRONG_USAGE)
+            raise CommandFailed(f"{name} has no table", help_line="its first row must name the columns", code=ExitCode.WRONG_USAGE)
         if len(set(names)) < len(names) or "" in names:
-            what = f"the first row has to name each column once, and is {head.strip()[:80]!r}"
-            raise CommandFailed(f"{name}: {what}", help_line="remove what stands above the names", code=ExitCode.WRONG_USAGE)
+            what = f"the first row must name each column once, but is {head.strip()[:80]!r}"
+            raise CommandFailed(f"{name}: {what}", help_line="remove any lines above the header row", code=ExitCode.WRONG_USAGE)
         for cells in rows:
             if len(cells) > len(names):
                 cells = cells[: max(len(names), len(_without_empty_end(cells)))]
@@ -55,7 +55,7 @@ def rows_in(lines: Iterable[bytes], name: str) -> Iterator[dict[str, str]]:
                     name,
                     blank_count + rows.line_num,
                     f"has {len(cells)} cells, and the first row names {len(names)}: {', '.join(names)[:80]}",
-                    "quote cells with delimiters, and remove what stands above the names of the columns",
+                    "quote cells that contain the delimiter, and remove any lines above the header row",
                 )
             if any(cell.strip() for cell in cells):
                 yield dict(zip(names, cells, strict=False))

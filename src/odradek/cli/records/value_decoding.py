@@ -109,4 +109,4 @@ class SchemaDecoder:
     def _say(self, about: object, record: ConsumerRecord, error: Exception) -> None:
         if about not in self._told and len(self._told) < REASONS_MAX:
             self._told.add(about)
-            self._tell(f"offset {record.offset} of {record.topic}-{record.partition} is shown as its bytes: {error}")
+            self._tell(f"offset {record.offset} of {record.topic}-{record.partition} is shown as raw bytes: {error}")

@@ -29,8 +29,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
     add_bootstrap_arguments(parser)
     parser.add_argument("--host", default=HOST_DEFAULT, help=f"address to listen on; default: {HOST_DEFAULT}, this machine only")
-    parser.add_argument("--port", type=port_number, default=PORT_DEFAULT, help=f"default: {PORT_DEFAULT}; 0 takes any free one")
-    parser.add_argument("--topic", default=TOPIC_DEFAULT, help=f"where the schemas are kept; default: {TOPIC_DEFAULT}")
+    parser.add_argument("--port", type=port_number, default=PORT_DEFAULT, help=f"default: {PORT_DEFAULT}; 0 picks a free port")
+    parser.add_argument("--topic", default=TOPIC_DEFAULT, help=f"the topic that stores the schemas; default: {TOPIC_DEFAULT}")
     parser.add_argument("--group-id", metavar="GROUP", help="leader election group; default: schema-registry")
     parser.add_argument(
         "--compatibility",
@@ -41,11 +41,11 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         help="compatibility level; default: BACKWARD",
     )
     parser.add_argument("--tls-certificate", type=Path, metavar="FILE", help="serve HTTPS with this certificate (PEM, with its chain)")
-    parser.add_argument("--tls-key", type=Path, metavar="FILE", help="its key, if that is in a file of its own")
+    parser.add_argument("--tls-key", type=Path, metavar="FILE", help="its private key, if in a separate file")
     parser.add_argument("--tls-ca", type=Path, metavar="FILE", help="the CAs of the other registries (PEM); default: the system's")
     parser.add_argument("--users", type=Path, metavar="FILE", help="require Basic or Bearer authentication")
-    parser.add_argument("--advertised-host", metavar="HOST", help="where other registries of the same topic reach this one")
-    parser.add_argument("--requests-per-second", type=_rate, metavar="N", help="refuse what one address asks beyond; default: no limit")
+    parser.add_argument("--advertised-host", metavar="HOST", help="the URL at which other registry instances reach this one")
+    parser.add_argument("--requests-per-second", type=_rate, metavar="N", help="request rate limit per IP address; default: no limit")
     add_log_arguments(parser, level_default="WARN")
 
 
@@ -73,5 +73,5 @@ def _rate(text: str) -> float:
     except ValueError:
         rate = 0.0
     if not 0 < rate < 1e9:
-        raise argparse.ArgumentTypeError(f"{text!r} is no number of requests")
+        raise argparse.ArgumentTypeError(f"{text!r} is not a valid number of requests")
     return rate

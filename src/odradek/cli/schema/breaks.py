@@ -36,8 +36,8 @@ _GROUP_COLUMNS: Final = ("group", "state", "members", "lag")
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("file", type=Path, metavar="FILE", help="the new schema")
-    parser.add_argument("--subject", required=True, help="where it would be registered")
-    parser.add_argument("--topic", help="which topic has its records; default: the subject without -value or -key")
+    parser.add_argument("--subject", required=True, help="the subject to check against")
+    parser.add_argument("--topic", help="the topic; default: the subject without -value or -key")
     add_type_argument(parser)
     add_registry_arguments(parser)
     add_cluster_arguments(parser)
@@ -66,9 +66,9 @@ def _topic_of(subject: str) -> str:
     found = _SUBJECT.fullmatch(subject)
     if found is None:
         raise CommandFailed(
-            f"{subject} does not say which topic has its records",
-            why="only subjects that end in -value or -key begin with the name of a topic",
-            help_line="name it with --topic",
+            f"cannot derive a topic from the subject {subject}",
+            why="only subjects that end in -value or -key start with a topic name",
+            help_line="specify it with --topic",
             code=ExitCode.WRONG_USAGE,
         )
     return found["topic"]
@@ -100,7 +100,7 @@ def _broken(options: argparse.Namespace, topic: str, group_count: int, unfit: Se
     versions = f"version{'s' if len(unfit) > 1 else ''} {', '.join(map(str, unfit))}"
     groups = "1 group that reads" if group_count == 1 else f"{group_count} groups that read"
     return CommandFailed(
-        f"{options.file} breaks {groups} {topic}: it does not fit {versions} of {options.subject}",
+        f"{options.file} breaks {groups} {topic}: it is incompatible with {versions} of {options.subject}",
         help_line="give new fields a default and keep old ones, or write such records to a new topic",
     )
 
@@ -119,9 +119,9 @@ def _lines(subject: str, topic: str, verdicts: Sequence[Incompatibility], groups
     lines += ["", *(table_lines(_VERSION_COLUMNS, rows, width=width) if rows else [f"{subject} has no version yet"])]
     for one in verdicts:
         if one.new_cannot_read:
-            lines += ["", f"what was written with version {one.version} cannot be read:", *difference_lines(one.new_cannot_read)]
+            lines += ["", f"records written with version {one.version} cannot be read:", *difference_lines(one.new_cannot_read)]
         if one.old_cannot_read:
-            lines += ["", f"who has version {one.version} cannot read new records:", *difference_lines(one.old_cannot_read)]
+            lines += ["", f"consumers on version {one.version} cannot read new records:", *difference_lines(one.old_cannot_read)]
     return lines
 
 

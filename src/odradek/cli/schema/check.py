@@ -20,8 +20,8 @@ from odradek.cli.schema.rejection import refusal_reasons
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("file", type=Path, metavar="FILE", help="the new schema")
-    parser.add_argument("--subject", required=True, help="where it would be registered")
-    parser.add_argument("--junit", type=Path, metavar="FILE", help="write the result there too, for a CI system")
+    parser.add_argument("--subject", required=True, help="the subject to check against")
+    parser.add_argument("--junit", type=Path, metavar="FILE", help="also write a JUnit report to this file")
     add_type_argument(parser)
     add_registry_arguments(parser)
     add_output_argument(parser)
@@ -39,9 +39,9 @@ def run(options: argparse.Namespace) -> int:
         print(json.dumps({**row, "reasons": [asdict(one) for one in reasons]}, ensure_ascii=False))
         return ExitCode.REFUSED if reasons else ExitCode.DONE
     if not reasons:
-        return Report([f"{options.subject} would take {options.file} (level {level})"]).show()
+        return Report([f"{options.subject} would accept {options.file} (level {level})"]).show()
     failure = CommandFailed(
-        f"{options.subject} would not take {options.file} (level {level})",
+        f"{options.subject} would reject {options.file} (level {level})",
         help_line=f"`odradek schema diff {options.file} --subject {options.subject}` shows what has changed",
     )
     return Report([str(one) for one in reasons], [failure]).show()

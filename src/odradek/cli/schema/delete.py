@@ -22,7 +22,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--version", type=int, metavar="N", help="delete only this version")
     parser.add_argument("--permanent", action="store_true", help="also remove the ids, which makes records that use them unreadable")
     parser.add_argument("--dry-run", action="store_true", help="show what would be deleted")
-    parser.add_argument("--yes", action="store_true", help="do not ask for confirmation; needed without a terminal")
+    parser.add_argument("--yes", action="store_true", help="skip the confirmation; required without a terminal")
     add_registry_arguments(parser)
     add_output_argument(parser)
 

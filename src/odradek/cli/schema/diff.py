@@ -26,7 +26,7 @@ _COLUMNS: Final = ("change", "path", "old", "new")
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("files", nargs="*", type=Path, metavar="FILE", help="the old and the new schema; with --subject only the new one")
     parser.add_argument("--subject", help="compare with this subject; without a FILE, two of its versions")
-    parser.add_argument("--version", type=int, metavar="N", help="of the subject; default: the latest, without a FILE the one before it")
+    parser.add_argument("--version", type=int, metavar="N", help="default: the latest; without a FILE, the one before it")
     add_type_argument(parser)
     add_registry_arguments(parser)
     add_output_argument(parser)
@@ -35,7 +35,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(options: argparse.Namespace) -> int:
     if len(options.files) > 1 if options.subject else len(options.files) != 2:
         raise CommandFailed(
-            "there are not two schemas to compare",
+            "two schemas are required",
             help_line="odradek schema diff OLD NEW, or odradek schema diff NEW --subject SUBJECT",
             code=ExitCode.WRONG_USAGE,
         )
@@ -59,7 +59,7 @@ def _registered(registry: RegistryClient, subject: str, version: int | None, cou
     """Return the requested version of a subject and, if `count` is 2, also its latest version."""
     there = versions_of(registry, subject)
     if len(there) < count or (version is not None and version not in there):
-        has = f"it has {', '.join(map(str, there))}" if there else "it has none; is the name right?"
+        has = f"it has {', '.join(map(str, there))}" if there else "it has no versions; check the name"
         raise CommandFailed(f"{subject} does not have the versions to compare", why=has)
     wanted = [there[-count] if version is None else version, *there[-1:]][:count]
     names = [f"version {one} of {subject}" for one in wanted]

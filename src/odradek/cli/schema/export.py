@@ -30,14 +30,14 @@ STDOUT: Final = "-"
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("file", metavar="FILE", help="where to write; - is the standard output")
+    parser.add_argument("file", metavar="FILE", help="the output file; - for standard output")
     parser.add_argument(
         "--form",
         choices=(SCHEMAS, RECORDS, KARAPACE, APICURIO, GLUE),
         default=SCHEMAS,
-        help="schemas: as GET /schemas answers (default); records: for the topic _schemas, key and value with a tab between them; "
-        "karapace: a backup of its version 2; apicurio: the ZIP file of its exports. These three have the settings too. "
-        "glue: as GetSchemaVersion answers",
+        help="schemas: the response of GET /schemas (default); records: _schemas records, with a tab between key and value; "
+        "karapace: a version 2 backup; apicurio: an export ZIP file. These three include the settings. glue: GetSchemaVersion "
+        "responses",
     )
     add_registry_arguments(parser)
 
@@ -49,7 +49,7 @@ def run(options: argparse.Namespace) -> int:
         configs = dict(_configs(registry, sorted({str(one["subject"]) for one in schemas}))) if has_settings else {}
     data, skipped = _written(options.form, schemas, configs)
     for one in skipped:
-        print(f"left out: {one}", file=sys.stderr)
+        print(f"skipped: {one}", file=sys.stderr)
     if options.file == STDOUT:
         sys.stdout.flush()
         write_stdout(data)

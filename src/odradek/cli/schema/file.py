@@ -32,7 +32,7 @@ def add_type_argument(parser: argparse.ArgumentParser) -> None:
         type=str.upper,
         choices=list(SchemaType),
         metavar="TYPE",
-        help="AVRO, JSON or PROTOBUF; default: what the file's ending says (.avsc, .json, .proto)",
+        help="AVRO, JSON or PROTOBUF; default: by file extension (.avsc, .json, .proto)",
     )
 
 
@@ -45,13 +45,13 @@ def read_schema_file(path: Path, schema_type: SchemaType | None = None) -> Schem
     kind = schema_type or TYPE_BY_ENDING.get(path.suffix.lower())
     if kind is None:
         raise CommandFailed(
-            f"{path} does not say which format it has",
-            help_line=f"call it {path.stem}.avsc, .json or .proto, or give --type AVRO, JSON or PROTOBUF",
+            f"cannot determine the schema type of {path}",
+            help_line=f"name it {path.stem}.avsc, .json or .proto, or pass --type AVRO, JSON or PROTOBUF",
             code=ExitCode.WRONG_USAGE,
         )
     text = read_schema_text(path)
     if not text.strip():
-        raise CommandFailed(f"{path} is empty", help_line="was it saved?")
+        raise CommandFailed(f"{path} is empty", help_line="was the file saved?")
     return Schema(text, SchemaType(kind), _references(path.with_suffix(REFERENCES_ENDING)))
 
 
@@ -68,13 +68,13 @@ def _references(path: Path) -> tuple[SchemaReference, ...]:
         return tuple(_reference(one) for one in found)
     except (ValueError, TypeError, KeyError, RecursionError) as error:
         raise CommandFailed(
-            f"{path} has no references: {type(error).__name__}: {error}",
-            help_line='write them as [{"name": "shop.Customer", "subject": "customers-value", "version": 1}]; the version may be left out',
+            f"{path} is not a valid references file: {type(error).__name__}: {error}",
+            help_line='write them as [{"name": "shop.Customer", "subject": "customers-value", "version": 1}]; the version is optional',
         ) from error
 
 
 def _reference(one: dict[str, object]) -> SchemaReference:
     name, subject, version = one["name"], one["subject"], one.get("version", LATEST)
     if not isinstance(name, str) or not isinstance(subject, str) or not isinstance(version, int) or isinstance(version, bool):
-        raise TypeError("name and subject are texts, and version is a number")
+        raise TypeError("name and subject must be strings, and version a number")
     return SchemaReference(name, subject, version)

@@ -31,7 +31,9 @@ def read_folder(folder: Path) -> dict[str, tuple[Path, Schema]]:
         CommandFailed: the folder does not exist, a file is unreadable, or a subject has two files.
     """
     if not folder.is_dir():
-        raise CommandFailed(f"there is no folder {folder}", help_line="--export writes one from a registry", code=ExitCode.WRONG_USAGE)
+        raise CommandFailed(
+            f"the folder {folder} does not exist", help_line="--export writes one from a registry", code=ExitCode.WRONG_USAGE
+        )
     found: dict[str, tuple[Path, Schema]] = {}
     for path in schema_files(folder):
         subject = unquote(path.stem)

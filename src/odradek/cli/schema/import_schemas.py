@@ -42,7 +42,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "file",
         type=Path,
         metavar="FILE",
-        help="answers of Confluent's registry, records of its topic, a backup of Karapace, the ZIP of Apicurio, or answers of Glue",
+        help="Confluent API responses or _schemas records, a Karapace backup, an Apicurio ZIP file, or Glue responses",
     )
     add_registry_arguments(parser)
     add_change_arguments(parser)
@@ -52,7 +52,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(options: argparse.Namespace) -> int:
     if not options.yes and not options.dry_run and not sys.stdin.isatty():
         raise CommandFailed(
-            "this changes the registry, and there is no terminal for a confirmation",
+            "this changes the registry and needs confirmation, but there is no terminal",
             help_line="add --yes to do it, or --dry-run to see what would be done",
             code=ExitCode.WRONG_USAGE,
         )
@@ -77,7 +77,7 @@ def _planned(registry: RegistryClient, schemas: SavedSchemas) -> Iterator[_Step]
         if not numbers:
             yield _Step(saved=saved, result=NEW, id=saved.id)
         elif saved.version not in numbers:
-            reason = f"the registry has {saved.subject} already, without version {saved.version}"
+            reason = f"{saved.subject} already exists in the registry, without version {saved.version}"
             yield _Step(saved=saved, result=REFUSED, id=saved.id, reason=reason)
         else:
             known = registry.version(saved.subject, saved.version)
@@ -101,7 +101,7 @@ def _referred_first(versions: Sequence[SavedVersion]) -> list[SavedVersion]:
         return [by_key[key] for key in TopologicalSorter(needed).static_order()]
     except CycleError as error:
         circle = " - ".join(f"{subject} {version}" for subject, version in error.args[1])
-        raise CommandFailed(f"schemas refer to each other in a circle: {circle}") from error
+        raise CommandFailed(f"circular schema references: {circle}") from error
 
 
 def _numbers(registry: RegistryClient, subject: str) -> list[int]:
@@ -122,7 +122,7 @@ def _import(registry: RegistryClient, steps: Sequence[_Step], configs: Mapping[s
             numbers: JsonObject = {} if saved.id is None else {"id": saved.id, "version": saved.version}
             answer = registry.ask("POST", registry_path("subjects", saved.subject, "versions"), saved.body | numbers)
             if isinstance(answer, Refusal):
-                step.result, step.reason = REFUSED, f"version {saved.version} of {saved.subject} was not taken: {answer}"
+                step.result, step.reason = REFUSED, f"version {saved.version} of {saved.subject} was rejected: {answer}"
             else:
                 step.result, step.id = IMPORTED, answer["id"]
     # Delete in reverse order, so that a version is deleted after those that reference it.
@@ -152,7 +152,7 @@ def _import_mode(registry: RegistryClient, subjects: Sequence[str]) -> Iterator[
 def _must(registry: RegistryClient, method: str, path: str, body: JsonObject | None = None) -> None:
     answer = registry.ask(method, path, body)
     if isinstance(answer, Refusal):
-        raise CommandFailed(f"the registry refuses {method} {path}: {answer}", help_line="run the command again once it does not")
+        raise CommandFailed(f"the registry rejected {method} {path}: {answer}", help_line="fix the cause and run the command again")
 
 
 def _report(output: str, steps: Sequence[_Step], skipped: Sequence[str]) -> Report:
@@ -163,9 +163,9 @@ def _report(output: str, steps: Sequence[_Step], skipped: Sequence[str]) -> Repo
     report = listing(output, _COLUMNS, rows, none="the file has no schema")
     report.failures = [CommandFailed(step.reason) for step in steps if step.result == REFUSED]
     report.done_count = sum(step.result == IMPORTED for step in steps)
-    report.notes += [f"left out: {one}" for one in skipped]
+    report.notes += [f"skipped: {one}" for one in skipped]
     if any(step.saved.id is None and step.result == IMPORTED for step in steps):
-        report.notes.append("the ids are new: those of Glue are UUIDs, which no other registry has")
+        report.notes.append("the ids are new: Glue uses UUIDs, which other registries do not support")
     return report
 
 

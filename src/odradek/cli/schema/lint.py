@@ -15,8 +15,8 @@ from odradek.schema.lint_rules import flaws
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("files", nargs="+", type=Path, metavar="FILE", help="schemas; a registry is asked only for those they refer to")
-    parser.add_argument("--allow", action="append", default=[], metavar="RULE", help="pass over what this rule finds, such as NO_DOC")
+    parser.add_argument("files", nargs="+", type=Path, metavar="FILE", help="schema files; a registry is used only for their references")
+    parser.add_argument("--allow", action="append", default=[], metavar="RULE", help="ignore this rule, such as NO_DOC")
     add_type_argument(parser)
     add_registry_arguments(parser)
     add_output_argument(parser)
@@ -38,5 +38,5 @@ def run(options: argparse.Namespace) -> int:
             else:
                 report.lines += [f"{path}: {one.path}: {one.explanation} [{one.rule}]" for one in found]
             if found:
-                report.failures.append(CommandFailed(f"{path} has {len(found)} flaw{'s' if len(found) > 1 else ''}"))
+                report.failures.append(CommandFailed(f"{path} has {len(found)} problem{'s' if len(found) > 1 else ''}"))
     return report.show()

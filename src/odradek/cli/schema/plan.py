@@ -61,7 +61,7 @@ def _referred_first(folder: Mapping[str, tuple[Path, Schema]]) -> list[str]:
     try:
         return list(TopologicalSorter(needed).static_order())
     except CycleError as error:
-        raise CommandFailed(f"schemas refer to each other in a circle: {' - '.join(error.args[1])}") from error
+        raise CommandFailed(f"circular schema references: {' - '.join(error.args[1])}") from error
 
 
 def _step(registry: RegistryClient, subject: str, file: Path, schema: Schema, waits_for: Sequence[str]) -> Step:
@@ -77,7 +77,7 @@ def _step(registry: RegistryClient, subject: str, file: Path, schema: Schema, wa
         reasons = refusal_reasons(registry, subject, settled, str(file))
     else:
         explanation = (
-            f"it is version {version}, and registering it again does not make it the latest; delete those after it, or change its doc"
+            f"it is version {version}, and registering it again does not make it the latest; delete the later versions, or change its doc"
         )
         reasons = [Reason(kind="OLD_VERSION", explanation=explanation)]
     found: list[Change] = []

@@ -56,7 +56,7 @@ def refusal_reasons(registry: RegistryClient, subject: str, schema: Schema, name
         if answer.code == NO_SUBJECT:
             return reasons
         if answer.code != INVALID_SCHEMA:
-            raise CommandFailed(f"the registry does not compare {name}: {answer}")
+            raise CommandFailed(f"the registry cannot check {name}: {answer}")
         return [*reasons, Reason(kind="INVALID_SCHEMA", explanation=answer.message)]
     if answer["is_compatible"]:
         return reasons
@@ -75,9 +75,9 @@ def _mode_reasons(registry: RegistryClient, subject: str) -> Iterator[Reason]:
     # Not every registry has modes.
     mode = "" if isinstance(answer, Refusal) else answer["mode"]
     if "READONLY" in mode:
-        yield Reason(kind="READ_ONLY", explanation=f"{subject} takes no new versions: its mode is {mode}")
+        yield Reason(kind="READ_ONLY", explanation=f"{subject} accepts no new versions: its mode is {mode}")
     elif mode == "IMPORT":
-        yield Reason(kind="IMPORT", explanation=f"{subject} takes schemas with their ids only: its mode is IMPORT")
+        yield Reason(kind="IMPORT", explanation=f"{subject} accepts only schemas with ids: its mode is IMPORT")
 
 
 def _every_reason(registry: RegistryClient, subject: str, schema: Schema, name: str) -> list[Reason]:

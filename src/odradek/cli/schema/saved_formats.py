@@ -36,7 +36,7 @@ def read_saved_schemas(path: Path) -> SavedSchemas:
     """Raises CommandFailed if the file is unreadable or its format is unknown."""
     try:
         if path.stat().st_size > FILE_BYTES_MAX:
-            raise CommandFailed(f"{path} has more than {FILE_BYTES_MAX >> 20} MiB", help_line="is it a file of schemas?")
+            raise CommandFailed(f"{path} is larger than {FILE_BYTES_MAX >> 20} MiB", help_line="is it a schema export?")
         data = path.read_bytes()
     except OSError as error:
         raise CommandFailed(f"{path} cannot be read: {error.strerror}", code=ExitCode.WRONG_USAGE) from error
@@ -44,8 +44,8 @@ def read_saved_schemas(path: Path) -> SavedSchemas:
         found = _schemas_in(path, data)
     except (ValueError, KeyError, TypeError, RecursionError) as error:
         raise CommandFailed(
-            f"{path} has no schemas in a form that is known here: {type(error).__name__}: {error}",
-            help_line="it takes answers of Confluent's registry and Glue, records of _schemas, backups of Karapace, and Apicurio's ZIP",
+            f"{path} is not in a supported export format: {type(error).__name__}: {error}",
+            help_line="supported: Confluent and Glue API responses, _schemas records, Karapace backups and Apicurio ZIP files",
         ) from error
     if len(found.versions) > VERSIONS_MAX:
         raise CommandFailed(f"{path} has more than {VERSIONS_MAX} schemas")
@@ -56,7 +56,7 @@ def _schemas_in(path: Path, data: bytes) -> SavedSchemas:
     if data.startswith(b"PK"):
         return schemas_in_zip(path)
     if data.startswith(METADATA):
-        raise ValueError(f"it only describes a backup; name the file beside it that ends with .data, such as {path.stem}:0.data")
+        raise ValueError(f"it holds only the backup's metadata; pass the .data file in the same directory, such as {path.stem}:0.data")
     if path.suffix.lower() == ".data":
         return schemas_in_records(records_of_version_3(data))
     text, _ = decoded_text(data)
@@ -69,7 +69,7 @@ def _schemas_in(path: Path, data: bytes) -> SavedSchemas:
             (str(key).encode(), None if value in (None, "null", "") else str(value).encode()) for key, value in _pairs(values)
         )
     if not isinstance(first, dict):
-        raise ValueError("it is empty, or no JSON")
+        raise ValueError("it is empty or not valid JSON")
     rows = [value for value in values if isinstance(value, dict) or value is None]
     if "keytype" in first:
         return schemas_in_records(_keys_with_values(rows))
@@ -102,7 +102,7 @@ def _after_separator(text: str, position: int) -> int:
 def _pairs(values: Sequence[JsonValue]) -> Iterator[tuple[JsonValue, JsonValue]]:
     for value in values:
         if not isinstance(value, list) or len(value) != 2:
-            raise ValueError("a record of the backup is no pair of key and value")
+            raise ValueError("a record of the backup is not a key-value pair")
         yield value[0], value[1]
 
 
@@ -130,6 +130,6 @@ def version_in_rest(row: JsonObject) -> SavedVersion:
     """Parse one version from a response of Confluent's registry. Raises KeyError or TypeError if it is malformed."""
     subject, version, schema_id, text = row["subject"], row["version"], row["id"], row["schema"]
     if not isinstance(subject, str) or not isinstance(version, int) or not isinstance(schema_id, int) or not isinstance(text, str):
-        raise TypeError("subject and schema are texts, version and id are numbers")
+        raise TypeError("subject and schema must be strings, and version and id numbers")
     body = {name: row[name] for name in ("schemaType", "references", "metadata", "ruleSet", "schema") if row.get(name)}
     return SavedVersion(subject=subject, version=version, id=schema_id, body=body, is_deleted=row.get("deleted") is True)

@@ -29,10 +29,10 @@ _COLUMNS: Final = ("subject", "file", "result", "version")
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("folder", type=Path, metavar="DIR", help="with one file for each subject, such as orders-value.avsc")
+    parser.add_argument("folder", type=Path, metavar="DIR", help="a folder with one file per subject, such as orders-value.avsc")
     parser.add_argument("--export", action="store_true", help="write the folder from the registry instead")
-    parser.add_argument("--report", type=Path, metavar="FILE", help="write the plan there in Markdown, for a pull request")
-    parser.add_argument("--junit", type=Path, metavar="FILE", help="write the plan there too, for a CI system")
+    parser.add_argument("--report", type=Path, metavar="FILE", help="write the plan to this Markdown file, for a pull request")
+    parser.add_argument("--junit", type=Path, metavar="FILE", help="also write a JUnit report to this file")
     add_registry_arguments(parser)
     add_change_arguments(parser)
     add_output_argument(parser)
@@ -41,7 +41,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(options: argparse.Namespace) -> int:
     if not options.export and not options.yes and not options.dry_run and not sys.stdin.isatty():
         raise CommandFailed(
-            "this changes the registry, and there is no terminal for a confirmation",
+            "this changes the registry and needs confirmation, but there is no terminal",
             help_line="add --yes to do it, or --dry-run to see what would be done",
             code=ExitCode.WRONG_USAGE,
         )
@@ -54,8 +54,10 @@ def _followed(registry: RegistryClient, options: argparse.Namespace) -> Report:
     _write_reports(steps, options)
     refused = [step for step in steps if step.result == REFUSED]
     if refused:
-        failures = [CommandFailed(f"{step.subject} would not take {step.file}", why="; ".join(map(str, step.reasons))) for step in refused]
-        failures[-1].help_line = None if options.dry_run else "nothing was registered; `odradek schema check` and `diff` look at one schema"
+        failures = [CommandFailed(f"{step.subject} would reject {step.file}", why="; ".join(map(str, step.reasons))) for step in refused]
+        failures[-1].help_line = (
+            None if options.dry_run else "nothing was registered; use `odradek schema check` and `diff` to examine one schema"
+        )
         return _report(options.output, [_row(step, step.result) for step in steps], failures)
     coming = [step for step in steps if step.result in (NEW, CHANGED)]
     if options.dry_run or not coming:
@@ -70,7 +72,7 @@ def _followed(registry: RegistryClient, options: argparse.Namespace) -> Report:
                 registry.register(step.subject, with_versions(registry, step.schema))
                 version = versions_of(registry, step.subject)[-1]
             except (RegistryRefused, CommandFailed) as error:
-                failures.append(CommandFailed(f"{step.subject} does not take {step.file}", why=str(error)))
+                failures.append(CommandFailed(f"{step.subject} rejected {step.file}", why=str(error)))
                 result = REFUSED
         rows.append(_row(step, result, version))
     report = _report(options.output, rows, failures)
@@ -125,5 +127,5 @@ def _exported(registry: RegistryClient, options: argparse.Namespace) -> Report:
         rows.append({"subject": subject, "file": name, "result": "as it was" if is_same else "written", "version": version})
     report = listing(options.output, _COLUMNS, rows, none="the registry has no subject")
     if there:
-        report.notes.append(f"{', '.join(sorted(there))}: not in the registry, and left alone")
+        report.notes.append(f"{', '.join(sorted(there))}: not in the registry, left unchanged")
     return report

@@ -38,21 +38,21 @@ from odradek.storage.files.filesystem import RealFileSystem
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("-t", "--cluster-id", required=True, metavar="ID", help="of `odradek storage random-uuid`; one for all nodes")
+    parser.add_argument("-t", "--cluster-id", required=True, metavar="ID", help="from `odradek storage random-uuid`; the same on all nodes")
     parser.add_argument("-c", "--config", required=True, type=Path, metavar="FILE", help="the server.properties of the node")
     voters = parser.add_mutually_exclusive_group()
-    voters.add_argument("-s", "--standalone", action="store_true", help="this node alone is the quorum of a new cluster")
-    voters.add_argument("-N", "--no-initial-controllers", action="store_true", help="the node joins a quorum that is there")
+    voters.add_argument("-s", "--standalone", action="store_true", help="this node is the only voter of a new cluster")
+    voters.add_argument("-N", "--no-initial-controllers", action="store_true", help="the node joins an existing quorum")
     voters.add_argument(
         "-I",
         "--initial-controllers",
         metavar="LIST",
         help="the quorum of a new cluster, each controller as id@host:port:directory; the same list for all nodes",
     )
-    parser.add_argument("-g", "--ignore-formatted", action="store_true", help="leave directories that are formatted, format the others")
-    parser.add_argument("-r", "--release-version", metavar="VERSION", help="begin with the features of an earlier Kafka, as 4.0")
+    parser.add_argument("-g", "--ignore-formatted", action="store_true", help="skip directories that are already formatted")
+    parser.add_argument("-r", "--release-version", metavar="VERSION", help="use the features of an earlier Kafka, such as 4.0")
     parser.add_argument(
-        "-f", "--feature", action="append", default=[], metavar="NAME=LEVEL", help="begin with this level of a feature; can be repeated"
+        "-f", "--feature", action="append", default=[], metavar="NAME=LEVEL", help="the initial level of a feature; can be repeated"
     )
     parser.add_argument(
         "-S",
@@ -60,7 +60,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         action="append",
         default=[],
         metavar="MECHANISM=[...]",
-        help="a user who can log in from the beginning: 'SCRAM-SHA-256=[name=alice,password=SECRET]'; can be repeated",
+        help="an initial SCRAM user: 'SCRAM-SHA-256=[name=alice,password=SECRET]'; can be repeated",
     )
 
 
@@ -115,9 +115,9 @@ def _feature_levels(assignments: Sequence[str]) -> dict[str, int]:
     for name, text in parse_assignments(assignments, option="--feature").items():
         supported = SUPPORTED_FEATURES.get(name)
         if supported is None:
-            raise _wrong(f"--feature {name}: there is no such feature; there are {', '.join(sorted(SUPPORTED_FEATURES))}")
+            raise _wrong(f"--feature {name}: unknown feature; choose from {', '.join(sorted(SUPPORTED_FEATURES))}")
         if not text.isdecimal() or not supported.minimum <= int(text) <= supported.maximum:
-            raise _wrong(f"--feature {name}={text}: the level is a number from {supported.minimum} to {supported.maximum}")
+            raise _wrong(f"--feature {name}={text}: the level must be a number from {supported.minimum} to {supported.maximum}")
         levels[name] = int(text)
     return levels
 
@@ -130,7 +130,7 @@ def _metadata_version(release: str | None, level: int | None) -> int:
         return METADATA_VERSION_LATEST if level is None else level
     found = metadata_version_of(release)
     if found is None:
-        raise _wrong(f"--release-version {release} is unknown; there are {_names()}")
+        raise _wrong(f"--release-version {release} is unknown; choose from {_names()}")
     return found
 
 
@@ -145,7 +145,8 @@ def _check_features(levels: Mapping[str, int], metadata_version: int, quorum: In
     follows = 0 if quorum is InitialQuorum.STATIC else 1
     if levels.get(KRAFT_VERSION, follows) != follows:
         raise _wrong(
-            f"--feature {KRAFT_VERSION}={levels[KRAFT_VERSION]}: it is {follows} where the voters are {quorum.value}; leave it out"
+            f"--feature {KRAFT_VERSION}={levels[KRAFT_VERSION]}: the level must be {follows} when the voters are {quorum.value}; omit "
+            "the option"
         )
 
 

@@ -40,7 +40,7 @@ def scram_record(text: str, random_bytes: Callable[[int], bytes]) -> UserScramCr
         raise Misuse(f"{name} has saltedpassword=, which needs salt= too")
     iterations = int(options["iterations"]) if options.get("iterations", "").isdecimal() else ITERATIONS_MIN
     if "iterations" in options and not (options["iterations"].isdecimal() and ITERATIONS_MIN <= iterations <= ITERATIONS_MAX):
-        raise Misuse(f"iterations= of {name} is a number from {ITERATIONS_MIN} to {ITERATIONS_MAX}")
+        raise Misuse(f"iterations= of {name} must be a number from {ITERATIONS_MIN} to {ITERATIONS_MAX}")
     salt = _decoded(options, "salt") if "salt" in options else random_bytes(SALT_SIZE)
     password = (
         _decoded(options, "saltedpassword") if "saltedpassword" in options else salted(mechanism, options["password"], salt, iterations)
@@ -61,7 +61,7 @@ def _options(text: str) -> Mapping[str, str]:
     while position < len(text):
         found = _OPTION.match(text, position)
         if found is None:
-            raise Misuse("options are name=, password=, iterations=, salt= and saltedpassword=, with commas between them")
+            raise Misuse("the options are name=, password=, iterations=, salt= and saltedpassword=, separated by commas")
         options[found[1]] = found[2] if found[2] is not None else found[3]
         position = found.end()
     return options
@@ -71,4 +71,4 @@ def _decoded(options: Mapping[str, str], name: str) -> bytes:
     try:
         return base64.b64decode(options[name], validate=True)
     except binascii.Error as error:
-        raise Misuse(f"{name}= has to be in base64") from error
+        raise Misuse(f"{name}= must be base64") from error

@@ -60,13 +60,11 @@ class Findings(NamedTuple):
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     which = parser.add_mutually_exclusive_group(required=True)
-    which.add_argument("-c", "--config", type=Path, metavar="FILE", help="the server.properties of a broker, which names the store")
-    which.add_argument("--store", metavar="URL", help="the store, as odradek.remote.store.url has it")
-    parser.add_argument(
-        "--set", action="append", default=[], metavar="NAME=VALUE", help="an option of the store, such as rsm.config.endpoint"
-    )
-    parser.add_argument("--remove", action="store_true", help="remove the objects that nobody knows")
-    parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
+    which.add_argument("-c", "--config", type=Path, metavar="FILE", help="a broker's server.properties that configures the store")
+    which.add_argument("--store", metavar="URL", help="the store URL, as in odradek.remote.store.url")
+    parser.add_argument("--set", action="append", default=[], metavar="NAME=VALUE", help="a store option, such as rsm.config.endpoint")
+    parser.add_argument("--remove", action="store_true", help="remove orphaned objects")
+    parser.add_argument("--yes", action="store_true", help="skip the confirmation")
     add_cluster_arguments(parser)
 
 
@@ -137,15 +135,15 @@ def _report(options: argparse.Namespace, store: BucketStore, found: Findings, ob
     rows += [{"problem": "unlisted", "object": one.name, "size": one.size} for one in found.unlisted]
     report = Report(lines_of(options.output, _COLUMNS, rows) if rows or options.output == JSON else [])
     if not rows:
-        report.notes.append(f"the store has all that the cluster knows of, and nothing else: {objects_count} objects")
+        report.notes.append(f"the store matches the remote log metadata: {objects_count} objects")
     if found.foreign:
-        report.notes.append(f"{len(found.foreign)} objects are not of this cluster and are left alone, such as {found.foreign[0].name}")
+        report.notes.append(f"{len(found.foreign)} objects do not belong to this cluster and are ignored, such as {found.foreign[0].name}")
     if found.missing:
-        what = f"the store lacks {len(found.missing)} segments that the cluster believes to be there: their records cannot be read"
+        what = f"the store lacks {len(found.missing)} segments that the remote log metadata lists: their records cannot be read"
         report.failures.append(CommandFailed(what, code=ExitCode.REFUSED))
     if found.unlisted:
         what = f"{len(found.unlisted)} objects may be the only copy of their records and are kept: the remote log metadata is incomplete"
-        advice = "restore __remote_log_metadata, or give the records up with DeleteRecords; remove the objects of a deleted topic by hand"
+        advice = "restore __remote_log_metadata, or discard the records with DeleteRecords; remove the objects of a deleted topic by hand"
         report.failures.append(CommandFailed(what, help_line=advice, code=ExitCode.REFUSED))
     if found.orphans and options.remove:
         size = bytes_text(sum(orphan.size for orphan in found.orphans))

@@ -96,7 +96,7 @@ def _row(
 def _waits(segments: Sequence[RemoteSegment], copied_end: int, end_offset: int | None, *, is_stopped: bool) -> str | None:
     """Explain why records are not yet in the remote store, or segments are not yet deleted from it."""
     if end_offset is None:
-        return "the topic is deleted, and its segments will be"
+        return "the topic is deleted; its segments are pending deletion"
     leaving = sum(segment.state is SegmentState.DELETE_STARTED for segment in segments)
     if leaving:
         return f"{leaving} segment{'' if leaving == 1 else 's'} to be deleted"
@@ -108,7 +108,7 @@ def _waits(segments: Sequence[RemoteSegment], copied_end: int, end_offset: int |
         reason = "remote.log.copy.disable is set"
     elif under_way:
         first = under_way[0]
-        reason = f"offsets {first.start_offset}-{first.end_offset} are being copied since {local_text(first.event_timestamp_ms)}"
+        reason = f"offsets {first.start_offset}-{first.end_offset} have been copying since {local_text(first.event_timestamp_ms)}"
     else:
-        reason = "their segment is open, or a transaction in it"
+        reason = "their segment is active or has an open transaction"
     return f"{waiting:,} record{'' if waiting == 1 else 's'}: {reason}"

@@ -13,7 +13,7 @@ COMMAND: Final = Entry(
             examples=("odradek topic list --exclude-internal", "odradek topic list -o json"),
         ),
         "describe": Entry(
-            "show the partitions of topics, with --why also why replicas are not in sync",
+            "show the partitions of topics; --why explains out-of-sync replicas",
             "odradek.cli.topic.describe",
             examples=("odradek topic describe orders", "odradek topic describe --all-topics --why"),
         ),
@@ -34,22 +34,22 @@ COMMAND: Final = Entry(
             ),
         ),
         "grow": Entry(
-            "give a topic more partitions, with a warning about its keys",
+            "add partitions to a topic, with a warning about its keys",
             "odradek.cli.topic.grow",
             examples=("odradek topic grow orders 12 --dry-run", "odradek topic grow orders 12 --yes"),
         ),
         "copy": Entry(
-            "copy the records of a topic to another one, also of another cluster",
+            "copy the records of a topic to another topic, on any cluster",
             "odradek.cli.topic.copy",
             examples=("odradek topic copy orders orders-copy", "odradek topic copy orders orders-test --from 2h --to-context local"),
         ),
         "truncate": Entry(
-            "delete the records of topics, all or old ones, and keep the topics",
+            "delete all or old records of topics, and keep the topics",
             "odradek.cli.topic.truncate",
             examples=("odradek topic truncate orders --before 7d --dry-run", "odradek topic truncate orders --before -2 --yes"),
         ),
         "compact": Entry(
-            "compact topics now, with --dry-run only say how much room that makes",
+            "compact topics now; --dry-run shows how much space that frees",
             "odradek.cli.topic.compact",
             examples=("odradek topic compact customers --dry-run", "odradek topic compact customers --yes"),
         ),

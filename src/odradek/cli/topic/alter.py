@@ -26,11 +26,9 @@ from odradek.client.errors import ClientError
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_topic_arguments(parser)
-    parser.add_argument("--partitions", type=count, metavar="N", help="how many there shall be in all; never fewer than now")
-    parser.add_argument("--replication-factor", type=count, metavar="N", help="how many brokers shall keep each partition")
-    parser.add_argument(
-        "--set", "--add-config", action="append", default=[], metavar="NAME=VALUE", help="a setting of the topic; can be repeated"
-    )
+    parser.add_argument("--partitions", type=count, metavar="N", help="the new total number of partitions")
+    parser.add_argument("--replication-factor", type=count, metavar="N", help="the number of replicas per partition")
+    parser.add_argument("--set", "--add-config", action="append", default=[], metavar="NAME=VALUE", help="a topic setting; can be repeated")
     parser.add_argument(
         "--unset",
         "--delete-config",
@@ -38,7 +36,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         type=unset_names,
         default=[],
         metavar="NAME,...",
-        help="take the cluster's value again",
+        help="revert to the cluster default",
     )
     add_cluster_arguments(parser)
     add_change_arguments(parser)
@@ -84,7 +82,7 @@ def run(options: argparse.Namespace) -> int:
                 topics = described_topics(await admin.describe_topics(names), names)
             await _change_replicas(admin, topics, options, outcome)
             if not options.dry_run and not outcome.failures:
-                notes = [f"the brokers copy now: odradek topic describe {names[0]} --why shows how far they are"]
+                notes = [f"replication is in progress: odradek topic describe {names[0]} --why shows its state"]
         report = results(options.output, outcome.rows, outcome.failures)
         report.notes += notes
         return report
@@ -103,7 +101,7 @@ async def _change_replicas(
         usable = f"{highest} broker{' that is' if highest == 1 else 's that are'} up{' and not cordoned' if available.cordoned else ''}"
         raise CommandFailed(
             f"{', '.join(topics)}: replication factor {factor} is more than the {usable}",
-            help_line="start more nodes first; `odradek cluster status` shows those that are there",
+            help_line="start more nodes first; `odradek cluster status` shows the current ones",
         )
     placed = place_replicas(partitions, available, factor)
     errors: dict[str, ClientError] = {}

@@ -15,10 +15,10 @@ from odradek.client.connection.core.cluster import Cluster, TopicDescription
 from odradek.client.errors import ClientError, Refused
 
 _HELP_BY_CODE: Final[Mapping[int, str]] = {
-    ErrorCode.TOPIC_ALREADY_EXISTS: "--if-not-exists leaves one alone that exists",
+    ErrorCode.TOPIC_ALREADY_EXISTS: "--if-not-exists skips existing topics",
     ErrorCode.INVALID_REPLICATION_FACTOR: "use --replication-factor 1, or start more nodes; `odradek up --nodes 3` starts three",
-    ErrorCode.UNKNOWN_TOPIC_OR_PARTITION: "`odradek topic list` has the names",
-    ErrorCode.INVALID_PARTITIONS: "a topic can only get more partitions; `odradek topic describe` says how many it has",
+    ErrorCode.UNKNOWN_TOPIC_OR_PARTITION: "`odradek topic list` shows the topics",
+    ErrorCode.INVALID_PARTITIONS: "the partition count can only be increased; `odradek topic describe` shows it",
 }
 
 
@@ -42,7 +42,7 @@ def unset_names(text: str) -> list[str]:
     """An argparse type for a comma-separated list of setting names."""
     names = [name.strip() for name in text.split(",") if name.strip()]
     if not names or any("=" in name for name in names):
-        raise argparse.ArgumentTypeError(f"{text!r} is no name of a setting")
+        raise argparse.ArgumentTypeError(f"{text!r} is not a valid setting name")
     return names
 
 
@@ -60,4 +60,4 @@ def results(output: str, rows: Sequence[Mapping[str, object]], failures: Sequenc
 
 def nothing_asked() -> CommandFailed:
     """Return the error for `topic alter` without any change."""
-    return CommandFailed("there is nothing to change: give --partitions, --replication-factor, --set or --unset", code=ExitCode.WRONG_USAGE)
+    return CommandFailed("nothing to change: specify --partitions, --replication-factor, --set or --unset", code=ExitCode.WRONG_USAGE)

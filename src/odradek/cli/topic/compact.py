@@ -119,7 +119,7 @@ async def _compacted(
     """Compact the topic and return its new size, or None if it did not shrink in time although it may have superseded records."""
     altered = await admin.alter_topic_settings([topic.name], HURRIED)
     for error in altered.refused.values():
-        raise refused(topic.name, "is not compacted", error)
+        raise refused(topic.name, "cannot be compacted", error)
     try:
         return await _settled(admin, topic, before, options)
     finally:
@@ -156,10 +156,10 @@ def _not_compacted(name: str, policy: str | None) -> CommandFailed:
 
 def _nothing_happened(name: str) -> CommandFailed:
     return CommandFailed(
-        f'topic "{name}" has not become smaller in the given time',
+        f'topic "{name}" did not shrink before the timeout',
         help_line=(
-            f"`odradek topic compact {name} --dry-run` says whether there is anything to gain; Apache Kafka leaves the last segment of a "
-            "partition alone until another record comes, and looks for work every log.cleaner.backoff.ms"
+            f"`odradek topic compact {name} --dry-run` shows whether there is anything to remove; Apache Kafka does not compact the "
+            "active segment until another record arrives, and runs the cleaner every log.cleaner.backoff.ms"
         ),
         code=ExitCode.TIMED_OUT,
     )

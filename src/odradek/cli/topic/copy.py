@@ -37,12 +37,12 @@ LOOK_S: Final = 0.2
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("source", metavar="TOPIC")
-    parser.add_argument("target", metavar="TARGET", help="it is created like the source where it does not exist")
+    parser.add_argument("target", metavar="TARGET", help="created like the source if it does not exist")
     parser.add_argument(
         "--from", dest="begin", type=offset_argument, default=BEGINNING, metavar="WHEN", help="an offset, -10, 2h, 'yesterday 14:00'"
     )
-    parser.add_argument("--to-context", metavar="CONTEXT", help="the cluster of the target; default: the same")
-    parser.add_argument("--dry-run", action="store_true", help="only say how much there is to copy")
+    parser.add_argument("--to-context", metavar="CONTEXT", help="the target cluster; default: the same")
+    parser.add_argument("--dry-run", action="store_true", help="only show how much there is to copy")
     add_bootstrap_arguments(parser)
 
 

@@ -19,18 +19,16 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--replication-factor", type=count, default=DEFAULT, metavar="N", help="default: default.replication.factor of the cluster"
     )
-    parser.add_argument(
-        "--set", "--config", action="append", default=[], metavar="NAME=VALUE", help="a setting of the topic; can be repeated"
-    )
-    parser.add_argument("--if-not-exists", action="store_true", help="leave topics alone that exist")
-    parser.add_argument("--dry-run", action="store_true", help="only say whether they could be created")
+    parser.add_argument("--set", "--config", action="append", default=[], metavar="NAME=VALUE", help="a topic setting; can be repeated")
+    parser.add_argument("--if-not-exists", action="store_true", help="skip topics that exist")
+    parser.add_argument("--dry-run", action="store_true", help="only validate the request")
     add_cluster_arguments(parser)
 
 
 def count(text: str) -> int:
     """An argparse type for a positive integer."""
     if not text.isascii() or not text.isdecimal() or int(text) == 0:
-        raise argparse.ArgumentTypeError(f"{text!r} is not a number from 1 on")
+        raise argparse.ArgumentTypeError(f"{text!r} is not a positive integer")
     return int(text)
 
 
@@ -50,7 +48,7 @@ def run(options: argparse.Namespace) -> int:
             elif options.if_not_exists and isinstance(error, Refused) and error.code == ErrorCode.TOPIC_ALREADY_EXISTS:
                 rows.append(_row(name, None, None, "exists"))
             else:
-                failures.append(refused(name, "is not created", error))
+                failures.append(refused(name, "cannot be created", error))
         return results(options.output, rows, failures)
 
     return perform(options, effect)

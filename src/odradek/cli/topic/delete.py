@@ -13,7 +13,7 @@ from odradek.client.errors import ClientError, Refused
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_topic_arguments(parser)
-    parser.add_argument("--if-exists", action="store_true", help="topics that do not exist are no failure")
+    parser.add_argument("--if-exists", action="store_true", help="ignore topics that do not exist")
     add_cluster_arguments(parser)
     add_change_arguments(parser)
 
@@ -37,7 +37,7 @@ def run(options: argparse.Namespace) -> int:
             errors = {name: error for name, error in errors.items() if not _is_missing(error)}
         done = "would be deleted" if options.dry_run else "deleted"
         rows = [{"topic": name, "partitions": len(topics[name].partitions), "result": done} for name in existing if name not in errors]
-        return results(options.output, rows, [refused(name, "is not deleted", error) for name, error in errors.items()])
+        return results(options.output, rows, [refused(name, "cannot be deleted", error) for name, error in errors.items()])
 
     return change(options, effect)
 

@@ -38,10 +38,8 @@ _COLUMNS: Final = ("partition", "leader", "replicas", "in_sync", "missing")
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_topic_arguments(parser, nargs="*")
     parser.add_argument("--all-topics", action="store_true", help="every topic")
-    parser.add_argument("--under-replicated", action="store_true", help="only partitions that lack replicas in sync or a leader")
-    parser.add_argument(
-        "--why", action="store_true", help="explain every replica that is not in sync: since when, how far behind, what it waits for"
-    )
+    parser.add_argument("--under-replicated", action="store_true", help="only under-replicated or leaderless partitions")
+    parser.add_argument("--why", action="store_true", help="explain each out-of-sync replica: since when, its lag, and what it waits for")
     add_cluster_arguments(parser)
     add_watch_argument(parser)
 
@@ -71,9 +69,7 @@ def run(options: argparse.Namespace) -> int:
                 found.lines += ([""] if number else []) + _as_lines(topic, settings.get(name, {}))
                 found.lines += why_lines(topic, missing, _min_in_sync(settings.get(name, {}))) if options.why else []
         if not topics and options.output != JSON:
-            found.notes.append(
-                "none: every partition has all its replicas in sync" if options.under_replicated else "none: there is no topic"
-            )
+            found.notes.append("none: every partition has all its replicas in sync" if options.under_replicated else "none: no topics")
         return found
 
     async def report_with_reasons(admin: AdminClient) -> Report:

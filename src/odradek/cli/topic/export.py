@@ -28,7 +28,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )
     there = parser.add_mutually_exclusive_group()
     there.add_argument("--overwrite", action="store_true", help="replace a file that exists")
-    there.add_argument("--resume", action="store_true", help="add to a directory what came since its last export")
+    there.add_argument("--resume", action="store_true", help="append the records written since the last export")
     which = parser.add_argument_group("which records")
     which.add_argument("--partition", type=_partitions, metavar="N,...", help="only these partitions")
     which.add_argument(
@@ -39,14 +39,12 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="WHEN",
         help="an offset, -10, 2h (ago) or 2026-01-31T12:00 (UTC)",
     )
-    which.add_argument(
-        "--until", dest="end", type=utc_offset_argument, default=END, metavar="WHEN", help="the same; what is there is not included"
-    )
+    which.add_argument("--until", dest="end", type=utc_offset_argument, default=END, metavar="WHEN", help="the same; exclusive")
     which.add_argument("--isolation-level", choices=ISOLATION_LEVELS, default=ISOLATION_LEVELS[0], help=f"default: {ISOLATION_LEVELS[0]}")
     columns = parser.add_argument_group("columns")
-    columns.add_argument("--keys", choices=("auto", "text", "bytes"), default="auto", help="default: text, unless a sample is none")
-    columns.add_argument("--values", choices=("auto", "json", "text", "bytes"), default="auto", help="default: what a sample of them is")
-    add_registry_arguments(columns, "knows the fields of values with a schema")
+    columns.add_argument("--keys", choices=("auto", "text", "bytes"), default="auto", help="default: text, unless a sampled key is binary")
+    columns.add_argument("--values", choices=("auto", "json", "text", "bytes"), default="auto", help="default: detected from a sample")
+    add_registry_arguments(columns, "decodes values with a schema")
     add_cluster_arguments(parser)
 
 
@@ -71,5 +69,5 @@ def _target(text: str) -> str:
 def _partitions(text: str) -> tuple[int, ...]:
     parts = text.split(",")
     if not all(part.isascii() and part.isdigit() for part in parts):
-        raise argparse.ArgumentTypeError(f"{text!r} is no list of partitions; write 0,1")
+        raise argparse.ArgumentTypeError(f"{text!r} is not a list of partitions, such as 0,1")
     return tuple(dict.fromkeys(map(int, parts)))

@@ -85,7 +85,7 @@ def export_topic(options: argparse.Namespace) -> int:
 
             return on_cluster(options, work)
     except KeyboardInterrupt:
-        kept = "nothing was written" if target.is_file else "files that were finished are whole, and --resume goes on behind them"
+        kept = "nothing was written" if target.is_file else "finished files are complete, and --resume continues after them"
         print(f"\ninterrupted: {kept}", file=sys.stderr)
         return ExitCode.INTERRUPTED
 
@@ -106,13 +106,15 @@ def _existing(target: Destination, options: argparse.Namespace) -> ExistingFiles
         raise CommandFailed("--overwrite is for a file, and --to names a directory", code=ExitCode.WRONG_USAGE)
     if not options.resume:
         if target.tables():
-            raise CommandFailed(f"{options.to} has tables already", help_line="--resume adds what came since, or name another directory")
+            raise CommandFailed(
+                f"{options.to} already contains exported files", help_line="use --resume to append new records, or choose another directory"
+            )
         return None
     try:
         return ExistingFiles(target, options.topic)
     except ForeignFiles as error:
         raise CommandFailed(
-            f"{error} in {options.to} is not from an export of {options.topic}", help_line="name another directory"
+            f"{error} in {options.to} is not from an export of {options.topic}", help_line="choose another directory"
         ) from error
 
 

@@ -14,7 +14,7 @@ from odradek.client.admin.admin_client import AdminClient
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("topic", metavar="TOPIC")
-    parser.add_argument("partitions", metavar="N", type=count, help="how many partitions there shall be in all")
+    parser.add_argument("partitions", metavar="N", type=count, help="the new total number of partitions")
     add_cluster_arguments(parser)
     add_change_arguments(parser)
 
@@ -26,18 +26,18 @@ def run(options: argparse.Namespace) -> int:
         before = len(described_topics(await admin.describe_topics([name]), [name])[name].partitions)
         if options.partitions <= before:
             raise CommandFailed(
-                f'topic "{name}" has {before} partitions already',
-                help_line="a topic can only grow; `odradek topic copy` fills a smaller one",
+                f'topic "{name}" already has {before} partitions',
+                help_line="a topic can only grow; use `odradek topic copy` to copy it to a smaller one",
             )
         settings = (await admin.topic_settings([name], ["cleanup.policy"])).done.get(name, {})
-        notes = ["warning: new records of a key may go to another partition than its old ones, and their order is lost between the two"]
+        notes = ["warning: new records of a key may go to a different partition, so their order relative to older records is lost"]
         if (policy := settings.get("cleanup.policy")) is not None and "compact" in (policy.value or ""):
-            notes.append("warning: the topic is compacted, and will keep the last record of a key in the old partition beside the new one")
+            notes.append("warning: the topic is compacted, and will keep a key's last record in both the old and the new partition")
         # Show the warnings before the prompt.
         if not options.dry_run and not options.yes:
             print("\n".join(notes), file=sys.stderr)
             notes = []
-        if not options.dry_run and not is_wanted(options, f"Give {name} {options.partitions} partitions instead of {before}, for good?"):
+        if not options.dry_run and not is_wanted(options, f"Permanently grow {name} to {options.partitions} partitions from {before}?"):
             return not_wanted()
         outcomes = await admin.add_partitions({name: options.partitions}, is_dry_run=options.dry_run)
         row = {
@@ -46,7 +46,7 @@ def run(options: argparse.Namespace) -> int:
             "partitions": options.partitions,
             "result": "would grow" if options.dry_run else "has grown",
         }
-        failures = [refused(name, "does not grow", error) for error in outcomes.refused.values()]
+        failures = [refused(name, "cannot be grown", error) for error in outcomes.refused.values()]
         report = results(options.output, [] if failures else [row], failures)
         report.notes += notes
         return report

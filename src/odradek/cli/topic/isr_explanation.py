@@ -11,10 +11,10 @@ from odradek.client.admin.core.missing_replicas import Cause, MissingReplica
 from odradek.client.connection.core.cluster import NO_LEADER, TopicDescription
 
 _SENTENCES: Final[Mapping[Cause, str]] = {
-    Cause.BROKER_GONE: "its broker is gone",
+    Cause.BROKER_GONE: "its broker is down",
     Cause.DIRECTORY_FAILED: "its log directory has failed",
     Cause.NO_LEADER: "the partition has no leader",
-    Cause.FIRST_COPY: "it is new there",
+    Cause.FIRST_COPY: "it was just added",
     Cause.BEHIND: "it does not keep up with the leader",
     Cause.CAUGHT_UP: "it has just caught up",
     Cause.SILENT: "its broker does not respond",
@@ -29,10 +29,10 @@ def why_lines(topic: TopicDescription, missing: Sequence[MissingReplica], min_in
         if partition.leader_id == NO_LEADER:
             last = " or ".join(map(str, partition.in_sync_ids))
             awaited = f"broker {last} is back" if last else "a replica with all committed records, or every replica, is back"
-            lines.append(f"{name} has no leader: nobody can read or write it until {awaited}")
+            lines.append(f"{name} has no leader: it is unavailable until {awaited}")
         # The effective min.insync.replicas is capped at the replication factor.
         elif len(partition.in_sync_ids) < min(min_in_sync, len(partition.replica_ids)):
-            lines.append(f"{name} refuses acks=all: {len(partition.in_sync_ids)} in sync, and min.insync.replicas is {min_in_sync}")
+            lines.append(f"{name} rejects acks=all: {len(partition.in_sync_ids)} in sync, and min.insync.replicas is {min_in_sync}")
         lines += [why_line(one) for one in missing if one.partition.partition == index]
     return lines or ["every replica is in sync"]
 
@@ -43,7 +43,7 @@ def why_line(missing: MissingReplica) -> str:
     said = [_SENTENCES[missing.cause]]
     if missing.since_ms is not None:
         is_gone = missing.cause is Cause.BROKER_GONE
-        said.append(f"last heard of {local_text(missing.since_ms)}" if is_gone else f"lacks records since {local_text(missing.since_ms)}")
+        said.append(f"last seen {local_text(missing.since_ms)}" if is_gone else f"lagging since {local_text(missing.since_ms)}")
     behind = _behind(missing)
     return f"{missing.partition} lacks {where}: {', '.join([*said, *behind])}; waits for {missing.waits_for}"
 
@@ -66,4 +66,4 @@ def _behind(missing: MissingReplica) -> list[str]:
         parts.append(f"{missing.records_behind:,} record{'' if missing.records_behind == 1 else 's'}")
     if missing.bytes_behind:
         parts.append(bytes_text(missing.bytes_behind))
-    return [f"behind by {' or '.join(parts)}"] if parts else []
+    return [f"lagging by {' or '.join(parts)}"] if parts else []

@@ -13,7 +13,7 @@ _COLUMNS: Final = ("topic", "partitions", "replicas", "out_of_sync", "leaderless
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--exclude-internal", action="store_true", help="leave out the topics that Kafka keeps for itself")
+    parser.add_argument("--exclude-internal", action="store_true", help="exclude internal topics")
     add_cluster_arguments(parser)
     add_watch_argument(parser)
 
@@ -22,7 +22,7 @@ def run(options: argparse.Namespace) -> int:
     async def report(cluster: ClusterView) -> Report:
         topics = sorted((await cluster.describe_topics(None)).topics.values(), key=lambda topic: topic.name)
         rows = [_row(topic) for topic in topics if not (options.exclude_internal and topic.is_internal)]
-        return listing(options.output, _COLUMNS, rows, none="there is no topic; `odradek topic create NAME` creates one")
+        return listing(options.output, _COLUMNS, rows, none="no topics; `odradek topic create NAME` creates one")
 
     return glance(options, report)
 

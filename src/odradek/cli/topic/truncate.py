@@ -21,7 +21,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         type=offset_argument,
         default=END,
         metavar="WHEN",
-        help="keep what came then or later: an offset, -10, 7d; default: delete all",
+        help="keep records from this point on: an offset, -10, 7d; default: delete all",
     )
     add_cluster_arguments(parser)
     add_change_arguments(parser)
@@ -55,6 +55,6 @@ def run(options: argparse.Namespace) -> int:
             for partition, offset in sorted(offsets.items())
             if partition not in refusals
         ]
-        return results(options.output, rows, [refused(str(one), "is not truncated", error) for one, error in refusals.items()])
+        return results(options.output, rows, [refused(str(one), "cannot be truncated", error) for one, error in refusals.items()])
 
     return change(options, effect)

@@ -5,7 +5,7 @@ from typing import Final
 from odradek.cli.entry import Entry
 
 COMMAND: Final = Entry(
-    "show transactions, and end hanging ones",
+    "show transactions, and abort hanging ones",
     verbs={
         "list": Entry(
             "list the transactional ids of the cluster",

@@ -35,7 +35,7 @@ def run(options: argparse.Namespace) -> int:
     is_by_producer = None not in by_producer
     if (options.start_offset is not None) == (by_producer != [None, None, None]) or (options.start_offset is None and not is_by_producer):
         raise CommandFailed(
-            "which transaction? add --start-offset, or --producer-id with --producer-epoch and --coordinator-epoch",
+            "no transaction selected; add --start-offset, or --producer-id with --producer-epoch and --coordinator-epoch",
             code=ExitCode.WRONG_USAGE,
         )
     partition = TopicPartition(options.topic, options.partition)
@@ -64,7 +64,7 @@ def run(options: argparse.Namespace) -> int:
                 coordinator_epoch=max(coordinator_epoch, 0),
             )
         except Refused as error:
-            raise failed(f"the transaction of producer {producer_id} in {partition} is not aborted", error) from error
+            raise failed(f"cannot abort the transaction of producer {producer_id} in {partition}", error) from error
         return Report(lines_of(options.output, _COLUMNS, [row | {"result": "aborted"}]))
 
     return change(options, effect)
@@ -82,6 +82,6 @@ async def _producer_at(admin: AdminClient, partition: TopicPartition, start_offs
             coordinator_epoch = producer.coordinator_epoch
             return producer.producer_id, producer.producer_epoch, -1 if coordinator_epoch is None else coordinator_epoch
     raise CommandFailed(
-        f"no transaction that is open in {partition} begins at offset {start_offset}",
+        f"no open transaction in {partition} starts at offset {start_offset}",
         help_line=f"odradek transaction describe-producers --topic {partition.topic} --partition {partition.partition}",
     )

@@ -29,7 +29,7 @@ _COLUMNS: Final = (
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("transactional_ids", metavar="ID", nargs="*", help="one or more transactional ids")
-    parser.add_argument("--transactional-id", dest="named_ids", action="append", default=[], metavar="ID", help="the same as an option")
+    parser.add_argument("--transactional-id", dest="named_ids", action="append", default=[], metavar="ID", help="the same, as an option")
     add_cluster_arguments(parser)
     add_watch_argument(parser)
 
@@ -37,7 +37,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(options: argparse.Namespace) -> int:
     transactional_ids = list(dict.fromkeys(options.transactional_ids + options.named_ids))
     if not transactional_ids:
-        raise CommandFailed("which transactional id? name one or more", code=ExitCode.WRONG_USAGE)
+        raise CommandFailed("specify at least one transactional id", code=ExitCode.WRONG_USAGE)
 
     async def report(admin: AdminClient) -> Report:
         outcomes = await admin.describe_transactions(transactional_ids)
@@ -47,7 +47,7 @@ def run(options: argparse.Namespace) -> int:
         lines = lines_of(options.output, _COLUMNS, rows) if rows else []
         refused = outcomes.refused.items()
         failures = [
-            failed(f'transactional id "{name}" cannot be described', error, "`odradek transaction list` has the ids")
+            failed(f'transactional id "{name}" cannot be described', error, "`odradek transaction list` shows the ids")
             for name, error in refused
         ]
         return Report(lines, failures, len(rows))

@@ -20,7 +20,7 @@ _COLUMNS: Final = ("producer_id", "producer_epoch", "coordinator_epoch", "last_s
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--topic", required=True)
     parser.add_argument("--partition", type=int, required=True)
-    parser.add_argument("--broker-id", type=int, metavar="ID", help="ask this broker instead of the partition's leader")
+    parser.add_argument("--broker-id", type=int, metavar="ID", help="query this broker instead of the partition leader")
     add_cluster_arguments(parser)
     add_watch_argument(parser)
 
@@ -36,7 +36,7 @@ def run(options: argparse.Namespace) -> int:
             raise failed(f"the producers of {partition} cannot be described", error) from error
         is_json = options.output == JSON
         rows = [producer_row(producer, is_json=is_json) for producer in producers]
-        return listing(options.output, _COLUMNS, rows, none=f"no producer with an id has written to {partition} lately")
+        return listing(options.output, _COLUMNS, rows, none=f"no idempotent producer has written to {partition} recently")
 
     return look(options, report)
 

@@ -35,9 +35,9 @@ _COLUMNS: Final = (
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--topic", help="look in this topic only")
-    parser.add_argument("--partition", type=int, help="look in this partition of --topic only")
-    parser.add_argument("--broker-id", type=int, metavar="ID", help="look in the replicas of this broker")
+    parser.add_argument("--topic", help="search only this topic")
+    parser.add_argument("--partition", type=int, help="search only this partition of --topic")
+    parser.add_argument("--broker-id", type=int, metavar="ID", help="search the replicas on this broker")
     parser.add_argument(
         "--max-transaction-timeout",
         # A bare number means minutes, as in Kafka's tool.
@@ -52,7 +52,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(options: argparse.Namespace) -> int:
     if options.topic is None and options.broker_id is None:
-        raise CommandFailed("where to look? add --topic or --broker-id", code=ExitCode.WRONG_USAGE)
+        raise CommandFailed("specify --topic or --broker-id", code=ExitCode.WRONG_USAGE)
     if options.partition is not None and options.topic is None:
         raise CommandFailed("--partition needs --topic", code=ExitCode.WRONG_USAGE)
 
@@ -69,7 +69,7 @@ def run(options: argparse.Namespace) -> int:
             for one in found
         ]
         where = f"broker {options.broker_id}" if options.topic is None else f"topic {options.topic}"
-        return listing(options.output, _COLUMNS, rows, none=f"no transaction hangs in {where}")
+        return listing(options.output, _COLUMNS, rows, none=f"no hanging transactions in {where}")
 
     return look(options, report)
 
@@ -87,5 +87,5 @@ def _partitions(options: argparse.Namespace, cluster: Cluster) -> list[TopicPart
     ]
     if options.partition is not None and not found:
         where = "" if options.broker_id is None else f" on broker {options.broker_id}"
-        raise CommandFailed(f"there is no partition {TopicPartition(options.topic, options.partition)}{where}")
+        raise CommandFailed(f"partition {TopicPartition(options.topic, options.partition)} does not exist{where}")
     return found

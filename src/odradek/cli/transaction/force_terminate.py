@@ -17,14 +17,14 @@ from odradek.client.errors import Refused, UnsupportedByBroker
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("transactional_id", metavar="ID", nargs="?", help="the transactional id")
-    parser.add_argument("--transactional-id", "--transactionalId", dest="named_id", metavar="ID", help="the same, as Kafka's tool takes it")
+    parser.add_argument("--transactional-id", "--transactionalId", dest="named_id", metavar="ID", help="the same, as in Kafka's tool")
     add_cluster_arguments(parser)
     add_change_arguments(parser)
 
 
 def run(options: argparse.Namespace) -> int:
     if (options.transactional_id is None) == (options.named_id is None):
-        raise CommandFailed("which transactional id? name one", code=ExitCode.WRONG_USAGE)
+        raise CommandFailed("specify a transactional id", code=ExitCode.WRONG_USAGE)
     transactional_id: str = options.transactional_id if options.transactional_id is not None else options.named_id
 
     async def effect(admin: AdminClient) -> Report:
@@ -37,7 +37,7 @@ def run(options: argparse.Namespace) -> int:
             # Before Kafka 3.0, no API reports whether the id exists.
             pass
         except Refused as error:
-            raise failed(f'transactional id "{transactional_id}" is not terminated', error) from error
+            raise failed(f'cannot terminate transactional id "{transactional_id}"', error) from error
         else:
             state = found.state
             row |= {"state": state, "producer_id": found.producer_id, "producer_epoch": found.producer_epoch}
@@ -49,7 +49,7 @@ def run(options: argparse.Namespace) -> int:
         try:
             fenced = await admin.fence_producer(transactional_id)
         except Refused as error:
-            raise failed(f'transactional id "{transactional_id}" is not terminated', error) from error
+            raise failed(f'cannot terminate transactional id "{transactional_id}"', error) from error
         after = row | {"producer_id": fenced.producer_id, "producer_epoch": fenced.producer_epoch, "result": "terminated"}
         return Report(lines_of(options.output, columns, [after]))
 

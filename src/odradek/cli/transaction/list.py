@@ -30,7 +30,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         type=duration_ms,
         default=ANY_DURATION,
         metavar="TIME",
-        help="only transactions that are open for longer: 90s, 15m; a bare number is one of seconds",
+        help="only transactions open for longer: 90s, 15m; default unit: seconds",
     )
     parser.add_argument(
         "--duration-filter",
@@ -38,9 +38,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         type=_duration_filter,
         default=ANY_DURATION,
         metavar="MS",
-        help="the same as Kafka's tool takes it: a bare number is one of milliseconds",
+        help="the same, as in Kafka's tool; default unit: milliseconds",
     )
-    parser.add_argument("--transactional-id-pattern", metavar="REGEX", help="only ids that match as a whole; a regular expression of RE2")
+    parser.add_argument("--transactional-id-pattern", metavar="REGEX", help="only ids that fully match this RE2 regular expression")
     add_cluster_arguments(parser)
     add_watch_argument(parser)
 

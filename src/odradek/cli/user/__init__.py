@@ -5,15 +5,15 @@ from typing import Final
 from odradek.cli.entry import Entry
 
 COMMAND: Final = Entry(
-    "look after users and their passwords",
+    "manage SCRAM users and their passwords",
     verbs={
         "list": Entry(
-            "list who can log in with SCRAM",
+            "list SCRAM users",
             "odradek.cli.user.list",
             examples=("odradek user list", "odradek user list alice -o json"),
         ),
         "create": Entry(
-            "let somebody log in with a password",
+            "create a SCRAM user",
             "odradek.cli.user.create",
             examples=(
                 "odradek user create alice --password-file secret.txt",
@@ -21,7 +21,7 @@ COMMAND: Final = Entry(
             ),
         ),
         "password": Entry(
-            "give a user another password",
+            "change a user's password",
             "odradek.cli.user.password",
             examples=(
                 "odradek user password alice --dry-run",
@@ -29,7 +29,7 @@ COMMAND: Final = Entry(
             ),
         ),
         "delete": Entry(
-            "take the password of a user away",
+            "delete a user's SCRAM credentials",
             "odradek.cli.user.delete",
             examples=("odradek user delete alice --dry-run", "odradek user delete alice --yes"),
         ),

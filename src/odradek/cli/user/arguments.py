@@ -20,13 +20,13 @@ def user_name(text: str) -> str:
     """An argparse type for a user name."""
     name = text.removeprefix("User:")
     if not name:
-        raise argparse.ArgumentTypeError("a user has a name")
+        raise argparse.ArgumentTypeError("the user name is empty")
     return name
 
 
 def add_mechanism_argument(parser: argparse.ArgumentParser) -> None:
     """Add `--mechanism`, which limits a command to one SCRAM mechanism."""
-    parser.add_argument("--mechanism", choices=MECHANISM_BY_NAME, help="for this login alone; default: for both")
+    parser.add_argument("--mechanism", choices=MECHANISM_BY_NAME, help="only this mechanism; default: both")
 
 
 def chosen_mechanisms(options: argparse.Namespace) -> Collection[ScramMechanism]:

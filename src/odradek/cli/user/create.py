@@ -17,7 +17,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("user", type=user_name, metavar="NAME")
     add_password_arguments(parser)
     add_mechanism_argument(parser)
-    parser.add_argument("--dry-run", action="store_true", help="only say whether there is such a user")
+    parser.add_argument("--dry-run", action="store_true", help="only check whether the user exists")
     add_cluster_arguments(parser)
 
 
@@ -26,8 +26,8 @@ def run(options: argparse.Namespace) -> int:
 
     async def effect(admin: AdminClient) -> Report:
         if name in await admin.users.list([name]):
-            help_line = f"`odradek user password {name}` gives them another password"
-            return Report(failures=[CommandFailed(f"there is a user {name} already", help_line=help_line)])
+            help_line = f"`odradek user password {name}` changes the password"
+            return Report(failures=[CommandFailed(f"user {name} already exists", help_line=help_line)])
         if not options.dry_run:
             await admin.users.set_password(name, given_password(options, name), mechanism=mechanisms)
         rows = credential_rows(name, dict.fromkeys(mechanisms, ITERATIONS_DEFAULT), "would be created" if options.dry_run else "created")

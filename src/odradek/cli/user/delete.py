@@ -28,8 +28,8 @@ def run(options: argparse.Namespace) -> int:
             name: {one: found[name][one] for one in chosen_mechanisms(options) if one in found[name]} for name in names if name in found
         }
         chosen = {name: credentials for name, credentials in chosen.items() if credentials}
-        failures = [CommandFailed(f"there is no user {name} with such a password") for name in names if name not in chosen]
-        if chosen and not options.dry_run and not is_wanted(options, f"Have {', '.join(chosen)} log in no more?"):
+        failures = [CommandFailed(f"user {name} has no such SCRAM credentials") for name in names if name not in chosen]
+        if chosen and not options.dry_run and not is_wanted(options, f"Delete the credentials of {', '.join(chosen)}?"):
             return not_wanted()
         rows: list[dict[str, object]] = []
         for name, credentials in chosen.items():
@@ -37,7 +37,7 @@ def run(options: argparse.Namespace) -> int:
                 if not options.dry_run:
                     await admin.users.delete_password(name, list(credentials))
             except Refused as error:
-                failures.append(failed(f"user {name} is not deleted", error))
+                failures.append(failed(f"cannot delete user {name}", error))
                 continue
             rows += credential_rows(name, credentials, "would be deleted" if options.dry_run else "deleted")
         lines = lines_of(options.output, (*COLUMNS, "result"), rows) if rows else []

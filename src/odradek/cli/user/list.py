@@ -19,6 +19,6 @@ def run(options: argparse.Namespace) -> int:
     async def report(admin: AdminClient) -> Report:
         found = await admin.users.list(options.users or None)
         rows = [row for name in sorted(found) for row in credential_rows(name, found[name])]
-        return listing(options.output, COLUMNS, rows, none="nobody has a password in the cluster")
+        return listing(options.output, COLUMNS, rows, none="the cluster has no SCRAM users")
 
     return look(options, report)

@@ -27,13 +27,13 @@ def run(options: argparse.Namespace) -> int:
     async def effect(admin: AdminClient) -> Report:
         present = (await admin.users.list([name])).get(name)
         if present is None:
-            help_line = f"`odradek user create {name}` makes them"
-            return Report(failures=[CommandFailed(f"there is no user {name} with a password", help_line=help_line)])
+            help_line = f"`odradek user create {name}` creates the user"
+            return Report(failures=[CommandFailed(f"user {name} has no SCRAM credentials", help_line=help_line)])
         # By default, change only the mechanisms that the user already has.
         mechanisms = [one for one in chosen_mechanisms(options) if one in present or options.mechanism is not None]
         if not options.dry_run:
             password = given_password(options, name)
-            if not is_wanted(options, f"Clients of {name} with the old password cannot log in any more. Change it?"):
+            if not is_wanted(options, f"Clients of {name} will no longer be able to authenticate with the old password. Change it?"):
                 return not_wanted()
             await admin.users.set_password(name, password, mechanism=mechanisms)
         rows = credential_rows(name, dict.fromkeys(mechanisms, ITERATIONS_DEFAULT), "would be changed" if options.dry_run else "changed")

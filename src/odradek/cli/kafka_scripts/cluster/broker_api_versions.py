@@ -16,8 +16,8 @@ from odradek.protocol.apis import API_BY_KEY, ApiEntry
 from odradek.protocol.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 
 OPTIONS: Final = OptionTable("""
---bootstrap-server HOST:PORT,...  where the cluster is
---command-config FILE  settings of the client, such as security.protocol
+--bootstrap-server HOST:PORT,...  the brokers to connect to
+--command-config FILE  client settings, such as security.protocol
 """)
 
 

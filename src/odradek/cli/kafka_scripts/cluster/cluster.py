@@ -10,19 +10,19 @@ from odradek.cli.kafka_scripts.script import Script
 from odradek.client.admin.admin_client import AdminClient
 
 OPTIONS: Final = OptionTable("""
---bootstrap-server HOST:PORT,...  where the cluster is
---command-config FILE  settings of the client, such as security.protocol
+--bootstrap-server HOST:PORT,...  the brokers to connect to
+--command-config FILE  client settings, such as security.protocol
 
-behind one of the words cluster-id, list-endpoints and unregister:
---include-fenced-brokers  with list-endpoints: those too that do not serve
---id ID  with unregister: the broker that the cluster is to forget
+after cluster-id, list-endpoints or unregister:
+--include-fenced-brokers  with list-endpoints: include fenced brokers
+--id ID  with unregister: the broker to unregister
 """)
 ACTIONS: Final = ("cluster-id", "unregister", "list-endpoints")
 
 
 def run(options: Options) -> int:
     if not options.others:
-        raise OptionMistake("too few arguments", f"one of {', '.join(ACTIONS)} says what to do")
+        raise OptionMistake("too few arguments", f"specify one of {', '.join(ACTIONS)}")
     action = " ".join(options.others)
     if action not in ACTIONS:
         choices = ", ".join(f"'{one}'" for one in ACTIONS)
@@ -62,7 +62,7 @@ async def _list(admin: AdminClient, *, has_fenced: bool) -> None:
 
 SCRIPT: Final = Script(
     name="kafka-cluster",
-    summary="Prints the id of a cluster and where its brokers are; has it forget brokers.",
+    summary="Prints the cluster id and the broker endpoints; unregisters brokers.",
     options=OPTIONS,
     examples=(
         "kafka-cluster cluster-id --bootstrap-server 127.0.0.1:9092",

@@ -16,19 +16,19 @@ from odradek.client.admin.core.feature_calls import DescribeFeatures, LevelChang
 from odradek.metadata.feature_levels import METADATA_VERSION, METADATA_VERSION_NAMES, default_levels
 
 OPTIONS: Final = OptionTable("""
---bootstrap-server HOST:PORT,...  where the cluster is
---command-config FILE  settings of the client, such as security.protocol
+--bootstrap-server HOST:PORT,...  the brokers to connect to
+--command-config FILE  client settings, such as security.protocol
 
 describe  print all features with their levels
 
 upgrade, downgrade, disable  change levels
---feature NAME=LEVEL  this one, for disable without a level; can be repeated
+--feature NAME=LEVEL  the feature (no level with disable); can be repeated
 --release-version VERSION  with upgrade and downgrade: the levels of this release, such as 4.3
---unsafe  with downgrade and disable: though metadata may be lost
---dry-run  only say whether it would work
+--unsafe  with downgrade and disable: even if metadata may be lost
+--dry-run  validate only
 
 version-mapping  print the levels of --release-version, or of this release
-feature-dependencies  print what each --feature NAME=LEVEL needs
+feature-dependencies  print the dependencies of each --feature NAME=LEVEL
 """)
 COMMANDS: Final = ("describe", "upgrade", "downgrade", "disable", *TABLES)
 _DONE: Final = {"upgrade": "upgraded", "downgrade": "downgraded", "disable": "disabled"}
@@ -37,7 +37,7 @@ _DONE: Final = {"upgrade": "upgraded", "downgrade": "downgraded", "disable": "di
 def run(options: Options) -> int:
     command = " ".join(options.others)
     if command not in COMMANDS:
-        raise OptionMistake(f"Unknown command {command}", f"there are {', '.join(COMMANDS)}")
+        raise OptionMistake(f"Unknown command {command}", f"choose from {', '.join(COMMANDS)}")
     if command in TABLES:
         return print_table(command, options)
     if not options.has(BOOTSTRAP):
@@ -110,7 +110,7 @@ async def _update(cluster: ClusterAccess, command: str, levels: Mapping[str, int
 
 SCRIPT: Final = Script(
     name="kafka-features",
-    summary="Shows and changes the features that a cluster has agreed on.",
+    summary="Shows and changes the feature levels of a cluster.",
     options=OPTIONS,
     examples=(
         "kafka-features --bootstrap-server 127.0.0.1:9092 describe",

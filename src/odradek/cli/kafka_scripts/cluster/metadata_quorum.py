@@ -22,19 +22,19 @@ from odradek.client.admin.core.cluster_calls import (
 )
 
 OPTIONS: Final = OptionTable("""
---bootstrap-server HOST:PORT,...  where the cluster is
---command-config FILE  settings of the client, such as security.protocol
+--bootstrap-server HOST:PORT,...  the brokers to connect to
+--command-config FILE  client settings, such as security.protocol
 
-behind the word describe:
---status  the leader, the voters and the greatest lag
---replication  every replica of the metadata
+with describe:
+--status  the leader, the voters and the maximum lag
+--replication  every replica of the metadata log
 --human-readable  with --replication: times as "12 ms ago"
 
-add-controller, remove-controller  change who votes
---command-config FILE  with add-controller: the server.properties of the new one
+add-controller, remove-controller  change the voters
+--command-config FILE  with add-controller: the server.properties of the new controller
 -i, --controller-id ID  with remove-controller: its node id
--d, --controller-directory-id ID  with remove-controller: that of its directory
---dry-run  only say what would be done
+-d, --controller-directory-id ID  with remove-controller: its directory id
+--dry-run  only show what would be done
 """)
 COMMANDS: Final = ("describe", ADD_CONTROLLER, REMOVE_CONTROLLER)
 _HEADINGS: Final = ("NodeId", "DirectoryId", "LogEndOffset", "Lag", "LastFetchTimestamp", "LastCaughtUpTimestamp", "Status")
@@ -127,7 +127,7 @@ def _moment(moment_ms: int | None, now_ms: int | None) -> str:
 
 SCRIPT: Final = Script(
     name="kafka-metadata-quorum",
-    summary="Prints who keeps the metadata, and how far behind the others are.",
+    summary="Describes the metadata quorum and its replication lag.",
     options=OPTIONS,
     examples=(
         "kafka-metadata-quorum --bootstrap-server 127.0.0.1:9092 describe --status",

@@ -13,21 +13,21 @@ from odradek.cli.kafka_scripts.script import FAILED, Script
 from odradek.cli.problems import CommandFailed
 
 OPTIONS: Final = OptionTable("""
-behind one of the words random-uuid, info and format:
+after random-uuid, info or format:
 -c, --config FILE  with info and format: the server.properties of the node
 
 with format:
--t, --cluster-id ID  what random-uuid has printed; one for all nodes
--s, --standalone  this node alone is the quorum of a new cluster
+-t, --cluster-id ID  the output of random-uuid; the same on all nodes
+-s, --standalone  this node is the only voter of a new cluster
 -I, --initial-controllers LIST  the quorum of a new cluster: id@host:port:directory,...
--N, --no-initial-controllers  the node joins a quorum that is there
--g, --ignore-formatted  leave directories that are formatted, format the others
--r, --release-version VERSION  begin with the features of an earlier Kafka
--f, --feature NAME=LEVEL  begin with this level of a feature; can be repeated
--S, --add-scram MECHANISM=[...]  a user who can log in from the beginning; can be repeated
+-N, --no-initial-controllers  the node joins an existing quorum
+-g, --ignore-formatted  skip directories that are already formatted
+-r, --release-version VERSION  start with the features of an earlier Kafka
+-f, --feature NAME=LEVEL  start with this level of a feature; can be repeated
+-S, --add-scram MECHANISM=[...]  an initial SCRAM user; can be repeated
 
 version-mapping  print the levels of --release-version, or of this release
-feature-dependencies  print what each --feature NAME=LEVEL needs
+feature-dependencies  print the dependencies of each --feature NAME=LEVEL
 """)
 _REQUIRED: Final = {
     "random-uuid": (),
@@ -65,7 +65,7 @@ def run(options: Options) -> int:
 
 SCRIPT: Final = Script(
     name="kafka-storage",
-    summary="Makes directories into those of a node, and says what is in them.",
+    summary="Formats and describes the data directories of a node.",
     options=OPTIONS,
     examples=(
         "kafka-storage random-uuid --version",

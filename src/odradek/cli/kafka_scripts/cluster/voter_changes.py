@@ -59,7 +59,7 @@ def _node_id_in(given: Mapping[str, str]) -> int:
     if node_id is None:
         raise OptionMistake(f"node.id not found in configuration file. {_NO_CONTROLLER}")
     if not (node_id.isascii() and node_id.isdecimal()):
-        raise OptionMistake(f"The node.id {node_id} in the configuration file is no number. {_NO_CONTROLLER}")
+        raise OptionMistake(f"The node.id {node_id} in the configuration file is not a number. {_NO_CONTROLLER}")
     if "controller" not in [role.strip() for role in given.get("process.roles", "").split(",")]:
         raise OptionMistake(f"process.roles did not contain 'controller' in configuration file. {_NO_CONTROLLER}")
     return int(node_id)

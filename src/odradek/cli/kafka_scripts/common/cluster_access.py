@@ -146,7 +146,7 @@ def known_settings(given: Mapping[str, str], table: Mapping[str, object], *, has
     """
     unknown = sorted(given.keys() - table.keys())
     if unknown and not has_others:
-        print(f"warning: no setting of this client: {', '.join(unknown)}", file=sys.stderr)
+        print(f"warning: unknown client settings: {', '.join(unknown)}", file=sys.stderr)
     return {name: value for name, value in given.items() if name in table}
 
 

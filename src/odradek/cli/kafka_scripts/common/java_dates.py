@@ -29,7 +29,7 @@ def formatted(pattern: str, moment_s: float) -> str:
         elif letter in _NUMBERS:
             number = getattr(moment, _NUMBERS[letter])
         else:
-            raise OptionMistake(f"Illegal pattern character '{letter}'", f"there are {', '.join(_NUMBERS)} and S")
+            raise OptionMistake(f"Illegal pattern character '{letter}'", f"choose from {', '.join(_NUMBERS)} and S")
         if letter == "y" and len(text) == 2:
             number %= 100
         return f"{number:0{len(text)}}"

@@ -44,7 +44,7 @@ def partitions_in(name: str, *, field: str | None = None, what: str) -> dict[Top
             partition = TopicPartition(str(entry["topic"]), int(entry["partition"]))
             number = 0 if field is None else int(entry[field])
         except (KeyError, TypeError, ValueError) as error:
-            raise OptionMistake(f"{json.dumps(entry)} is no partition", f"it lacks {error}") from error
+            raise OptionMistake(f"{json.dumps(entry)} is not a valid partition", f"it lacks {error}") from error
         if partition in found:
             twice.append(f"{partition.topic}-{partition.partition}")
         found[partition] = number

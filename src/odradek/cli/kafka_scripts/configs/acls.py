@@ -16,19 +16,19 @@ from odradek.client.errors import ClientError
 from odradek.security.acl import CLUSTER_NAME, OPERATIONS, WILDCARD, Acl, AclFilter, AclOperation, PatternType, Permission, ResourceKind
 
 TABLE: Final = OptionTable("""
---bootstrap-server HOST:PORT,...  where the cluster is
---command-config FILE  settings of the client, such as security.protocol
+--bootstrap-server HOST:PORT,...  the brokers to connect to
+--command-config FILE  client settings, such as security.protocol
 
---list  print who may do what
---principal TYPE:NAME  with --list: only of this one; can be repeated
+--list  list ACLs
+--principal TYPE:NAME  with --list: only this principal; can be repeated
 
---add  allow or deny something
---remove  take that back, or without a principal all about the resources
---force  remove without a question
---allow-principal TYPE:NAME  whom something is allowed, such as User:alice; can be repeated, as all that follow
---deny-principal TYPE:NAME  whom it is denied, whatever else allows it
---allow-host ADDRESS  only from there
---deny-host ADDRESS  only from there
+--add  add ACLs
+--remove  remove ACLs; without a principal, all ACLs of the resources
+--force  remove without confirmation
+--allow-principal TYPE:NAME  the principal to allow, such as User:alice; this and the following can be repeated
+--deny-principal TYPE:NAME  the principal to deny; overrides any allow
+--allow-host ADDRESS  only from this host
+--deny-host ADDRESS  only from this host
 --operation NAME  Read, Write, Describe and so on; default: All
 --producer  what a producer needs: write, create and describe topics
 --idempotent  with --producer: also without a transactional id, on brokers before 3.0
@@ -40,7 +40,7 @@ TABLE: Final = OptionTable("""
 --delegation-token ID  this token
 --user-principal TYPE:NAME  the tokens of this user
 --cluster  the cluster
---resource-pattern-type KIND  how names are meant: literal (default), prefixed; to list and remove also any and match
+--resource-pattern-type KIND  how names match: literal (default), prefixed; to list and remove also any and match
 """)
 _ACTIONS: Final = ("list", "add", "remove")
 _KINDS: Final[Mapping[str, ResourceKind]] = {
@@ -168,7 +168,7 @@ def _operations(options: Options, kind: ResourceKind) -> set[AclOperation] | Non
         given = [name.strip().replace("_", "").lower() for name in options.values("operation")] or ["all"]
         unknown = next((name for name in given if name not in by_name), None)
         if unknown is not None:
-            raise OptionMistake(f"Unknown operation {unknown}", f"there are {', '.join(one.name for one in AclOperation)}")
+            raise OptionMistake(f"Unknown operation {unknown}", f"choose from {', '.join((one.name for one in AclOperation))}")
         return {by_name[name] for name in given}
     if kind is ResourceKind.CLUSTER and options.has("idempotent"):
         return {AclOperation.IDEMPOTENT_WRITE}
@@ -253,7 +253,7 @@ def _lines(entries: Iterable[Acl]) -> str:
 
 SCRIPT: Final = Script(
     name="kafka-acls",
-    summary="Lists, adds and removes who may do what.",
+    summary="Lists, adds and removes ACLs.",
     options=TABLE,
     examples=(
         "kafka-acls --bootstrap-server 127.0.0.1:9092 --add --allow-principal User:alice --operation Read --topic orders",

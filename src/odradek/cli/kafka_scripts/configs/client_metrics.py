@@ -17,19 +17,19 @@ from odradek.client.admin.core.config_calls import AlterSettings, Resource
 from odradek.config.resource_type import ResourceType
 
 OPTIONS: Final = OptionTable("""
---bootstrap-server HOST:PORT,...  where the cluster is
---command-config FILE  settings of the client, such as security.protocol
+--bootstrap-server HOST:PORT,...  the brokers to connect to
+--command-config FILE  client settings, such as security.protocol
 
---list  print the names of what was set, one a line
+--list  list the subscriptions, one per line
 --describe  print the settings of --name, or of all
---alter  set what is given; an empty value takes a setting back
---delete  take back all settings of --name
+--alter  change settings; an empty value resets one
+--delete  delete the subscription --name
 
---name NAME  whatever you call these settings
---generate-name  with --alter: a name that nobody has
---metrics PREFIX,...  metrics that begin so; * is all
+--name NAME  the subscription name
+--generate-name  with --alter: generate a unique name
+--metrics PREFIX,...  metric name prefixes; * is all
 --interval MS  how often clients push them
---match NAME=PATTERN,...  only such clients: client_id, client_instance_id,
+--match NAME=PATTERN,...  only matching clients: client_id, client_instance_id,
         client_software_name, client_software_version,
         client_source_address, client_source_port
 """)
@@ -98,7 +98,7 @@ async def _alter(cluster: ClusterAccess, name: str, changes: Mapping[str, str | 
 
 SCRIPT: Final = Script(
     name="kafka-client-metrics",
-    summary="Has clients push metrics to the brokers, and says which.",
+    summary="Manages client metrics subscriptions.",
     options=OPTIONS,
     examples=(
         "kafka-client-metrics --bootstrap-server 127.0.0.1:9092 --describe",

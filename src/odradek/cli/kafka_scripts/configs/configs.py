@@ -26,32 +26,32 @@ from odradek.cli.kafka_scripts.configs.configured_entities import (
 from odradek.cli.kafka_scripts.script import FAILED, Script
 
 OPTIONS: Final = OptionTable("""
---bootstrap-server HOST:PORT,...  where the cluster is
---command-config FILE  settings of the client, such as security.protocol
+--bootstrap-server HOST:PORT,...  the brokers to connect to
+--command-config FILE  client settings, such as security.protocol
 
---describe  print settings of its own, with --all also those that hold by default
+--describe  print overrides; with --all, defaults too
 --alter  change settings
 --all  for --describe
---add-config NAME=VALUE,...  settings; a value with commas stands in brackets: cleanup.policy=[compact,delete]
---add-config-file FILE  a file of these
---delete-config NAME,...  settings that shall be as by default again; can be repeated
+--add-config NAME=VALUE,...  settings; put a value with commas in brackets: cleanup.policy=[compact,delete]
+--add-config-file FILE  read them from a file
+--delete-config NAME,...  settings to reset to the default entity of the type; can be repeated
 
---topic TOPIC  whose settings:
+--topic TOPIC  settings of a topic
 --broker ID  of a broker
 --broker-defaults  of all brokers
 --broker-logger ID  the log levels of a broker
 --group ID  of a group
---client-metrics NAME  what is measured of clients
---user NAME  quotas and SCRAM passwords of a user, with --client of this client of theirs
---user-defaults  of users without quotas of their own
+--client-metrics NAME  a client metrics subscription
+--user NAME  quotas and SCRAM passwords of a user, with --client, of one client of that user
+--user-defaults  default user quotas
 --client ID  quotas of a client
---client-defaults  of clients without quotas of their own
---ip ADDRESS  how many connections an address may make
---ip-defaults  of addresses without a limit of their own
+--client-defaults  default client quotas
+--ip ADDRESS  connection quota of an IP address
+--ip-defaults  default connection quota
 
 --entity-type TYPE  the same in Kafka's older form: topics, brokers, ...
---entity-name NAME  one of these
---entity-default  their default
+--entity-name NAME  the entity name
+--entity-default  the default entity of the type
 """)
 _NAME: Final = re.compile(r"[a-zA-Z0-9._-]*")
 # Matches only outside brackets. It is appended to a comma or an equals sign.

@@ -18,18 +18,18 @@ from odradek.client.admin.admin_client import AdminClient
 from odradek.client.errors import Refused
 
 OPTIONS: Final = OptionTable("""
---bootstrap-server HOST:PORT,...  where the cluster is
---command-config FILE  settings of the client, such as security.protocol
---timeout N  how many milliseconds each step may take
+--bootstrap-server HOST:PORT,...  the brokers to connect to
+--command-config FILE  client settings, such as security.protocol
+--timeout N  timeout per step in milliseconds
 
---list  print the groups, with --state and --type also these
+--list  print the groups; --state and --type add columns
 --state [STATE,...]  with --list: only groups in these states, such as empty,stable
 --type [TYPE,...]  with --list: only these types: classic, consumer
 
 --describe  print the lag of groups, or
 --members  their members, or with --state their state and coordinator
 --offsets  their lag
---verbose  more columns of each
+--verbose  print more columns
 
 --delete  delete groups without members
 --delete-offsets  delete the committed offsets of --topic
@@ -39,15 +39,15 @@ OPTIONS: Final = OptionTable("""
 --topic TOPIC[:0,1]  the topic, or some of its partitions; can be repeated
 --all-topics  every topic that the group has committed offsets for
 
---reset-offsets  print the new offsets, and commit them with --execute; to which ones:
+--reset-offsets  print the new offsets, and commit them with --execute; the target:
 --to-earliest  the first record
 --to-latest  the end
---to-current  what is committed
+--to-current  the committed offset
 --to-offset N  this offset
---shift-by N  so many further, or back with a minus
+--shift-by N  shift by N; may be negative
 --to-datetime TIME  the first record from 2026-01-31T12:00:00.000 on
 --by-duration SPAN  the first record of the last PT1H30M
---from-file FILE  what --export has printed
+--from-file FILE  the output of --export
 --execute  commit them
 --dry-run  only print them
 --export  print them as CSV
@@ -133,7 +133,7 @@ def _check_reset(options: Options) -> None:
     if options.has("execute") and options.has("dry-run"):
         raise OptionMistake("Option [reset-offsets] only accepts one of [execute] and [dry-run]")
     if not options.given(("execute", "dry-run")):
-        print("warning: nothing is changed without --execute; --dry-run says that this is wanted", file=sys.stderr)
+        print("warning: nothing is changed without --execute; add --dry-run to suppress this warning", file=sys.stderr)
     _require_groups(options, "reset-offsets")
     for name in ("to-offset", "to-datetime", "by-duration", "to-earliest", "to-latest", "to-current", "shift-by", "from-file"):
         options.refuse_with(name, [other for other in SCENARIOS if other != name])

@@ -11,15 +11,15 @@ from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.group_listing import CLASSIC, GroupListing
 
 OPTIONS: Final = OptionTable("""
---bootstrap-server HOST:PORT,...  where the cluster is
---command-config FILE  settings of the client, such as security.protocol
+--bootstrap-server HOST:PORT,...  the brokers to connect to
+--command-config FILE  client settings, such as security.protocol
 
---list  print the groups, one a line
---group-type TYPE  only those: classic, consumer, share or streams
+--list  print the groups, one per line
+--group-type TYPE  only this type:classic, consumer, share or streams
 --protocol PROTOCOL  only those with this protocol, such as consumer
---consumer  only groups of consumers, of both protocols
+--consumer  only consumer groups, of either protocol
 --share  only share groups
---streams  only groups of Kafka Streams
+--streams  only streams groups
 """)
 TYPES: Final = ("classic", "consumer", "share", "streams")
 HEADINGS: Final = ("GROUP", "TYPE", "PROTOCOL")

@@ -22,30 +22,30 @@ if TYPE_CHECKING:
     from odradek.client.consumer.core.fetched_part import ConsumerRecord
 
 OPTIONS: Final = OptionTable("""
---bootstrap-server HOST:PORT,...  where the cluster is
+--bootstrap-server HOST:PORT,...  the brokers to connect to
 --topic TOPIC  the topic
 --include PATTERN  or every topic that this regular expression matches
---from-beginning  all records, not only those that come from now on
---max-messages N  end after so many
---timeout-ms N  end when no record has come for so long
+--from-beginning  start at the earliest offset
+--max-messages N  exit after N records
+--timeout-ms N  exit after N ms without a record
 --partition N  only this partition of the topic
---offset OFFSET  where to begin in it: an offset, earliest or latest
---group ID  as a member of this group, which remembers what was printed
+--offset OFFSET  where to start: an offset, earliest or latest
+--group ID  join this consumer group and commit offsets
 --isolation-level LEVEL  read_uncommitted (default) or read_committed
---command-config FILE  settings of the consumer
---command-property NAME=VALUE  one of them; can be repeated
+--command-config FILE  consumer settings
+--command-property NAME=VALUE  a consumer setting; can be repeated
 
---formatter-property NAME=VALUE  what is printed of a record; can be repeated:
+--formatter-property NAME=VALUE  which fields to print; can be repeated:
     print.timestamp, print.partition, print.offset, print.headers, print.key, print.value (each true or false),
     key.separator (a tab), line.separator, headers.separator (,), null.literal (null), headers.deserializer
---formatter-config FILE  a file of these
+--formatter-config FILE  read them from a file
 --key-deserializer CLASS  one of Kafka's own, such as LongDeserializer
 --value-deserializer CLASS  the same for the value
 --formatter CLASS  only Kafka's DefaultMessageFormatter
---skip-message-on-error  go on behind a record that cannot be printed
+--skip-message-on-error  skip records that cannot be printed
 --enable-systest-events  print shutdown_complete at the end
 
-Deprecated, and served:
+Deprecated, but supported:
 --consumer-property NAME=VALUE  --command-property
 --consumer.config FILE  --command-config
 --property NAME=VALUE  --formatter-property
@@ -125,7 +125,7 @@ def first_offset(options: Options) -> int | str:
 def formatter_properties(options: Options) -> dict[str, str]:
     """Return the formatter's properties. Raises OptionMistake."""
     if (options.value("formatter") or FORMATTER).rpartition(".")[2] != FORMATTER:
-        raise OptionMistake(f"{options.value('formatter')} is a Java class", f"only {FORMATTER} is there")
+        raise OptionMistake(f"{options.value('formatter')} is a Java class", f"only {FORMATTER} is supported")
     named = {f"{part}.deserializer": options.value(f"{part}-deserializer") for part in ("key", "value")}
     return {
         **properties_in(options.value("formatter-config")),

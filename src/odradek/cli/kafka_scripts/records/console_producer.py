@@ -15,17 +15,17 @@ from odradek.cli.kafka_scripts.records.line_reader import LineReader
 from odradek.cli.kafka_scripts.script import FAILED, Script
 
 OPTIONS: Final = OptionTable("""
---bootstrap-server HOST:PORT,...  where the cluster is
---topic TOPIC  where the records go
---command-config FILE  settings of the producer
---command-property NAME=VALUE  one of them; can be repeated
+--bootstrap-server HOST:PORT,...  the brokers to connect to
+--topic TOPIC  the topic
+--command-config FILE  producer settings
+--command-property NAME=VALUE  a producer setting; can be repeated
 --sync  wait for each record before the next one is read
 --compression-codec [CODEC]  none, gzip (without a value), snappy, lz4 or zstd
 
 --reader-property NAME=VALUE  how lines are read; can be repeated:
     parse.key=true, key.separator (a tab), parse.headers=true, headers.delimiter (a tab),
     headers.separator (,), headers.key.separator (:), null.marker, ignore.error=true
---reader-config FILE  a file of these
+--reader-config FILE  read them from a file
 --line-reader CLASS  only Kafka's own LineMessageReader
 
 --request-required-acks ACKS  acks
@@ -39,7 +39,7 @@ OPTIONS: Final = OptionTable("""
 --retry-backoff-ms N  retry.backoff.ms
 --socket-buffer-size N  send.buffer.bytes
 
-Deprecated, and served:
+Deprecated, but supported:
 --max-partition-memory-bytes N  --batch-size
 --producer-property NAME=VALUE  --command-property
 --producer.config FILE  --command-config
@@ -67,7 +67,7 @@ def run(options: Options) -> int:
     options.require("topic")
     bootstrap = checked_bootstrap(options)
     if (options.value("line-reader") or LINE_READER).rpartition(".")[2] != LINE_READER:
-        raise OptionMistake(f"{options.value('line-reader')} is a Java class", f"only {LINE_READER} is there")
+        raise OptionMistake(f"{options.value('line-reader')} is a Java class", f"only {LINE_READER} is supported")
     reader_properties = {
         **properties_in(options.value("reader-config")),
         **pairs(options.values(renamed(options, ("reader-property", "property")))),
@@ -118,7 +118,7 @@ async def _produce(options: Options, bootstrap: str, settings: Mapping[str, str]
     ours = {name: value for name, value in settings.items() if name not in ("key.serializer", "value.serializer")}
     async with Producer(bootstrap, {"client.id": "console-producer", **known_settings(ours, PRODUCER_SETTINGS)}) as producer:
         if sys.stdin.isatty():
-            print("type records, one a line; Ctrl-D ends", file=sys.stderr)
+            print("type one record per line; Ctrl-D to finish", file=sys.stderr)
         lines = iter(sys.stdin.buffer.readline, b"")
         records = reader.records(lines)
         # Read in a thread, so that earlier records are sent while waiting for input.

@@ -21,25 +21,25 @@ if TYPE_CHECKING:
     from odradek.client.consumer.consumer import Consumer
 
 OPTIONS: Final = OptionTable("""
---bootstrap-server HOST:PORT,...  where the cluster is
+--bootstrap-server HOST:PORT,...  the brokers to connect to
 --topic TOPIC  the topic
 --include PATTERN  or every topic that this regular expression matches
 --num-records N  how many records to read
---group ID  as a member of this group; by default one of its own
---from-latest  begin with new records where the group has not read yet
---timeout N  end when no record has come for so many milliseconds; 10000 by default
---fetch-size N  bytes of a partition in one response; 1048576 by default
+--group ID  the consumer group; a generated one by default
+--from-latest  start at the end if the group has no committed offset
+--timeout N  exit after N ms without a record; 10000 by default
+--fetch-size N  bytes per partition per fetch; 1048576 by default
 --socket-buffer-size N  receive.buffer.bytes
---command-config FILE  settings of the consumer
---command-property NAME=VALUE  one of them; can be repeated
+--command-config FILE  consumer settings
+--command-property NAME=VALUE  a consumer setting; can be repeated
 
---show-detailed-stats  a line every few seconds, and not one for all
+--show-detailed-stats  print a line per interval instead of a summary
 --reporting-interval N  milliseconds between two lines; 5000 by default
---date-format PATTERN  how times look; "yyyy-MM-dd HH:mm:ss:SSS" by default
---hide-header  no line with the names of the columns
---print-metrics  say at the end what the consumer has counted
+--date-format PATTERN  the date format; "yyyy-MM-dd HH:mm:ss:SSS" by default
+--hide-header  omit the header line
+--print-metrics  print the consumer's metrics at the end
 
-Deprecated, and served:
+Deprecated, but supported:
 --messages N  --num-records
 --consumer.config FILE  --command-config
 """)
@@ -178,7 +178,7 @@ class _Test:
 
 SCRIPT: Final = Script(
     name="kafka-consumer-perf-test",
-    summary="Reads records as a member of a group, and says how fast.",
+    summary="Measures consumer throughput.",
     options=OPTIONS,
     examples=(
         "kafka-consumer-perf-test --bootstrap-server 127.0.0.1:9092 --topic orders --num-records 100000",

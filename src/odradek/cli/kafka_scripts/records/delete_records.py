@@ -12,8 +12,8 @@ from odradek.cli.kafka_scripts.script import Script
 from odradek.client.admin.core.record_calls import DeleteRecords
 
 OPTIONS: Final = OptionTable("""
---bootstrap-server HOST:PORT,...  where the cluster is
---command-config FILE  settings of the client, such as security.protocol
+--bootstrap-server HOST:PORT,...  the brokers to connect to
+--command-config FILE  client settings, such as security.protocol
 --offset-json-file FILE  the first offset to keep of each partition; -1 keeps nothing:
     {"version": 1, "partitions": [{"topic": "orders", "partition": 0, "offset": 100}]}
 """)

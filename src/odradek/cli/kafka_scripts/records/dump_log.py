@@ -27,12 +27,12 @@ OPTIONS: Final = OptionTable("""
 --print-data-log  print keys and values too
 --deep-iteration  print every record, not only batches
 --skip-record-metadata  only keys and values of records
---max-bytes N  read so much of each .log at most
---index-sanity-check  only say whether an index is in order
+--max-bytes N  read at most N bytes of each .log
+--index-sanity-check  only sanity-check indexes
 --verify-index-only  only compare indexes with their .log
 
-Served for their names:
---max-message-size N  of no use here
+Accepted for compatibility:
+--max-message-size N  ignored
 --key-decoder-class [CLASS]  keys are printed as text
 --value-decoder-class [CLASS]  values are printed as text
 """)

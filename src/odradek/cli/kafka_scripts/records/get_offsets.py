@@ -18,16 +18,16 @@ from odradek.cli.kafka_scripts.script import FAILED, Script
 from odradek.client.admin.core.offset_calls import UNKNOWN_OFFSET, ListOffsets
 
 OPTIONS: Final = OptionTable("""
---bootstrap-server HOST:PORT,...  where the cluster is
---command-config FILE  settings of the client, such as security.protocol
+--bootstrap-server HOST:PORT,...  the brokers to connect to
+--command-config FILE  client settings, such as security.protocol
 
 --topic PATTERN  only topics that this regular expression matches
 --partitions N,...  only these partitions of them
---topic-partitions PATTERN:RANGE,...  both at once; a range is 3, 0-3 (without 3), 5- or -3
---exclude-internal-topics  leave out the topics that Kafka keeps for itself
+--topic-partitions PATTERN:RANGE,...  both in one option; a range is 3, 0-3 (without 3), 5- or -3
+--exclude-internal-topics  exclude internal topics
 
 --time TIME  latest (default), earliest, max-timestamp, earliest-local, latest-tiered, earliest-pending-upload,
-    or milliseconds since 1970: the offset of the first record from then on
+    or milliseconds since 1970: the offset of the first record at or after that time
 """)
 # The special timestamps of ListOffsets.
 TIMES: Final = {

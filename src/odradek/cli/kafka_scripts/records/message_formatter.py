@@ -21,7 +21,7 @@ def _number(layout: str) -> Deserializer:
         try:
             return str(struct.unpack(layout, data)[0]).encode()
         except struct.error as error:
-            raise ValueError(f"{len(data)} bytes are no number of {struct.calcsize(layout)}") from error
+            raise ValueError(f"{len(data)} bytes cannot be decoded as a number of {struct.calcsize(layout)} bytes") from error
 
     return read
 
@@ -44,7 +44,7 @@ def deserializer_named(name: str | None) -> Deserializer:
     """Return a built-in deserializer by class name. Raises OptionMistake for any other class."""
     found = _DESERIALIZERS.get((name or "ByteArrayDeserializer").rpartition(".")[2])
     if found is None:
-        raise OptionMistake(f"{name} is a Java class", f"there are {', '.join(_DESERIALIZERS)}")
+        raise OptionMistake(f"{name} is a Java class", f"choose from {', '.join(_DESERIALIZERS)}")
     return found
 
 

@@ -26,24 +26,24 @@ if TYPE_CHECKING:
     from odradek.client.producer.producer import Producer
 
 OPTIONS: Final = OptionTable("""
---bootstrap-server HOST:PORT,...  where the cluster is
---topic TOPIC  where the records go
---num-records N  how many
---throughput N  at most so many a second; -1 for as many as can be
---record-size N  bytes of a record, random letters
---payload-file FILE  or one of the texts in this file at random
---payload-delimiter PATTERN  what stands between them; a line end by default
+--bootstrap-server HOST:PORT,...  the brokers to connect to
+--topic TOPIC  the topic
+--num-records N  the number of records
+--throughput N  maximum records per second; -1 for no limit
+--record-size N  record size in bytes, with random content
+--payload-file FILE  or pick payloads from this file at random
+--payload-delimiter PATTERN  the payload delimiter; a newline by default
 --payload-monotonic  or 0, 1, 2, ...
---warmup-records N  a second summary leaves out so many
+--warmup-records N  exclude N records from a second summary
 --reporting-interval N  milliseconds between two lines; 5000 by default
 
---command-config FILE  settings of the producer
---command-property NAME=VALUE ...  some of them
+--command-config FILE  producer settings
+--command-property NAME=VALUE ...  individual producer settings
 --transactional-id ID  write in transactions
---transaction-duration-ms N  each of so many milliseconds; 3000 by default
---print-metrics  say at the end what the producer has counted
+--transaction-duration-ms N  transaction length in milliseconds; 3000 by default
+--print-metrics  print the producer's metrics at the end
 
-Deprecated, and served:
+Deprecated, but supported:
 --producer-props NAME=VALUE ...  --command-property
 --producer.config FILE  --command-config
 """)
@@ -274,7 +274,7 @@ class _Test:
 
 SCRIPT: Final = Script(
     name="kafka-producer-perf-test",
-    summary="Writes records, and says how fast, and how long each takes.",
+    summary="Measures producer throughput and latency.",
     options=OPTIONS,
     examples=(
         "kafka-producer-perf-test --bootstrap-server 127.0.0.1:9092 --topic orders --num-records 100000 --record-size 100 --throughput -1",

@@ -18,25 +18,25 @@ from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.transaction_calls import TransactionFilter
 
 OPTIONS: Final = OptionTable("""
---bootstrap-server HOST:PORT,...  where the cluster is
---command-config FILE  settings of the client, such as security.protocol
+--bootstrap-server HOST:PORT,...  the brokers to connect to
+--command-config FILE  client settings, such as security.protocol
 
 list  the transactional ids of the cluster
---duration-filter N  only with a transaction that is open for more milliseconds
+--duration-filter N  only with a transaction open for more than N ms
 --transactional-id-pattern PATTERN  only ids that match this expression
 
 describe, forceTerminateTransaction  one id; the latter aborts its transaction
---transactional-id ID  this one
+--transactional-id ID  the transactional id
 
-describe-producers, find-hanging, abort  the producers of a partition; transactions that nobody will end; end one
+describe-producers, find-hanging, abort  the producers of a partition; hanging transactions; abort one
 --topic TOPIC  the topic
 --partition N  its partition
---broker-id ID  as this broker sees it
---max-transaction-timeout N  with find-hanging: open for more minutes (15)
---start-offset N  with abort: where the transaction begins
+--broker-id ID  query this broker
+--max-transaction-timeout N  with find-hanging: open for more than N minutes (15)
+--start-offset N  with abort: the first offset of the transaction
 --producer-id N  or its producer,
 --producer-epoch N  with its epoch
---coordinator-epoch N  and that of its coordinator
+--coordinator-epoch N  and the coordinator epoch
 """)
 MAX_TIMEOUT_MINUTES: Final = 15
 _MINUTE_MS: Final = 60_000
@@ -201,7 +201,7 @@ _COMMANDS: Final[Mapping[str, Callable[[AdminClient, Options], Awaitable[None]]]
 
 SCRIPT: Final = Script(
     name="kafka-transactions",
-    summary="Shows transactions, finds hanging ones and ends them.",
+    summary="Shows transactions, and finds and aborts hanging ones.",
     options=OPTIONS,
     examples=(
         "kafka-transactions --bootstrap-server 127.0.0.1:9092 list",

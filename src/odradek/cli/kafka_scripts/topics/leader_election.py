@@ -17,16 +17,16 @@ from odradek.client.admin.core.replica_calls import ElectLeaders
 from odradek.client.errors import Refused
 
 OPTIONS: Final = OptionTable("""
---bootstrap-server HOST:PORT,...  where the cluster is
---command-config FILE  settings of the client, such as security.protocol
---election-type TYPE  preferred: the first replica; unclean: any that is up, which can lose records
+--bootstrap-server HOST:PORT,...  the brokers to connect to
+--command-config FILE  client settings, such as security.protocol
+--election-type TYPE  preferred: the first replica; unclean: any live replica, which can lose records
 
 --all-topic-partitions  every partition
 --topic TOPIC  one partition of this topic:
 --partition N  its number
 --path-to-json-file FILE  {"partitions": [{"topic": "orders", "partition": 0}]}
 
-Deprecated, and served:
+Deprecated, but supported:
 --admin.config FILE  --command-config
 """)
 TYPES: Final = ("PREFERRED", "UNCLEAN")
@@ -85,7 +85,7 @@ def _listed(partitions: list[TopicPartition]) -> str:
 
 SCRIPT: Final = Script(
     name="kafka-leader-election",
-    summary="Has partitions elect their preferred leader, or any replica that is up.",
+    summary="Triggers a preferred or unclean leader election.",
     options=OPTIONS,
     examples=(
         "kafka-leader-election --bootstrap-server 127.0.0.1:9092 --election-type preferred --all-topic-partitions",

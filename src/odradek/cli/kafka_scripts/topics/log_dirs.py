@@ -12,9 +12,9 @@ from odradek.cli.kafka_scripts.script import Script
 from odradek.client.admin.core.log_dir_calls import DescribeLogDirectories, LogDirectory
 
 OPTIONS: Final = OptionTable("""
---bootstrap-server HOST:PORT,...  where the cluster is
---command-config FILE  settings of the client, such as security.protocol
---describe  has to be given
+--bootstrap-server HOST:PORT,...  the brokers to connect to
+--command-config FILE  client settings, such as security.protocol
+--describe  required
 --topic-list TOPIC,...  only these topics
 --broker-list ID,...  only these brokers
 """)
@@ -67,7 +67,7 @@ def _described(path: str, directory: LogDirectory, topics: list[str]) -> dict[st
 
 SCRIPT: Final = Script(
     name="kafka-log-dirs",
-    summary="Prints how much each replica takes in the log directories of brokers, as JSON.",
+    summary="Prints the size of each replica in the brokers' log directories, as JSON.",
     options=OPTIONS,
     examples=(
         "kafka-log-dirs --bootstrap-server 127.0.0.1:9092 --describe",

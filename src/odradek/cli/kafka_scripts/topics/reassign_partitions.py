@@ -23,24 +23,24 @@ from odradek.client.admin.core.replication_throttle import RATE_NAMES, REPLICAS_
 from odradek.client.admin.replica_mover import limit_copying
 
 OPTIONS: Final = OptionTable("""
---bootstrap-server HOST:PORT,...  where the cluster is
---command-config FILE  settings of the client, such as security.protocol
+--bootstrap-server HOST:PORT,...  the brokers to connect to
+--command-config FILE  client settings, such as security.protocol
 
---execute  begin to move the partitions of --reassignment-json-file
---verify  say how far they are, and take the limit on copying away
---cancel  leave those where they are that have not arrived
---list  print all that move now
+--execute  start moving the partitions of --reassignment-json-file
+--verify  show the progress, and remove the throttle when done
+--cancel  cancel unfinished reassignments
+--list  list active reassignments
 --generate  propose a plan for --topics-to-move-json-file and --broker-list
 
 --reassignment-json-file FILE  {"version": 1, "partitions": [{"topic": "orders", "partition": 0, "replicas": [2, 3]}]}
 --topics-to-move-json-file FILE  {"version": 1, "topics": [{"topic": "orders"}]}
---broker-list ID,...  the brokers that shall keep them
---throttle N  how many bytes a second a broker may copy
+--broker-list ID,...  the target brokers
+--throttle N  replication limit per broker in bytes per second
 --replica-alter-log-dirs-throttle N  the same between its log directories
---additional  with --execute: though others move already
---preserve-throttles  with --verify and --cancel: leave the limit on copying
---disable-rack-aware  for its name: racks are respected where there are some
---timeout N  how many ms to wait until moves between log directories begin
+--additional  with --execute: even if other reassignments are active
+--preserve-throttles  with --verify and --cancel: keep the throttle
+--disable-rack-aware  ignored: racks are always respected
+--timeout N  ms to wait for log directory moves to start
 """)
 TIMEOUT_MS: Final = 10_000
 ACTIONS: Final = ("generate", "execute", "verify", "cancel", "list")
@@ -216,7 +216,7 @@ def _plural(things: Sequence[object] | Mapping[TopicPartition, object]) -> str:
 
 SCRIPT: Final = Script(
     name="kafka-reassign-partitions",
-    summary="Has partitions kept by other brokers.",
+    summary="Reassigns partitions to other brokers.",
     options=OPTIONS,
     examples=(
         "kafka-reassign-partitions --bootstrap-server 127.0.0.1:9092 --execute --reassignment-json-file plan.json",

@@ -36,7 +36,7 @@ def reassignment_in(name: str) -> Reassignment:
             partition = TopicPartition(str(entry["topic"]), int(entry["partition"]))
             replicas = [int(one) for one in entry["replicas"]]
         except (KeyError, TypeError, ValueError) as error:
-            raise OptionMistake(f"{json.dumps(entry)} is no partition with its replicas") from error
+            raise OptionMistake(f"{json.dumps(entry)} is not a valid partition assignment") from error
         paths = [str(one) for one in entry.get("log_dirs", [ANY] * len(replicas))]
         if not replicas:
             raise OptionMistake(f"Partition replica list cannot be empty: {listed([partition])}")
@@ -59,7 +59,7 @@ def topics_in(name: str) -> list[str]:
     entries = _entries(name, "topics")
     topics = [str(entry["topic"]) for entry in entries if "topic" in entry]
     if len(topics) < len(entries) or not topics:
-        raise OptionMistake(f"{name} names no topics")
+        raise OptionMistake(f"{name} lists no topics")
     if len(set(topics)) < len(topics):
         raise OptionMistake(f"List of topics to reassign contains duplicate entries: {','.join(sorted(topics))}")
     return topics

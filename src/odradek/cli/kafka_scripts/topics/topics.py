@@ -17,32 +17,32 @@ from odradek.client.admin.core.topic_calls import DEFAULT, AddPartitions, Create
 from odradek.client.errors import ClientError, Refused
 
 OPTIONS: Final = OptionTable("""
---bootstrap-server HOST:PORT,...  where the cluster is
---command-config FILE  settings of the client, such as security.protocol
+--bootstrap-server HOST:PORT,...  the brokers to connect to
+--command-config FILE  client settings, such as security.protocol
 
 --list  print the names of all topics
 --describe  print topics, their partitions and settings
 --create  create a topic
---alter  give a topic more partitions
+--alter  add partitions to a topic
 --delete  delete topics with all their records
---topic TOPIC  the topic; a regular expression but for --create
+--topic TOPIC  the topic; a regular expression except with --create
 --topic-id ID  for --describe: the topic with this id
---exclude-internal  leave out the topics that Kafka keeps for itself
---if-exists  succeed where there is no such topic
---if-not-exists  for --create: succeed where there is one
+--exclude-internal  exclude internal topics
+--if-exists  succeed if the topic does not exist
+--if-not-exists  for --create: succeed if the topic exists
 
---partitions N  how many there shall be
---replication-factor N  how many brokers shall keep each partition
---replica-assignment ID:ID,...  the brokers of each partition, one after the other
+--partitions N  the total number of partitions
+--replication-factor N  the number of replicas per partition
+--replica-assignment ID:ID,...  the brokers of each partition, in order
 --config NAME=VALUE  for --create: a setting of the topic; can be repeated
---delete-config NAME  does nothing any more: kafka-configs changes settings
+--delete-config NAME  ignored: use kafka-configs
 
---topics-with-overrides  for --describe: only topics with settings of their own
---under-replicated-partitions  for --describe: only partitions that lack replicas in sync
+--topics-with-overrides  for --describe: only topics with overrides
+--under-replicated-partitions  for --describe: only under-replicated partitions
 --unavailable-partitions  for --describe: only partitions without a leader
---under-min-isr-partitions  for --describe: only partitions with fewer in sync than they need
---at-min-isr-partitions  for --describe: only partitions with just as many as they need
---partition-size-limit-per-response N  partitions in one response; needed by nobody
+--under-min-isr-partitions  for --describe: only partitions below min.insync.replicas
+--at-min-isr-partitions  for --describe: only partitions exactly at min.insync.replicas
+--partition-size-limit-per-response N  accepted for compatibility
 """)
 ACTIONS: Final = ("create", "list", "alter", "describe", "delete")
 REPORTS: Final = ("under-replicated-partitions", "under-min-isr-partitions", "at-min-isr-partitions", "unavailable-partitions")
@@ -87,7 +87,7 @@ def check(options: Options) -> None:
     if len(options.given(ACTIONS)) != 1:
         raise OptionMistake("Command must include exactly one action: --list, --describe, --create, --alter or --delete")
     if options.has("delete-config"):
-        print("delete-config does nothing any more; kafka-configs --alter --delete-config does", file=sys.stderr)
+        print("--delete-config has no effect; use kafka-configs --alter --delete-config", file=sys.stderr)
     if not options.has(BOOTSTRAP):
         raise OptionMistake("--bootstrap-server must be specified")
     if options.has("describe") and options.has("if-exists") and not options.given(("topic", "topic-id")):
