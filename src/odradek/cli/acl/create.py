@@ -51,7 +51,7 @@ def entries_of(options: argparse.Namespace) -> list[Acl]:
         if operation not in possible:
             raise CommandFailed(
                 f"{operation.name.lower()} does not apply to {thing(named.kind, named.name, named.pattern)}",
-                help_line=f"valid operations: {', '.join((one.name.lower() for one in sorted(possible)))}",
+                help_line=f"valid operations: {', '.join(one.name.lower() for one in sorted(possible))}",
                 code=ExitCode.WRONG_USAGE,
             )
     entries = (

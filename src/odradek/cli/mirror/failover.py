@@ -55,7 +55,7 @@ async def _failover(flow: Flow, options: argparse.Namespace) -> Report:
         late = [one for one in await topic_lags(flow, wall_clock_ms()) if one.copy in copies and one.lag]
         report.notes += [f"note: {one.lag} offsets of {one.topic} are not replicated yet" for one in late]
     if possible and not options.dry_run:
-        confirm(options, f"Fail over {', '.join((one.group for one in possible))} to {flow.target.alias}?")
+        confirm(options, f"Fail over {', '.join(one.group for one in possible)} to {flow.target.alias}?")
         for one in possible:
             for error in await move(flow, one):
                 report.failures.append(CommandFailed(f"the group {one.group} was not moved: {error}"))

@@ -168,7 +168,7 @@ def _operations(options: Options, kind: ResourceKind) -> set[AclOperation] | Non
         given = [name.strip().replace("_", "").lower() for name in options.values("operation")] or ["all"]
         unknown = next((name for name in given if name not in by_name), None)
         if unknown is not None:
-            raise OptionMistake(f"Unknown operation {unknown}", f"choose from {', '.join((one.name for one in AclOperation))}")
+            raise OptionMistake(f"Unknown operation {unknown}", f"choose from {', '.join(one.name for one in AclOperation)}")
         return {by_name[name] for name in given}
     if kind is ResourceKind.CLUSTER and options.has("idempotent"):
         return {AclOperation.IDEMPOTENT_WRITE}
