@@ -13,7 +13,7 @@ import pytest
 
 from odradek.base.log_output import BACKLOG_BYTES_MAX, LogOutput
 
-LOSS = re.compile(r"WARNING log lines are missing here: nobody read them lines=(\d+)")
+LOSS = re.compile(r"WARNING log lines were dropped here because the output was not being read lines=(\d+)")
 
 
 class Formatter(logging.Formatter):

@@ -46,7 +46,7 @@ def test_object_survives_pickling() -> None:
 
 
 def test_default_cannot_slip_to_a_later_field() -> None:
-    with pytest.raises(TypeError, match="without a default behind"):
+    with pytest.raises(TypeError, match="without a default after"):
 
         class Wrong(quick_tuple.NamedTuple):
             port: int = 9092

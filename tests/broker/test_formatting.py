@@ -150,7 +150,7 @@ def test_format_is_refused_without_a_choice_of_quorum() -> None:
 def test_voters_in_the_settings_and_a_standalone_quorum_contradict() -> None:
     static = a_node(controller_quorum_bootstrap_servers="", controller_quorum_voters="1@127.0.0.1:9093")
 
-    with pytest.raises(StartRefused, match="names the voters"):
+    with pytest.raises(StartRefused, match="defines the voters"):
         format_node(MemoryFileSystem(), static)
 
 

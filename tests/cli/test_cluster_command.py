@@ -103,7 +103,7 @@ def test_bootstrap_server_is_accepted_as_in_kafkas_tools(name: str, option: str)
 def test_unknown_broker_is_refused_at_once(shell: Shell, prepared: ClusterWork) -> None:
     for words in (["find-hanging"], ["find-hanging", "--topic", "orders"], ["describe-producers", "--topic", "orders", "--partition", "0"]):
         result = shell("transaction", *words, "--broker-id", "7")
-        assert (result.code, result.out, result.err) == (ExitCode.REFUSED, "", "error: there is no broker 7; up are 1\n")
+        assert (result.code, result.out, result.err) == (ExitCode.REFUSED, "", "error: broker 7 is not available; live brokers: 1\n")
 
 
 @pytest.mark.parametrize(

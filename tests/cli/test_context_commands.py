@@ -86,7 +86,7 @@ def test_warns_when_others_can_read_passwords(configuration: Path, capsys: pytes
 @pytest.mark.parametrize(
     ("setting", "complaint"),
     [
-        ("sasl.pasword=x", "there is no setting 'sasl.pasword'; did you mean sasl.password?"),
+        ("sasl.pasword=x", "unknown setting 'sasl.pasword'; did you mean sasl.password?"),
         ("security.protocol=TLS", "security.protocol"),
         ("security.protocol=SASL_SSL", "SASL needs sasl.username and sasl.password"),
         ("bootstrap.servers=a:b", "a:b"),

@@ -112,7 +112,7 @@ def test_offsets_are_deleted_since_kafka_2_4(release: str, shell: Shell) -> None
         assert (result.code, [row["partition"] for row in result.rows]) == (ExitCode.DONE, [0])
     else:
         assert result.code == ExitCode.REFUSED
-        assert "does not offer OffsetDelete, which came with Kafka 2.4" in result.err
+        assert "does not offer OffsetDelete, which was added in Kafka 2.4" in result.err
 
 
 @pytest.mark.parametrize(
@@ -134,7 +134,7 @@ def test_transactions_are_listed_since_kafka_3_0(release: str, shell: Shell, fil
         assert {row["transactional_id"] for row in result.rows} == expected
     else:
         assert result.code == ExitCode.REFUSED
-        assert "does not offer ListTransactions, which came with Kafka 3.0" in result.err
+        assert "does not offer ListTransactions, which was added in Kafka 3.0" in result.err
 
 
 def test_invalid_pattern_is_refused_by_old_and_new_brokers(release: str, shell: Shell) -> None:
@@ -152,7 +152,7 @@ def test_transactions_and_producers_are_described_as_soon_as_a_release_can(relea
     assert [row["state"] for row in described.rows] == (["Ongoing"] if since(release, "3.0") else [])
     assert [row["producer_id"] for row in producers.rows] == ([HANGING_PRODUCER[0]] if since(release, "2.8") else [])
     assert [row["producer_id"] for row in hanging.rows] == ([HANGING_PRODUCER[0]] if since(release, "3.0") else [])
-    assert since(release, "2.8") or "DescribeProducers, which came with Kafka 2.8" in producers.err
+    assert since(release, "2.8") or "DescribeProducers, which was added in Kafka 2.8" in producers.err
 
 
 def test_hanging_transaction_is_aborted_since_kafka_2_8(release: str, shell: Shell, work: ClusterWork) -> None:
@@ -166,7 +166,7 @@ def test_hanging_transaction_is_aborted_since_kafka_2_8(release: str, shell: She
     if since(release, "2.8"):
         assert [row["result"] for row in result.rows] == ["aborted"]
     else:
-        assert "WriteTxnMarkers, which came with Kafka 2.8" in result.err
+        assert "WriteTxnMarkers, which was added in Kafka 2.8" in result.err
 
 
 def test_transaction_is_terminated_on_every_release(release: str, shell: Shell) -> None:
@@ -194,7 +194,7 @@ def test_topics_are_created_changed_described_and_deleted(release: str, shell: S
     assert created.code == altered.code == deleted.code == ExitCode.DONE
     assert len(cast("list[object]", described["partitions"])) == 2
     assert configured.code == (ExitCode.DONE if since(release, "2.3") else ExitCode.REFUSED)
-    assert since(release, "2.3") or "does not offer IncrementalAlterConfigs, which came with Kafka 2.3" in configured.err
+    assert since(release, "2.3") or "does not offer IncrementalAlterConfigs, which was added in Kafka 2.3" in configured.err
 
 
 def test_quorum_is_refused_by_releases_without_one(release: str, shell: Shell) -> None:
@@ -204,4 +204,4 @@ def test_quorum_is_refused_by_releases_without_one(release: str, shell: Shell) -
         assert (described.code, described.err) == (ExitCode.DONE, "")
     else:
         assert (described.code, described.out) == (ExitCode.REFUSED, "")
-        assert "does not offer DescribeQuorum, which came with Kafka 3.3" in described.err
+        assert "does not offer DescribeQuorum, which was added in Kafka 3.3" in described.err

@@ -32,7 +32,7 @@ def test_task_that_fails_ends_the_work_of_the_client() -> None:
         tasks.check()
         lasting = tasks.begin(asyncio.sleep(60), "lasting")
         await asyncio.wait([tasks.begin(fail(), "sender")])
-        with pytest.raises(ClientBroken, match=r"its task 'sender' failed of ZeroDivisionError: by mistake"):
+        with pytest.raises(ClientBroken, match=r"its task 'sender' raised ZeroDivisionError: by mistake"):
             tasks.check()
         await tasks.end()
         assert lasting.cancelled()

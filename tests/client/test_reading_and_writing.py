@@ -386,7 +386,7 @@ def test_wrong_use_is_refused_in_a_sentence(address: str, topic: str) -> None:
         async with Consumer(address, {"auto.offset.reset": "none"}) as consumer:
             with pytest.raises(Misuse, match=r"group\.id"):
                 await consumer.subscribe(topic)
-            with pytest.raises(Misuse, match="would wait for ever: `subscribe` to topics, or `assign`"):
+            with pytest.raises(Misuse, match="would wait forever: `subscribe` to topics, or `assign`"):
                 await consumer.get()
             with pytest.raises(Misuse, match=r"takes TopicPartition\(topic, number\), not 'orders'"):
                 await consumer.assign(["orders"])  # type: ignore[list-item]

@@ -68,7 +68,7 @@ def test_former_producer_hears_of_a_takeover_at_each_of_its_steps(
             with pytest.raises(Fenced):
                 await producer.send()
         else:
-            with pytest.raises(Fenced, match="another producer has"):
+            with pytest.raises(Fenced, match="another producer now uses"):
                 await go_on(producer)
         with pytest.raises(Fenced):
             await producer.abort()

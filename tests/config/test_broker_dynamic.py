@@ -112,7 +112,7 @@ def test_change_this_version_cannot_carry_out_is_refused_rather_than_ignored(nam
 
 
 def test_change_that_contradicts_the_file_is_refused() -> None:
-    assert "nobody could connect" in refusal("max.connections.per.ip", "0")
+    assert "no client could connect" in refusal("max.connections.per.ip", "0")
     assert "log.dirs has" in refusal("cordoned.log.dirs", "/nowhere")
 
 

@@ -47,7 +47,7 @@ def test_node_id_and_broker_id_are_two_names_of_one_number() -> None:
 
     assert settings[NODE_ID] == settings[BROKER_ID] == 1
     assert load()[BROKER_ID] == 1
-    assert "two names of one number" in refusal(broker_id="2")
+    assert "synonyms and must" in refusal(broker_id="2")
 
 
 @pytest.mark.parametrize("name", ["node.id", "process.roles", "controller.listener.names"])
@@ -129,14 +129,14 @@ def test_everything_wrong_is_reported_at_once_with_its_line() -> None:
         f"my.properties:{first + 4}: Invalid value 0 for configuration max.connections.per.ip: "
         "nobody could connect; it can be 0 only together with max.connections.per.ip.overrides",
     )
-    assert str(refused.value).splitlines()[0] == "5 settings are wrong"
+    assert str(refused.value).splitlines()[0] == "5 settings are invalid"
 
 
 def test_file_of_a_cluster_with_zookeeper_is_reported_as_that() -> None:
     with pytest.raises(SettingProblems) as with_zookeeper:
         load_broker_settings({"broker.id": "0", "zookeeper.connect": "localhost:2181"})
 
-    assert "this file is of a cluster with ZooKeeper" in with_zookeeper.value.sentences[-1]
+    assert "indicates a ZooKeeper-based configuration" in with_zookeeper.value.sentences[-1]
 
 
 BROKER_ALONE = {"process.roles": "broker", "listeners": "PLAINTEXT://:9092", "controller.quorum.voters": "2@h:1"}
@@ -151,11 +151,11 @@ def test_node_may_have_one_role(properties: dict[str, str]) -> None:
 @pytest.mark.parametrize(
     ("properties", "part"),
     [
-        (BROKER_ALONE | {"controller.quorum.voters": "1@h:1"}, "contains node.id=1, which is a broker alone"),
+        (BROKER_ALONE | {"controller.quorum.voters": "1@h:1"}, "contains node.id=1, which is only a broker"),
         (BROKER_ALONE | {"listeners": "PLAINTEXT://:9092,CONTROLLER://:1"}, "CONTROLLER cannot be one of its listeners"),
-        (BROKER_ALONE | {"listener.security.protocol.map": "PLAINTEXT:PLAINTEXT"}, "it has to say how CONTROLLER"),
-        (CONTROLLER_ALONE | {"listeners": "PLAINTEXT://:9092,CONTROLLER://:1"}, "nobody serves PLAINTEXT"),
-        (CONTROLLER_ALONE | {"controller.listener.names": "CONTROLLER,OTHER"}, "a controller has to listen on OTHER"),
+        (BROKER_ALONE | {"listener.security.protocol.map": "PLAINTEXT:PLAINTEXT"}, "it must include CONTROLLER"),
+        (CONTROLLER_ALONE | {"listeners": "PLAINTEXT://:9092,CONTROLLER://:1"}, "does not serve PLAINTEXT"),
+        (CONTROLLER_ALONE | {"controller.listener.names": "CONTROLLER,OTHER"}, "a controller must listen on OTHER"),
         (CONTROLLER_ALONE | {"controller.quorum.voters": "2@h:1"}, "does not contain node.id=1"),
     ],
 )

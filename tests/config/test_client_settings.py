@@ -41,7 +41,7 @@ def test_values_of_python_are_taken_as_text_is() -> None:
     settings = load_client_settings(PRODUCER_SETTINGS, {"bootstrap.servers": ["a:1", "b:2"], "enable.idempotence": False, "linger.ms": 7})
 
     assert settings.given == {"bootstrap.servers": "a:1,b:2", "enable.idempotence": "false", "linger.ms": "7"}
-    with pytest.raises(SettingError, match="takes a text, a number"):
+    with pytest.raises(SettingError, match="takes a string, a number"):
         load_client_settings(PRODUCER_SETTINGS, {"linger.ms": {}})
     with pytest.raises(SettingError, match="pass `value_serializer` instead"):
         load_client_settings(PRODUCER_SETTINGS, {"bootstrap.servers": "a", "value.serializer": "org.Some"})

@@ -45,7 +45,7 @@ def test_only_letters_that_java_would_read_otherwise_are_noted() -> None:
     [
         (b"a=b\nc=\0", "line 2 has a zero byte"),
         ("a=b\n".encode("utf-16-le"), "UTF-16 without a byte-order mark; save it as UTF-8"),
-        (codecs.BOM_UTF8 + b"a=\xe9", "its first bytes say UTF-8, and byte 5 is none"),
+        (codecs.BOM_UTF8 + b"a=\xe9", "its byte-order mark indicates UTF-8, but byte 5 is invalid"),
         (b"a=b\nlog.dirs=C:\\users", "line 2: .*four hexadecimal digits"),
     ],
 )

@@ -45,11 +45,11 @@ def test_references_lead_to_files_directories_and_the_environment(tmp_path: Path
 @pytest.mark.parametrize(
     ("reference", "message"),
     [
-        ("${file:/etc/passwd:root}", "/etc/passwd is not below config.providers.file.param.allowed.paths"),
+        ("${file:/etc/passwd:root}", "/etc/passwd is not under config.providers.file.param.allowed.paths"),
         ("${file:{tmp}/none:x}", "{tmp}/none cannot be read: No such file or directory"),
-        ("${file:{tmp}/../../../etc/passwd:x}", "is not below"),
-        ("${directory:{tmp}:../x}", "../x is no name of a file in {tmp}"),
-        ("${env:SECRET}", "the environment of the worker has no SECRET"),
+        ("${file:{tmp}/../../../etc/passwd:x}", "is not under"),
+        ("${directory:{tmp}:../x}", "../x is not a file name in {tmp}"),
+        ("${env:SECRET}", "the worker's environment has no variable SECRET"),
     ],
 )
 def test_a_reference_that_leads_nowhere_is_named(tmp_path: Path, reference: str, message: str) -> None:
@@ -64,7 +64,7 @@ def test_a_reference_that_leads_nowhere_is_named(tmp_path: Path, reference: str,
 
 
 def test_an_unknown_provider_is_refused() -> None:
-    with pytest.raises(SettingError, match="there are FileConfigProvider"):
+    with pytest.raises(SettingError, match="supported; use FileConfigProvider"):
         ConfigProviders.of({"config.providers": "vault", "config.providers.vault.class": "com.example.VaultConfigProvider"})
 
 

@@ -121,7 +121,7 @@ def test_envelope_with_something_behind_its_payload_is_refused_when_its_beginnin
 @pytest.mark.parametrize(
     ("payload", "told"),
     [
-        (b'{"id":"x"}', "id: 'x' is not a whole number of 8 bits"),
+        (b'{"id":"x"}', "id: 'x' is not an integer of 8 bits"),
         (b'{"id":300}', "id: 300 is not"),
         (b"{}", "id: a value is missing"),
         (b"7", "7 is not an object"),

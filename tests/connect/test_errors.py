@@ -63,7 +63,7 @@ def test_task_fails_at_a_record_that_is_no_json_and_keeps_those_before_it(worker
     worker.wait_for("strict", "RUNNING", "FAILED")
 
     trace = worker("GET /connectors/strict/status")[1]["tasks"][0]["trace"]
-    assert trace.startswith("ToleranceExceeded: Tolerance exceeded in error handler: DataError: this is no JSON: b'three'")
+    assert trace.startswith("ToleranceExceeded: Tolerance exceeded in error handler: DataError: this is not valid JSON: b'three'")
     assert SEEN["strict"] == [1, 2]
     assert worker("GET /connectors/strict/offsets")[1]["offsets"][0]["offset"] == {"kafka_offset": 2}
     assert any("three" in one["line"] for one in worker("GET /connectors/strict/logs")[1])

@@ -164,5 +164,5 @@ def test_converter_is_refused_when_its_settings_are_wrong(registry: ScriptedRegi
         converter_for("value", {"value.converter": AVRO}, {})
     with pytest.raises(SettingError, match=r"auto\.registr"):
         converter(AVRO, registry, auto_registr_schemas="false")
-    with pytest.raises(DataError, match="no schema id"):
+    with pytest.raises(DataError, match="does not start with a schema id"):
         converter(AVRO, registry).read("t", b'{"a":1}', ())

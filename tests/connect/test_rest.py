@@ -100,9 +100,9 @@ def test_settings_are_changed_one_by_one_when_they_are_patched(worker: WorkerSer
             "POST /connectors",
             {"name": "x", "konfig": {}},
             400,
-            "the request has an unknown field konfig; there are name, config and initial_state",
+            "the request has an unknown field konfig; the fields are name, config and initial_state",
         ),
-        ("PUT /connectors/x/config", {"a": {}}, 400, "the value of a is an object, and has to be a text"),
+        ("PUT /connectors/x/config", {"a": {}}, 400, "the value of a is an object, but must be a string"),
         ("POST /connectors/x/tasks", [], 400, None),
     ],
 )

@@ -131,6 +131,6 @@ def test_worker_refuses_a_group_that_has_members_of_another_kind(broker: Kafka, 
             async with serving_worker(plan, Catalog({})) as worker:
                 await worker.ended
 
-        with pytest.raises(StartRefused, match="workers of another kind"):
+        with pytest.raises(StartRefused, match="workers of another implementation"):
             asyncio.run(ended())
         monkeypatch.undo()

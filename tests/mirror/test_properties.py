@@ -65,10 +65,10 @@ def test_topics_do_not_go_round_when_both_directions_keep_names() -> None:
         ({"clusters": "east"}, "at least two clusters"),
         ({"west.bootstrap.servers": ""}, "the cluster west has no address: set west.bootstrap.servers=HOST:PORT"),
         ({"east->west.enabled": "yes"}, "east->west.enabled=yes is neither true nor false"),
-        ({"east->west.enabled": "false"}, "no flow is on: east->west.enabled=true"),
-        ({"west.replication.factor": "0"}, "west.replication.factor=0 is no number from 1 on"),
-        ({"topics": "a(,b"}, "is no list of regular expressions"),
-        ({"replication.policy.class": "com.example.Own"}, "Own is unknown here"),
+        ({"east->west.enabled": "false"}, "no flow is enabled: east->west.enabled=true"),
+        ({"west.replication.factor": "0"}, "west.replication.factor=0 is not a positive integer"),
+        ({"topics": "a(,b"}, "is not a list of regular expressions"),
+        ({"replication.policy.class": "com.example.Own"}, "Own is not supported"),
     ],
 )
 def test_a_wrong_file_says_what_is_wrong(changes: dict[str, str], reason: str) -> None:
@@ -87,4 +87,4 @@ def test_commands_say_what_is_missing(tmp_path: Path, capsys: pytest.CaptureFixt
     assert main(["mirror", "status", "--from", "east", "--to", "west=w:1"]) == 2
     # The file was read, and has no such cluster.
     assert main(["mirror", "run", str(file), "--clusters", "north"]) == 1
-    assert "there is no cluster north; clusters has east, west" in capsys.readouterr().err
+    assert "unknown cluster north; clusters has east, west" in capsys.readouterr().err

@@ -73,7 +73,7 @@ def test_connection_is_refused_when_its_address_has_too_many() -> None:
     counter.opened(CLIENTS, "10.0.0.1")
     counter.opened(CLIENTS, "10.0.0.9")
 
-    assert counter.refusal("10.0.0.1") == "max.connections.per.ip=1 are open from 10.0.0.1"
+    assert counter.refusal("10.0.0.1") == "max.connections.per.ip=1 is reached for 10.0.0.1"
     assert counter.refusal("10.0.0.2") is None
     assert counter.refusal("10.0.0.9") is None
 

@@ -171,7 +171,7 @@ def test_peer_without_tls_is_told_apart(tmp_path: Path) -> None:
     pipe = Pipe(received, bytearray(), random.Random(4))
     stream = TlsStream(pipe, contexts(tmp_path)[0], Watching(), lambda call: call(), is_server=True)
 
-    with pytest.raises(ConnectionError, match="speaks no TLS"):
+    with pytest.raises(ConnectionError, match="does not use TLS"):
         read_until_it_fails(stream)
 
 

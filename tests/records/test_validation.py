@@ -68,7 +68,7 @@ def test_timestamps_must_lie_within_what_the_topic_allows(timestamp: int, is_tak
     else:
         assert outcome.error_code is ErrorCode.INVALID_TIMESTAMP
         (error,) = outcome.record_errors
-        assert error == RecordError(1, f"the timestamp {timestamp} is out of range, this topic takes [{NOW_MS - 1_000}, {NOW_MS + 50}]")
+        assert error == RecordError(1, f"the timestamp {timestamp} is out of range; this topic accepts [{NOW_MS - 1_000}, {NOW_MS + 50}]")
 
 
 def test_record_without_timestamp_is_in_every_range() -> None:

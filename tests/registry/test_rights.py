@@ -87,5 +87,5 @@ def test_subject_is_not_seen_in_lists_or_through_others_by_who_may_not_read_it(a
 
 
 def test_registry_does_not_start_when_a_permission_is_no_expression() -> None:
-    with pytest.raises(StartRefused, match="no regular expression"):
+    with pytest.raises(StartRefused, match="not a valid regular expression"):
         UserFile({"permissions": [{"username": "a", "operation": "Read", "resource": "Subject:("}]}, has_resources=True)

@@ -46,7 +46,7 @@ def test_deletion_covers_every_spelling_of_a_key(keys: list[bytes]) -> None:
 def test_second_schema_with_an_id_is_left_out() -> None:
     state = State()
     state.replay(CONFLUENT, value())
-    with pytest.raises(UnreadableRecord, match="means another schema"):
+    with pytest.raises(UnreadableRecord, match="belongs to a different schema"):
         state.replay(CONFLUENT.replace(b'"s"', b'"t"'), value('"string"'))
     assert list(state.subjects()) == ["s"]
 
@@ -63,7 +63,7 @@ def test_schema_key_means_the_same_when_it_was_written(subject: str) -> None:
 def test_version_becomes_another_schema_only_when_it_is_imported(schema_id: int) -> None:
     state = State()
     state.replay(CONFLUENT, value())
-    with pytest.raises(UnreadableRecord, match="version 1 of s is another schema"):
+    with pytest.raises(UnreadableRecord, match="version 1 of s is already a different schema"):
         state.replay(CONFLUENT, value('"string"', schema_id))
     assert state.overruled == {SchemaKey("s", 1)}
 
@@ -140,7 +140,7 @@ def test_schema_is_the_same_on_the_short_way_of_reading(schema: str, spacing: tu
 
 
 def test_record_is_left_out_when_its_text_does_not_end() -> None:
-    with pytest.raises(UnreadableRecord, match="no JSON"):
+    with pytest.raises(UnreadableRecord, match=r"invalid JSON|not a JSON object"):
         State().replay(CONFLUENT, b'{"subject":"s","version":1,"id":7,"schema":","deleted":false}')
 
 

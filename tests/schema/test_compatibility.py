@@ -89,5 +89,5 @@ def test_schema_is_incompatible_when_its_format_changes() -> None:
 
     found = list(incompatibilities(Named("n", reads="a"), [old], CompatibilityLevel.BACKWARD))
 
-    explanation = "The reader's schema is AVRO, but the writer's is JSON: no reader has both."
+    explanation = "The reader's schema is AVRO, but the writer's is JSON: different schema types are never compatible."
     assert [one.differences for one in found] == [(Difference("SCHEMA_TYPE_CHANGED", "/", explanation),)]

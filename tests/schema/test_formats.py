@@ -26,7 +26,7 @@ def test_format_is_asked_leniently_when_the_schema_is_not_new() -> None:
 
 
 def test_unknown_format_is_refused_with_those_there_are() -> None:
-    with pytest.raises(InvalidSchema, match=r'^There is no schemaType "XML"; there are AVRO, JSON, PROTOBUF\.$'):
+    with pytest.raises(InvalidSchema, match=r'^Unknown schemaType "XML"; choose from AVRO, JSON, PROTOBUF\.$'):
         parse("XML", "<a/>", {})
 
 

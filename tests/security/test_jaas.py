@@ -29,9 +29,9 @@ def test_login_module_is_read_as_java_reads_it(text: str, options: dict[str, str
 @pytest.mark.parametrize(
     ("text", "sentence"),
     [
-        ('user_anna="secret"', "begin with a login module"),
+        ('user_anna="secret"', "it must start with a login module"),
         ('PlainLoginModule required user_anna="secret"', "after user_anna"),
-        ('PlainLoginModule required user_anna="secret', "cannot be read"),
+        ('PlainLoginModule required user_anna="secret', "cannot be parsed"),
     ],
 )
 def test_refusal_says_where_it_cannot_read_and_no_password(text: str, sentence: str) -> None:

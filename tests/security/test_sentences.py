@@ -24,7 +24,7 @@ ALICE = Acl(resource=ResourceKind.TOPIC, name="orders", principal="User:alice", 
                 permission=Permission.DENY,
                 host="10.0.0.7",
             ),
-            'everybody may not write to topics that begin with "orders." from 10.0.0.7.',
+            'everybody may not write to topics that start with "orders." from 10.0.0.7.',
         ),
         (
             Acl(resource=ResourceKind.GROUP, name="*", principal="User:a may", operation=AclOperation.ALL),

@@ -138,11 +138,11 @@ def test_registry_is_asked_once_for_many_records(registry: ScriptedRegistry) -> 
         ({"id": True}, "Order.id: True is no long"),
         ({"note": 5}, "Order.note: 5 is no string"),
         ({"lines": [{}, {"a": "x"}]}, "Order.lines[1]['a']: 'x' is no double"),
-        ({"lines": "x"}, "Order.lines: 'x' is no array; give a list"),
+        ({"lines": "x"}, "Order.lines: 'x' is not an array; pass a list"),
         ({"price": Decimal("1.234")}, "Order.price: 1.234 has 3 decimal places, and the schema keeps 2: round it with quantize()"),
         ({"price": Decimal("12345678")}, "Order.price: 12345678 needs more than the 9 digits that the schema keeps"),
         ({"at": "today"}, "Order.at: 'today' is no long"),
-        ({"state": "LOST"}, "Order.state: 'LOST' is none of OPEN, PAID"),
+        ({"state": "LOST"}, "Order.state: 'LOST' is not one of OPEN, PAID"),
         (
             {"ntoe": "a"},
             "Order.ntoe: the schema has no such field; it has at, id, key, lines, note, price, state (validate.strict=false drops it)",
@@ -238,7 +238,7 @@ def test_bytes_without_an_id_are_told_from_records(registry: ScriptedRegistry) -
 
     with pytest.raises(SerdeError, match=r"it looks like JSON without a schema: json.loads reads it"):
         serde.deserialize("orders", b'{"a": 1}')
-    with pytest.raises(SerdeError, match="no schema id stands before b'abc'"):
+    with pytest.raises(SerdeError, match="b'abc' does not start with a schema id"):
         serde.deserialize("orders", b"abc")
 
 
@@ -246,7 +246,7 @@ def test_damaged_record_is_told_with_its_schema(registry: ScriptedRegistry) -> N
     written = AvroSerde(registry.url, ADDRESS).serialize("orders", {"street": "Weg"})
     assert written is not None
 
-    with pytest.raises(SerdeError, match=r"orders: a record was written with schema 1 \(shop.Address\), and it is damaged"):
+    with pytest.raises(SerdeError, match=r"orders: a record was written with schema 1 \(shop.Address\), and it is corrupt"):
         AvroSerde(registry.url).deserialize("orders", written[:-2])
 
 
@@ -255,7 +255,7 @@ def test_damaged_record_is_told_with_its_schema(registry: ScriptedRegistry) -> N
     [
         ("{", "The schema is not JSON"),
         ({"type": "record"}, 'has no "name"'),
-        ({"type": "array", "items": "Foo"}, 'Nothing defines the type "Foo"'),
+        ({"type": "array", "items": "Foo"}, 'The type "Foo" is not defined'),
     ],
 )
 def test_schema_that_is_none_is_refused_at_once(registry: ScriptedRegistry, schema: Any, complaint: str) -> None:
@@ -266,7 +266,7 @@ def test_schema_that_is_none_is_refused_at_once(registry: ScriptedRegistry, sche
 def test_settings_that_contradict_each_other_are_refused(registry: ScriptedRegistry) -> None:
     with pytest.raises(Misuse, match="choose"):
         AvroSerde(registry.url, ADDRESS, {"auto.register.schemas": True, "use.latest.version": True})
-    with pytest.raises(Misuse, match="there is no subject name strategy Foo"):
+    with pytest.raises(Misuse, match="unknown subject name strategy Foo"):
         AvroSerde(registry.url, ADDRESS, {"value.subject.name.strategy": "Foo"})
-    with pytest.raises(SerdeError, match=r"Give one, or set use\.latest\.version=true"):
+    with pytest.raises(SerdeError, match=r"pass one, or set use\.latest\.version=true"):
         AvroSerde(registry.url).serialize("orders", 1)

@@ -195,7 +195,7 @@ def test_model_checks_what_is_read(registry: ScriptedRegistry) -> None:
     serde = AvroSerde(registry.url, Customer)
     written = serde.serialize("orders", {"id": 1, "home": {"street": "x"}})
 
-    with pytest.raises(SerdeError, match=r"(?s)no Customer can be made of a record: .*at least 2 characters"):
+    with pytest.raises(SerdeError, match=r"(?s)cannot create a Customer from a record: .*at least 2 characters"):
         serde.deserialize("orders", written)
 
 
@@ -208,7 +208,7 @@ def test_type_that_schemas_lack_is_refused_with_what_to_use() -> None:
     class Vague:
         a: list  # type: ignore[type-arg]
 
-    with pytest.raises(Misuse, match=r"Wrong\.a: a schema has nothing like .*use a float of seconds"):
+    with pytest.raises(Misuse, match=r"Wrong\.a: no schema type corresponds to .*use a float of seconds"):
         AvroSerde("http://127.0.0.1:1", Wrong)
-    with pytest.raises(Misuse, match=r"Vague\.a: .*say what is in it, as list\[str\]"):
+    with pytest.raises(Misuse, match=r"Vague\.a: .*specify the element types, as in list\[str\]"):
         JsonSchemaSerde("http://127.0.0.1:1", Vague)

@@ -102,7 +102,7 @@ def test_what_is_no_json_is_told(registry: ScriptedRegistry) -> None:
     with pytest.raises(SerdeError, match="cannot be written as JSON: Out of range float"):
         serde.serialize("orders", float("nan"))
     serde.serialize("orders", 1)
-    with pytest.raises(SerdeError, match="a record with schema 1 is no JSON"):
+    with pytest.raises(SerdeError, match="a record with schema 1 is not valid JSON"):
         serde.deserialize("orders", b"\0\0\0\0\1{")
     with pytest.raises(SerdeError, match="invalid JSON Schema: 'type' at #/ has to be"):
         JsonSchemaSerde(registry.url, {"type": "text"})

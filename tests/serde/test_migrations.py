@@ -99,12 +99,12 @@ def test_record_is_refused_when_its_migration_fails_or_does_not_fit(registry: Sc
     written = AvroSerde(registry.url, avro("street")["schema"]).serialize("homes", {"street": "Elm"})
     rule = {"name": "rename", "type": "JSONATA", "mode": "UPGRADE", "expr": "$error('no')"}
     registry.add("homes-value", {**avro("road"), "ruleSet": {"migrationRules": [rule]}})
-    with pytest.raises(RuleFailed, match="the rule rename of the schema refuses the record"):
+    with pytest.raises(RuleFailed, match="the rule rename of the schema rejects the record"):
         AvroSerde(registry.url, None, NEWEST).deserialize("homes", written)
 
     registry.add("homes-value", {**avro("way"), "ruleSet": {"migrationRules": [{**rule, "expr": "{'lane': 1}"}]}})
     registry.versions[1].body["ruleSet"].clear()
-    with pytest.raises(SerdeError, match="migration rules have made a value that is no Address of version 3"):
+    with pytest.raises(SerdeError, match="migration rules produced a value that is not a valid Address of version 3"):
         AvroSerde(registry.url, None, NEWEST).deserialize("homes", written)
 
 

@@ -100,7 +100,7 @@ def test_place_of_the_message_is_that_in_the_newest_version(registry: ScriptedRe
     serde = ProtobufSerde(registry.url, settings={"use.latest.version": True})
 
     assert serde.serialize("orders", Invoice(order_id=7)) == b"\0\0\0\0\1" + b"\x02\x04" + b"\x08\x07"
-    with pytest.raises(SerdeError, match=r"the schema has no message shop\.Order: the newest version of the subject is another file"):
+    with pytest.raises(SerdeError, match=r"the schema has no message shop\.Order: the latest version of the subject is a different file"):
         serde.serialize("orders", Order())
 
 
@@ -126,7 +126,7 @@ def test_what_does_not_fit_is_told(registry: ScriptedRegistry) -> None:
 
     with pytest.raises(UnfitValue, match=r"^shop\.Old\.id: is required, and missing$"):
         serde.serialize("orders", Old())
-    with pytest.raises(SerdeError, match=r"dict is no message of Protobuf; give an instance of shop\.Order, shop\.Old"):
+    with pytest.raises(SerdeError, match=r"dict is not a Protobuf message; pass an instance of shop\.Order, shop\.Old"):
         serde.serialize("orders", {"id": 1})
     with pytest.raises(SerdeError, match=r"this serde writes shop\.Order, shop\.Old, not shop\.Invoice"):
         serde.serialize("orders", Invoice())
@@ -135,5 +135,5 @@ def test_what_does_not_fit_is_told(registry: ScriptedRegistry) -> None:
     with pytest.raises(SerdeError, match=r"the schema has no message at \[9\]"):
         serde.deserialize("orders", b"\0\0\0\0\2\x02\x12")
     no_message: Any = str
-    with pytest.raises(Misuse, match="is no class of messages"):
+    with pytest.raises(Misuse, match="is not a Protobuf message class; generate one with"):
         ProtobufSerde(registry.url, no_message)

@@ -83,8 +83,8 @@ def test_error_names_every_address_and_its_reason_when_none_helps(registry: Scri
         asking.latest("s")
 
     assert str(caught.value) == (
-        f"no schema registry can be reached at {nobody} (connection refused), {registry.url} (leader unknown [50004]); "
-        "is schema.registry.url right, and does it run?"
+        f"cannot reach a schema registry at {nobody} (connection refused), {registry.url} (leader unknown [50004]); "
+        "check schema.registry.url, and that the registry is running"
     )
 
 
@@ -135,7 +135,7 @@ def test_refusal_is_not_remembered(registry: ScriptedRegistry) -> None:
 def test_redirection_is_not_followed(registry: ScriptedRegistry) -> None:
     registry.faults = [(302, b"")]
 
-    with client(registry) as asking, pytest.raises(RegistryRefused, match="this address redirects elsewhere"):
+    with client(registry) as asking, pytest.raises(RegistryRefused, match="this URL redirects: set"):
         asking.latest("s")
 
 
@@ -230,7 +230,7 @@ def test_address_is_read_as_people_write_it(text: str, address: RegistryAddress)
 
 
 def test_what_cannot_work_is_refused_at_once() -> None:
-    with pytest.raises(Misuse, match=r"write it as http://127.0.0.1:8081"):
+    with pytest.raises(Misuse, match=r"URL, such as http://127.0.0.1:8081"):
         RegistryClient("ftp://127.0.0.1")
     with pytest.raises(SettingError, match=r"did you mean latest\.cache\.size"):
         RegistryClient("localhost", {"latest.cache.sise": 1})

@@ -48,7 +48,7 @@ def test_rules_are_carried_out_and_undone_in_the_other_order(registry: ScriptedR
 
     assert written == b"\0\0\0\0\1" + b"\x06cba"[::-1]
     assert serde.deserialize("orders", written) == {"street": "abc"}
-    with pytest.raises(RuleFailed, match="the rule short of the schema refuses the record: streets are short"):
+    with pytest.raises(RuleFailed, match="the rule short of the schema rejects the record: streets are short"):
         serde.serialize("orders", {"street": "abcd"})
 
 
@@ -98,7 +98,7 @@ def test_condition_in_cel_decides_about_a_record(registry: ScriptedRegistry, exp
     if is_written:
         assert serde.deserialize("orders", serde.serialize("orders", {"street": street})) == {"street": street}
     else:
-        with pytest.raises(RuleFailed, match="the rule short of the schema refuses the record"):
+        with pytest.raises(RuleFailed, match="the rule short of the schema rejects the record"):
             serde.serialize("orders", {"street": street})
 
 

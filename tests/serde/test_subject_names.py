@@ -66,12 +66,14 @@ def test_registry_without_associations_leaves_the_name_of_the_topic(registry: Sc
 
 
 def test_subject_that_cannot_be_found_is_told(registry: ScriptedRegistry) -> None:
-    with pytest.raises(SerdeError, match="needs a schema that has one"):
+    with pytest.raises(SerdeError, match="needs a schema with a name"):
         AvroSerde(registry.url, "string", {"value.subject.name.strategy": "RecordNameStrategy"}).prepare("orders")
-    with pytest.raises(SerdeError, match=r"no subject is tied to orders, and subject\.name\.strategy\.fallback\.type=NONE allows no other"):
+    with pytest.raises(
+        SerdeError, match=r"no subject is associated with orders, and subject\.name\.strategy\.fallback\.type=NONE allows no fallback"
+    ):
         AvroSerde(registry.url, ORDER, {"subject.name.strategy.fallback.type": "NONE"}).prepare("orders")
-    with pytest.raises(Misuse, match="is TOPIC, RECORD, TOPIC_RECORD or NONE"):
+    with pytest.raises(Misuse, match="must be TOPIC, RECORD, TOPIC_RECORD or NONE"):
         AvroSerde(registry.url, ORDER, {"subject.name.strategy.fallback.type": "ASSOCIATED"})
     registry.faults = [(403, {"error_code": 40301, "message": "not yours"})]
-    with pytest.raises(RegistryRefused, match=r"which subject belongs to orders: not yours \[40301\]"):
+    with pytest.raises(RegistryRefused, match=r"the subject associated with orders: not yours \[40301\]"):
         AvroSerde(registry.url, ORDER).prepare("orders")

@@ -71,7 +71,7 @@ def test_consumer_stops_before_a_record_that_cannot_be_read(address: str, regist
             before = [one.value for one in await consumer.get_many()]
             failures = []
             for _ in range(2):
-                with pytest.raises(UnreadableRecord, match=r"offset 1 of mixed-0 cannot be read: .*`seek` to 2 passes over it") as caught:
+                with pytest.raises(UnreadableRecord, match=r"offset 1 of mixed-0 cannot be read: .*`seek` to 2 to skip it") as caught:
                     await consumer.get_many()
                 failures.append((caught.value.record.value, type(caught.value.__cause__)))
             consumer.seek(caught.value.partition, caught.value.record.offset + 1)

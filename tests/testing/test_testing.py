@@ -67,7 +67,9 @@ def test_coroutine_that_holds_up_its_own_loop_reads_what_to_write(topic: Topic) 
     async def waiting() -> None:
         topic.records(at_least=1, timeout_s=0.01)
 
-    with pytest.raises(AssertionError, match=r"has 0 records after 0.01 s, and not 1; the event loop stood still .* asyncio\.to_thread"):
+    with pytest.raises(
+        AssertionError, match=r"has 0 records after 0.01 s, but expected 1; the event loop was blocked .* asyncio\.to_thread"
+    ):
         asyncio.run(waiting())
 
 

@@ -192,5 +192,5 @@ def test_user_may_do_what_the_file_says(authorization: str | None, reading: int,
     ],
 )
 def test_file_of_users_is_refused_when_it_cannot_be_kept_to(data: dict[str, list[object]]) -> None:
-    with pytest.raises(StartRefused, match="file of users"):
+    with pytest.raises(StartRefused, match="users file"):
         UserFile(json.loads(json.dumps(data)))

@@ -115,5 +115,5 @@ def _has_room(descriptor: int, wait_ms: int | None) -> bool:
 
 
 def _loss(count: int) -> logging.LogRecord:
-    sentence = "log lines are missing here: nobody read them"
+    sentence = "log lines were dropped here because the output was not being read"
     return logging.makeLogRecord({"name": "odradek.log", "levelno": logging.WARNING, "msg": sentence, "lines": count})

@@ -18,11 +18,11 @@ class _Maker(type):
         if not bases:
             return super().__new__(cls, name, bases, namespace)
         if bases != (NamedTuple,) or "__annotations__" not in namespace:
-            raise TypeError(f"{name} needs typing.NamedTuple: it has other bases, or no annotations in text")
+            raise TypeError(f"{name} needs typing.NamedTuple: it has other bases, or no string annotations")
         fields = list(namespace["__annotations__"])
         defaults = [namespace[field] for field in fields if field in namespace]
         if any(field in namespace for field in fields[: len(fields) - len(defaults)]):
-            raise TypeError(f"{name} has a field without a default behind one with a default")
+            raise TypeError(f"{name} has a field without a default after one with a default")
         make: Any = namedtuple
         made = make(name, fields, defaults=defaults, module=namespace["__module__"])
         for key, value in namespace.items():

@@ -106,7 +106,7 @@ class Dispatcher:
         api_version = int(read_i16_be(data, start + 2))
         api = served[api_key] if 0 <= api_key < len(served) else None
         if api is None:
-            connection.close(f"API key {api_key} is not served on listener {connection.listener_name}")
+            connection.close(f"API key {api_key} is not supported on listener {connection.listener_name}")
             return
         api.requests_count += 1
         if not api.version_min <= api_version <= api.version_max:
@@ -147,7 +147,7 @@ class Dispatcher:
         self, connection: FrameConnection, data: bytes, start: int, end: int, api_key: int, api_version: int, name: str
     ) -> None:
         if api_key != API_VERSIONS:
-            connection.close(f"{name} version {api_version} is not served")
+            connection.close(f"{name} version {api_version} is not supported")
             return
         # KIP-511: a client that tries an unsupported version learns the supported range from a version 0 response.
         correlation_id = int(read_i32_be(data, start + 4))
@@ -255,5 +255,5 @@ def _encoded(response: Message, request: Message, context: RequestContext) -> by
         return encode_response(context, refusal)
     except Misuse as error:
         extra = {"api": type(request).__name__, "version": context.api_version}
-        request_log.error("refusal cannot be encoded", extra=extra, exc_info=error)
+        request_log.error("error response cannot be encoded", extra=extra, exc_info=error)
         return None

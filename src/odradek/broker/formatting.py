@@ -73,7 +73,7 @@ def format_directories(
     """
     _check_quorum(settings, request.quorum)
     if not request.cluster_id or request.cluster_id.strip() != request.cluster_id:
-        raise StartRefused("the cluster id is empty or has spaces around it; `odradek storage random-uuid` makes one")
+        raise StartRefused("the cluster id is empty or has spaces around it; `odradek storage random-uuid` generates one")
     directories = _all_directories(settings)
     existing = {directory: _identity_of(filesystem, directory) for directory in directories}
     formatted = {directory: meta for directory, meta in existing.items() if meta is not None}
@@ -174,11 +174,11 @@ def _check_quorum(settings: Settings, quorum: InitialQuorum) -> None:
     is_controller = "controller" in settings[PROCESS_ROLES]
     voters = settings[CONTROLLER_QUORUM_VOTERS]
     if quorum is InitialQuorum.STANDALONE and not is_controller:
-        raise StartRefused("a standalone quorum needs this node to be a controller; process.roles does not say so")
+        raise StartRefused("a standalone quorum needs this node to be a controller; add controller to process.roles")
     if quorum is not InitialQuorum.STATIC and voters:
         raise StartRefused(
-            "controller.quorum.voters names the voters: leave out --standalone, --initial-controllers and --no-initial-controllers, "
-            "or the setting"
+            "controller.quorum.voters defines the voters: remove that setting, or omit --standalone, --initial-controllers and "
+            "--no-initial-controllers"
         )
     if quorum is InitialQuorum.STATIC and is_controller and not voters:
         raise StartRefused(
@@ -209,8 +209,8 @@ def _check_empty(filesystem: FileSystem, directory: str) -> None:
     names = set(filesystem.list_names(directory)) - HARMLESS_NAMES
     if names:
         raise StartRefused(
-            f"{directory} is not formatted and is not empty (it holds {min(names)}): give an empty directory, or format this one "
-            "with odradek storage format"
+            f"{directory} is not formatted and is not empty (it holds {min(names)}): use an empty directory, or format this one with "
+            "odradek storage format"
         )
 
 

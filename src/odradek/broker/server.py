@@ -182,14 +182,14 @@ class Server:
                 self._addresses[host] = self._network.addresses_of(host)
             except OSError as error:
                 raise StartRefused(
-                    f"Invalid value {host} for configuration {MAX_CONNECTIONS_PER_IP_OVERRIDES.name}: "
-                    f"nobody knows the address of this machine ({error.strerror or error})"
+                    f"Invalid value {host} for configuration {MAX_CONNECTIONS_PER_IP_OVERRIDES.name}: cannot resolve the host name "
+                    f"({error.strerror or error})"
                 ) from error
 
     def _on_looked_up(self, looking: asyncio.Future[None]) -> None:
         error = None if looking.cancelled() else looking.exception()
         if error is not None:
-            log.error("limit of connections does not hold", extra={"reason": str(error)})
+            log.error("connection limit cannot be applied", extra={"reason": str(error)})
         self._limit(self._settings)
 
     def _limit(self, settings: Settings) -> None:

@@ -57,7 +57,7 @@ class UnknownBroker(ClientError):
     """The requested broker does not exist or is down."""
 
     def __init__(self, node_id: int, known: Iterable[int]) -> None:
-        super().__init__(f"there is no broker {node_id}; up are {', '.join(map(str, sorted(known)))}")
+        super().__init__(f"broker {node_id} is not available; live brokers: {', '.join(map(str, sorted(known)))}")
         self.node_id = node_id
 
 

@@ -71,7 +71,7 @@ class UnreadableRecord(ClientError):
         self.partition = TopicPartition(record.topic, record.partition)
         self.record = record
         told = f"offset {record.offset} of {self.partition} cannot be read: {type(cause).__name__}: {cause}"
-        super().__init__(f"{told}; `seek` to {record.offset + 1} passes over it")
+        super().__init__(f"{told}; `seek` to {record.offset + 1} to skip it")
 
 
 def pair_serializer(key_serializer: Serializer | RecordSerializer, value_serializer: Serializer | RecordSerializer) -> PairSerializer:

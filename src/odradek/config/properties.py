@@ -114,7 +114,7 @@ def _unescape(text: str) -> str:
 
 def _unit(digits: str) -> str:
     if len(digits) != 4 or any(digit not in "0123456789abcdefABCDEF" for digit in digits):
-        raise ValueError(f"\\u{digits} is not an escape: four hexadecimal digits have to follow \\u")
+        raise ValueError(f"\\u{digits} is not an escape: four hexadecimal digits must follow \\u")
     return chr(int(digits, 16))
 
 

@@ -60,10 +60,12 @@ def decoded_text(data: bytes) -> tuple[str, bool]:
             try:
                 return data[len(mark) :].decode(encoding), False
             except UnicodeDecodeError as error:
-                raise ValueError(f"its first bytes say {encoding.upper()}, and byte {len(mark) + error.start} is none") from error
+                raise ValueError(
+                    f"its byte-order mark indicates {encoding.upper()}, but byte {len(mark) + error.start} is invalid"
+                ) from error
     if b"\0" in data:
         line = data.count(b"\n", 0, data.index(b"\0")) + 1
-        raise ValueError(f"line {line} has a zero byte, so that it is no text, or UTF-16 without a byte-order mark; save it as UTF-8")
+        raise ValueError(f"line {line} has a zero byte, so it is either binary or UTF-16 without a byte-order mark; save it as UTF-8")
     try:
         return data.decode("utf-8"), not data.isascii()
     except UnicodeDecodeError:

@@ -102,7 +102,7 @@ def given_text(name: str, value: object) -> str:
         case list() | tuple() if all(isinstance(one, str) for one in value):
             return ",".join(value)
         case _:
-            raise SettingError(f"{name} takes a text, a number, a boolean or a list of texts, not {type(value).__name__}")
+            raise SettingError(f"{name} takes a string, a number, a boolean or a list of strings, not {type(value).__name__}")
 
 
 def format_value(type_: SettingType, value: object) -> str | None:

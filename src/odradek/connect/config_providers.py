@@ -112,7 +112,7 @@ def _provider(name: str, worker: Mapping[str, str], environment: Mapping[str, st
 
     def permitted(path: Path) -> Path:
         if allowed and not any(path.resolve().is_relative_to(one) for one in allowed):
-            raise SettingError(f"{path} is not below {prefix}param.allowed.paths")
+            raise SettingError(f"{path} is not under {prefix}param.allowed.paths")
         return path
 
     def from_file(path: str, key: str) -> str:
@@ -127,7 +127,7 @@ def _provider(name: str, worker: Mapping[str, str], environment: Mapping[str, st
     def from_directory(path: str, key: str) -> str:
         file = permitted(Path(path) / key)
         if file.parent != Path(path):
-            raise SettingError(f"{key} is no name of a file in {path}")
+            raise SettingError(f"{key} is not a file name in {path}")
         try:
             # Editors and `echo` append a line break, which is not part of the password.
             return decoded_text(file.read_bytes())[0].rstrip("\r\n")
@@ -138,14 +138,14 @@ def _provider(name: str, worker: Mapping[str, str], environment: Mapping[str, st
 
     def from_environment(_: str, key: str) -> str:
         if key not in environment or not re.fullmatch(pattern, key):
-            raise SettingError(f"the environment of the worker has no {key}")
+            raise SettingError(f"the worker's environment has no variable {key}")
         return environment[key]
 
     found = {"file": from_file, "directory": from_directory, "envvar": from_environment, "env": from_environment}.get(kind)
     if found is None:
         raise SettingError(
-            f"{prefix}class={worker.get(f'{prefix}class', '')} is not known here; there are FileConfigProvider, "
-            "DirectoryConfigProvider and EnvVarConfigProvider"
+            f"{prefix}class={worker.get(f'{prefix}class', '')} is not supported; use FileConfigProvider, DirectoryConfigProvider or "
+            "EnvVarConfigProvider"
         )
     return found
 

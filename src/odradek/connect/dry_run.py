@@ -79,7 +79,7 @@ async def _partitions(client: ClientSettings, settings: SinkSettings) -> list[To
     there = {name: topic for name, topic in described.items() if topic.error_code == ErrorCode.NONE}
     wanted = [name for name in there if not settings.topics_regex or re.fullmatch(settings.topics_regex, name)]
     if not wanted:
-        raise ConnectError(f"there is no topic {settings.topics_regex or ', '.join(settings.topics)} yet")
+        raise ConnectError(f"no topic matches {settings.topics_regex or ', '.join(settings.topics)} yet")
     return [TopicPartition(name, index) for name in sorted(wanted) for index in range(len(there[name].partitions))]
 
 

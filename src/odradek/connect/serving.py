@@ -112,8 +112,8 @@ async def serving_worker(plan: WorkerPlan, catalog: Catalog) -> AsyncIterator[Se
     settings = settings_from(WorkerSettings, config)
     if settings.is_exactly_once and plan.is_alone:
         raise StartRefused(
-            "exactly.once.source.support=enabled needs offsets in a topic, and a worker on its own has them in a file: start it without "
-            "files of connectors, and create these with `odradek connect create`"
+            "exactly.once.source.support=enabled needs offsets in a topic, but a standalone worker stores them in a file: start the "
+            "worker without connector files, and create the connectors with `odradek connect create`"
         )
     client = ClientSettings(config, providers=providers)
     starting = _StartingApplication()

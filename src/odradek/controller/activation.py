@@ -64,8 +64,8 @@ def activation_records(
     metadata_version = levels.get(METADATA_VERSION, 0)
     if not METADATA_VERSION_MINIMUM <= metadata_version <= METADATA_VERSION_LATEST:
         raise StartRefused(
-            f"the cluster was formatted with metadata.version {metadata_version}; this release works with "
-            f"{METADATA_VERSION_MINIMUM} to {METADATA_VERSION_LATEST}"
+            f"the cluster was formatted with metadata.version {metadata_version}; this release supports {METADATA_VERSION_MINIMUM} to "
+            f"{METADATA_VERSION_LATEST}"
         )
     records: list[MetadataRecord] = list(bootstrap)
     if levels.get(ELIGIBLE_LEADER_REPLICAS_VERSION, 0) > 0:

@@ -188,7 +188,7 @@ class Controller:
         """
         decide = self._decide_by_name.get(request.NAME)
         if decide is None:
-            raise Misuse(f"the controller does not decide {request.NAME}")
+            raise Misuse(f"the controller does not handle {request.NAME}")
         return decide(request, situation)
 
     def activate(self, bootstrap: Sequence[MetadataRecord], now_ms: int, *, is_starting: bool = True) -> list[MetadataRecord]:

@@ -141,7 +141,7 @@ class FeatureUpdates:
 
 def raises_kraft_version(request: UpdateFeaturesRequest, response: Message, kraft_version: int) -> bool:
     """Whether a successful request also requires the quorum to raise kraft.version."""
-    assert isinstance(response, UpdateFeaturesResponse), f"{response.NAME} is no response to UpdateFeatures"
+    assert isinstance(response, UpdateFeaturesResponse), f"{response.NAME} is not a response to UpdateFeatures"
     if request.validate_only or response.error_code != ErrorCode.NONE:
         return False
     return any(update.feature == KRAFT_VERSION and update.max_version_level > kraft_version for update in request.feature_updates)

@@ -29,6 +29,6 @@ def decide_allocate_producer_ids(
     checked_broker(image, request.broker_id, request.broker_epoch)
     start = image.producer_ids.next_producer_id or 0
     if start > PRODUCER_ID_MAX - BLOCK_SIZE:
-        raise RequestRefused(ErrorCode.UNKNOWN_SERVER_ERROR, "All producer ids have been given out.")
+        raise RequestRefused(ErrorCode.UNKNOWN_SERVER_ERROR, "All producer ids have been allocated.")
     record = ProducerIdsRecord(broker_id=request.broker_id, broker_epoch=request.broker_epoch, next_producer_id=start + BLOCK_SIZE)
     return Decision(records=[record], response=AllocateProducerIdsResponse(producer_id_start=start, producer_id_len=BLOCK_SIZE))

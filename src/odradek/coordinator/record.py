@@ -71,7 +71,7 @@ def name_of_record(name: str) -> bytes:
     """
     encoded = name.encode()
     if len(encoded) > NAME_SIZE_MAX:
-        raise Misuse(f"a name of {len(encoded)} bytes in a record of a coordinator, at most {NAME_SIZE_MAX} are allowed")
+        raise Misuse(f"a name in a coordinator record has {len(encoded)} bytes; at most {NAME_SIZE_MAX} are allowed")
     return encoded
 
 
@@ -86,7 +86,7 @@ def decode_record(types: RecordTypes, key: bytes | None, value: bytes | None) ->
         CorruptRecords: the key is missing, the bytes are malformed, or a known type has an unknown version.
     """
     if key is None or len(key) < _NUMBER.size:
-        raise CorruptRecords("a record of a coordinator has no key")
+        raise CorruptRecords("a coordinator record has no key")
     (record_type,) = _NUMBER.unpack_from(key)
     known = types.get(record_type)
     if known is None:
@@ -101,5 +101,5 @@ def decode_record(types: RecordTypes, key: bytes | None, value: bytes | None) ->
         (version,) = _NUMBER.unpack_from(value)
         decoded_value, _ = value_class.decode(value, _NUMBER.size, version)
     except ProtocolViolation as violation:
-        raise CorruptRecords(f"a record of a coordinator cannot be read: {violation}") from violation
+        raise CorruptRecords(f"a coordinator record cannot be read: {violation}") from violation
     return MessageRecord(decoded_key, decoded_value, version)

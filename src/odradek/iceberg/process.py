@@ -97,12 +97,12 @@ class Keeper:
         try:
             count = await (await self._keeping(topic)).catch_up(partitions)
         except OffsetsMoved as moved:
-            log.info("another node was faster", extra={"topic": topic, "reason": str(moved)})
+            log.info("another node committed first", extra={"topic": topic, "reason": str(moved)})
         except OdradekError as error:
-            log.warning("table was not brought up to date", extra={"topic": topic, "reason": str(error)})
+            log.warning("table update failed", extra={"topic": topic, "reason": str(error)})
         except Exception as error:  # catalogs and stores raise many libraries' errors, which must not affect other topics
             self._opened.clear()
-            log.warning("table was not brought up to date", extra={"topic": topic, "reason": f"{type(error).__name__}: {error}"})
+            log.warning("table update failed", extra={"topic": topic, "reason": f"{type(error).__name__}: {error}"})
         else:
             if count:
                 log.info("added records to a table", extra={"topic": topic, "records": count})

@@ -125,4 +125,4 @@ def _text(value: object) -> str:
             return str(value)
         case bytes():
             return b64encode(value).decode()
-    raise TypeError(f"{type(value).__name__} has no form in JSON")
+    raise TypeError(f"{type(value).__name__} cannot be represented in JSON")

@@ -115,7 +115,7 @@ class TopicKeeping:
         count += await self._commit(gathered, stored)
         for lost in plan.deleted:
             log.warning(
-                "records were deleted before the table had them",
+                "records were deleted before they were written to the table",
                 extra={"partition": str(lost.partition), "first_offset": lost.offsets.first, "last_offset": lost.offsets.until - 1},
             )
         return count

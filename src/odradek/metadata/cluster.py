@@ -230,7 +230,7 @@ class ClusterDelta:
     def _broker(self, broker_id: int, broker_epoch: int) -> BrokerRegistration:
         registration = self._writable().get(broker_id)
         if registration is None or registration.epoch != broker_epoch:
-            raise Misuse(f"the metadata log speaks of broker {broker_id} in epoch {broker_epoch}, which never registered")
+            raise Misuse(f"the metadata log refers to broker {broker_id} in epoch {broker_epoch}, which never registered")
         return registration
 
 

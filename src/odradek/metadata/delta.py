@@ -101,7 +101,7 @@ class MetadataDelta:
         """
         replay = self._replay_by_name.get(record.NAME)
         if replay is None:
-            raise Misuse(f"{record.NAME} is no part of an image")
+            raise Misuse(f"{record.NAME} is not part of a metadata image")
         replay(record)
 
     def apply(self, offset: int, epoch: int, append_time_ms: int = -1) -> MetadataImage:

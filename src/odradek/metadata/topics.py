@@ -209,6 +209,6 @@ class TopicsDelta:
         if delta is None:
             before = self.before.by_id.get(topic_id)
             if before is None or topic_id in self._deleted:
-                raise Misuse(f"the metadata log speaks of topic {uuid_to_text(topic_id)}, which it never created")
+                raise Misuse(f"the metadata log refers to topic {uuid_to_text(topic_id)}, which it never created")
             delta = self._changed[topic_id] = TopicDelta(before.name, topic_id, before)
         return delta

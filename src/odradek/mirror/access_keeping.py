@@ -38,4 +38,4 @@ class AccessKeeping:
             # A cluster without an authorizer has no ACLs to copy, and cannot store any.
             if error.code != ErrorCode.SECURITY_DISABLED and self._told != str(error):
                 self._told = str(error)
-                log.warning("access control lists are not copied", extra={"flow": str(self._flow), "reason": str(error)})
+                log.warning("ACLs are not being replicated", extra={"flow": str(self._flow), "reason": str(error)})

@@ -24,7 +24,7 @@ def limit_versions(context: ssl.SSLContext, names: Sequence[str]) -> None:
     """Enable only the TLS versions in `names`. Raises SettingError for an obsolete or unknown version."""
     for name in names:
         if name not in _VERSIONS:
-            raise SettingError(f"Invalid value {name} for configuration ssl.enabled.protocols: there are {', '.join(_VERSIONS)}")
+            raise SettingError(f"Invalid value {name} for configuration ssl.enabled.protocols: choose from {', '.join(_VERSIONS)}")
     versions = [_VERSIONS[name] for name in names] or list(_VERSIONS.values())
     context.minimum_version, context.maximum_version = min(versions), max(versions)
 
@@ -45,11 +45,13 @@ def limit_suites(context: ssl.SSLContext, names: Sequence[str]) -> None:
     older, newer = known.intersection(wanted), known.intersection(names)
     missing = [name for name in names if name not in newer and openssl_name(name) not in older]
     if missing:
-        log.warning("cipher suites of a setting are not known here", extra={"setting": "ssl.cipher.suites", "suites": missing})
+        log.warning("ignoring unknown cipher suites", extra={"setting": "ssl.cipher.suites", "suites": missing})
     allows_older = bool(older) and context.minimum_version < ssl.TLSVersion.TLSv1_3
     allows_newer = bool(newer) and context.maximum_version >= ssl.TLSVersion.TLSv1_3
     if not allows_older and not allows_newer:
-        raise SettingError(f"Invalid value {','.join(names)} for configuration ssl.cipher.suites: no allowed version of TLS has one")
+        raise SettingError(
+            f"Invalid value {','.join(names)} for configuration ssl.cipher.suites: no enabled TLS version supports any of them"
+        )
     if not allows_newer:
         context.maximum_version = ssl.TLSVersion.TLSv1_2
     if not allows_older:

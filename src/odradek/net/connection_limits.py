@@ -123,7 +123,7 @@ class ConnectionCounter:
         limits = self._limits
         address_max = limits.address_overrides.get(address, limits.connections_per_address_max)
         if self._by_address.get(address, 0) >= address_max:
-            return f"max.connections.per.ip={address_max} are open from {address}"
+            return f"max.connections.per.ip={address_max} is reached for {address}"
         return None
 
     def wait_ms(self, listener: str, now_ms: int) -> int:

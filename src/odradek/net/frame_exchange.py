@@ -45,7 +45,7 @@ class FrameExchange:
                 await until_ready(self._socket, is_for_reading=False)
         size = int.from_bytes(await self._receive(_SIZE_BYTES), "big", signed=True)
         if not 0 <= size <= FRAME_BYTES_MAX:
-            raise ProtocolViolation(f"a frame of {size} bytes is no response of Kafka")
+            raise ProtocolViolation(f"a frame of {size} bytes is not a Kafka response")
         return await self._receive(size)
 
     async def authenticate(self, session: SaslSession) -> None:

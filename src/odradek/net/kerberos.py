@@ -138,7 +138,7 @@ def _credentials(usage: str, keytab: Keytab) -> Credentials:
         return Credentials(name=name, usage=usage, store=store or None)
     except GSSError as error:
         path, principal = keytab.path or "the keytab of this machine", keytab.principal or "anybody"
-        raise Misuse(f"{path} gives no keys of {principal}: {_sentence(error)}") from error
+        raise Misuse(f"{path} has no keys for {principal}: {_sentence(error)}") from error
 
 
 def _sentence(error: Exception) -> str:

@@ -373,9 +373,9 @@ class Listener:
         if not 0 <= limit_ms < now_ms - observed.opened_ms:
             return ""
         if observed.secured is not None and not observed.secured.is_secured:
-            return f"TLS was not agreed on within odradek.login.max.ms={limit_ms}"
+            return f"the TLS handshake did not finish within odradek.login.max.ms={limit_ms}"
         if self.options.security_protocol.has_sasl and transport.connection.identity is observed.identity:
-            return f"nobody logged in within odradek.login.max.ms={limit_ms}"
+            return f"authentication did not finish within odradek.login.max.ms={limit_ms}"
         return ""
 
     def _sending_slowly(self, transport: SocketTransport, observed: _Observed, now_ms: int) -> str:
@@ -385,7 +385,7 @@ class Listener:
             observed.frames_count = connection.frames_count
             observed.request_since_ms = now_ms
         elif 0 <= self.options.request_ms_max < now_ms - observed.request_since_ms:
-            return f"a request was not there within odradek.request.max.ms={self.options.request_ms_max}"
+            return f"a request was not fully received within odradek.request.max.ms={self.options.request_ms_max}"
         return ""
 
 

@@ -106,7 +106,7 @@ class PeerClient:
             if version_max is not None:
                 version = min(version, version_max)
             if version < api.VERSION_MIN:
-                raise ProtocolViolation(f"the node at {address.host}:{address.port} does not serve {api.NAME}")
+                raise ProtocolViolation(f"the node at {address.host}:{address.port} does not support {api.NAME}")
             response = await self._exchange(connection, make(version), version, response_type)
         except BaseException:
             connection.exchange.close()
@@ -140,7 +140,9 @@ class PeerClient:
             request = ApiVersionsRequest(client_software_name="odradek-node", client_software_version="1")
             response = await self._exchange(connection, request, API_VERSIONS_VERSION, ApiVersionsResponse)
             if response.error_code != ErrorCode.NONE:
-                raise ProtocolViolation(f"the node at {address.host}:{address.port} refuses: {ErrorCode(response.error_code).name}")
+                raise ProtocolViolation(
+                    f"the node at {address.host}:{address.port} returned an error: {ErrorCode(response.error_code).name}"
+                )
         except BaseException:
             connection.exchange.close()
             raise

@@ -40,5 +40,5 @@ class SendRoom:
         return True
 
     def give_back(self) -> None:
-        assert self._count > 0, "given back more often than taken"
+        assert self._count > 0, "released more often than acquired"
         self._count -= 1

@@ -169,8 +169,8 @@ class SocketTransport:
                 del view
                 connection.received_into_view(size)
         except Exception:  # an internal bug closes only this connection
-            log.exception("a connection could not go on")
-            self._end("its requests could not be decided")
+            log.exception("a connection failed unexpectedly")
+            self._end("its requests could not be processed")
 
     def _let_buffers_grow(self) -> None:
         """Let the kernel tune the socket's buffer sizes to the data that the peer has in flight.

@@ -6,11 +6,11 @@ import ssl
 from collections.abc import Mapping
 from typing import Final
 
-_NO_TLS: Final = "the peer speaks no TLS: it needs security.protocol=SSL, or SASL_SSL where the listener wants a login"
-_NO_COMMON: Final = "the two sides have no version or cipher of TLS in common (ssl.enabled.protocols)"
+_NO_TLS: Final = "the peer does not use TLS: it needs security.protocol=SSL, or SASL_SSL on a SASL listener"
+_NO_COMMON: Final = "the two sides have no TLS version or cipher in common (ssl.enabled.protocols)"
 _NOT_ACCEPTED: Final = (
-    "the peer does not accept our certificate: it may name another host, be signed by somebody else, "
-    "or not be valid yet by the peer's clock"
+    "the peer does not accept our certificate: it may name another host, be signed by an untrusted CA, or not be valid yet by the peer's "
+    "clock"
 )
 # X509_V_ERR_CERT_NOT_YET_VALID and X509_V_ERR_CERT_HAS_EXPIRED.
 _NOT_NOW: Final = frozenset({9, 10})
@@ -23,12 +23,12 @@ _SENTENCES: Final[Mapping[str, str]] = {
     "UNSUPPORTED_PROTOCOL": _NO_COMMON,
     "NO_SHARED_CIPHER": _NO_COMMON,
     "TLSV1_ALERT_PROTOCOL_VERSION": _NO_COMMON,
-    "PEER_DID_NOT_RETURN_A_CERTIFICATE": "the peer shows no certificate, and ssl.client.auth=required asks for one",
-    "TLSV1_ALERT_UNKNOWN_CA": "the peer does not trust whoever signed our certificate: its truststore lacks that",
-    "SSLV3_ALERT_CERTIFICATE_EXPIRED": "our certificate has expired, says the peer: it needs a new one, or one of the clocks is wrong",
+    "PEER_DID_NOT_RETURN_A_CERTIFICATE": "the peer presented no certificate, but ssl.client.auth=required needs one",
+    "TLSV1_ALERT_UNKNOWN_CA": "the peer does not trust the CA of our certificate: add it to the peer's truststore",
+    "SSLV3_ALERT_CERTIFICATE_EXPIRED": "the peer reports that our certificate has expired: renew it, or check both clocks",
     "SSLV3_ALERT_BAD_CERTIFICATE": _NOT_ACCEPTED,
     "SSLV3_ALERT_CERTIFICATE_UNKNOWN": _NOT_ACCEPTED,
-    "TLSV13_ALERT_CERTIFICATE_REQUIRED": "the peer asks for a certificate, and ssl.keystore.location is not set here",
+    "TLSV13_ALERT_CERTIFICATE_REQUIRED": "the peer requires a certificate, but ssl.keystore.location is not set here",
 }
 
 
@@ -38,14 +38,14 @@ class TlsFailure(ConnectionError):
 
 def clock_hint(error: ssl.SSLCertVerificationError) -> str:
     """Return a hint about clock skew if the certificate is expired or not yet valid."""
-    return "; if it should be, compare the clocks of both machines" if error.verify_code in _NOT_NOW else ""
+    return "; if it should be valid, compare the clocks of both machines" if error.verify_code in _NOT_NOW else ""
 
 
 def refusal_of(error: ssl.SSLError) -> ConnectionError:
     """Convert an OpenSSL error to the error that the transport logs."""
     if isinstance(error, ssl.SSLCertVerificationError):
-        return TlsFailure(f"the certificate of the peer is not accepted: {error.verify_message}{clock_hint(error)}")
+        return TlsFailure(f"the peer's certificate is not accepted: {error.verify_message}{clock_hint(error)}")
     if isinstance(error, ssl.SSLEOFError):
-        return ConnectionError("the peer ended the connection before TLS was agreed on: it may not accept our certificate")
+        return ConnectionError("the peer closed the connection during the TLS handshake: it may not accept our certificate")
     reason = error.reason or ""
-    return TlsFailure(f"no TLS: {_SENTENCES.get(reason, reason.lower().replace('_', ' ') or str(error))}")
+    return TlsFailure(f"TLS handshake failed: {_SENTENCES.get(reason, reason.lower().replace('_', ' ') or str(error))}")

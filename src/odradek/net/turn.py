@@ -111,7 +111,7 @@ class Turn:
             try:
                 hook()
             except Exception:
-                log.exception("the end of a turn failed")
+                log.exception("an end-of-turn callback failed")
                 is_settled = False
         # Connections touched by a hook are flushed below. Only those touched while flushing need another turn.
         self._is_scheduled = False
@@ -124,8 +124,8 @@ class Turn:
             try:
                 connection.flush()
             except Exception:
-                log.exception("a connection could not go on")
-                _end(connection, "its requests could not be decided")
+                log.exception("a connection failed unexpectedly")
+                _end(connection, "its requests could not be processed")
 
 
 def _end(connection: Flushable, reason: str) -> None:
@@ -133,4 +133,4 @@ def _end(connection: Flushable, reason: str) -> None:
     try:
         connection.abort(reason)
     except Exception:
-        log.exception("a connection could not be closed in order")
+        log.exception("a connection could not be closed cleanly")

@@ -41,5 +41,5 @@ class UnsentResponses:
             greediest = max(self._sizes, key=self._sizes.__getitem__)
             self.size -= self._sizes.pop(greediest)
             greediest.abort_over_limit(
-                f"its client does not read {self.size_max} bytes of responses, with others: odradek.unsent.responses.max.bytes"
+                f"unread responses exceed odradek.unsent.responses.max.bytes={self.size_max} in total, and its client has the most"
             )

@@ -55,7 +55,7 @@ def api_of(key: int) -> ApiEntry:
     """
     entry = API_BY_KEY.get(key)
     if entry is None:
-        raise ProtocolViolation(f"there is no API with key {key}")
+        raise ProtocolViolation(f"unknown API key {key}")
     return entry
 
 

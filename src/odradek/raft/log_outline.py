@@ -99,7 +99,7 @@ class LogOutline:
 
     def _begin_epoch(self, epoch: int, offset: int) -> None:
         last = self._epochs[-1] if self._epochs else self.start.epoch
-        assert epoch >= last, f"epoch {epoch} begins after epoch {last}"
+        assert epoch >= last, f"epoch {epoch} starts after epoch {last}"
         if not self._epochs or epoch > last:
             self._epochs.append(epoch)
             self._start_offsets.append(offset)

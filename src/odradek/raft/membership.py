@@ -140,7 +140,7 @@ def obstacle_to_upgrade(replica: Replica) -> str | None:
         return "The leader of the quorum has not committed anything yet."
     unknown = sorted(replica.voters.by_node_id.keys() - leader.described.keys())
     if unknown:
-        return f"The leader has not heard yet of the directories of voters {', '.join(map(str, unknown))}."
+        return f"The leader does not know the directory ids of voters {', '.join(map(str, unknown))} yet."
     if any(voter.kraft_version_maximum < DYNAMIC_KRAFT_VERSION for voter in leader.described.values()):
         return "Not all of the voters support it."
     return None

@@ -286,7 +286,7 @@ class RaftNode:
             case UpdateVoterRequest():
                 membership.on_update_requested(replica, ticket, request, now_ms)
             case VersionsRequest():
-                raise AssertionError("nodes respond to that without their replica")
+                raise AssertionError("the node handles this request without its replica")
             case _:
                 assert_never(request)
 

@@ -125,7 +125,7 @@ def read_snapshot(data: bytes) -> Snapshot:
     values: list[bytes] = []
     for batch in read_batches(data):
         if timestamp_ms is None and not batch.control_records:
-            raise CorruptRecords("the snapshot does not begin with its header")
+            raise CorruptRecords("the snapshot does not start with its header")
         for record in batch.control_records:
             if record.control_type is ControlType.SNAPSHOT_HEADER:
                 timestamp_ms = SnapshotHeaderRecord.decode(record.value, 0, 0)[0].last_contained_log_timestamp
@@ -137,7 +137,7 @@ def read_snapshot(data: bytes) -> Snapshot:
                 quorum.replay(record, quorum.voters_offset)
         values.extend(batch.values)
     if timestamp_ms is None or not is_ended:
-        raise CorruptRecords("the snapshot is not whole: its footer is missing")
+        raise CorruptRecords("the snapshot is incomplete: its footer is missing")
     if quorum is not None:
         # A snapshot holds committed records only.
         quorum.commit(0)

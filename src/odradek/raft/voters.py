@@ -96,7 +96,7 @@ class VoterSet:
         return len(self.by_node_id) // 2 + 1
 
     def with_added(self, voter: Voter) -> VoterSet:
-        assert voter.key.node_id not in self.by_node_id, f"node {voter.key.node_id} votes already"
+        assert voter.key.node_id not in self.by_node_id, f"node {voter.key.node_id} is already a voter"
         return VoterSet({**self.by_node_id, voter.key.node_id: voter})
 
     def without(self, node_id: int) -> VoterSet:
@@ -104,7 +104,7 @@ class VoterSet:
 
     def with_updated(self, voter: Voter) -> VoterSet:
         """Return the set with the listeners and kraft.version range of the existing `voter` updated."""
-        assert self.contains(voter.key), f"node {voter.key.node_id} is no voter"
+        assert self.contains(voter.key), f"node {voter.key.node_id} is not a voter"
         return VoterSet({**self.by_node_id, voter.key.node_id: replace(voter, key=self.by_node_id[voter.key.node_id].key)})
 
     def needs_update(self, voter: Voter) -> bool:

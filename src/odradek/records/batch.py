@@ -42,7 +42,7 @@ def iterate_batches(data: bytes, position: int = 0, end: int | None = None) -> I
         if size == 0:
             return
         if size < 0:
-            raise CorruptRecords(f"there is no record batch at {position}: its size or magic is impossible")
+            raise CorruptRecords(f"the record batch at {position} has an invalid size or magic")
         header = parse_header(data, position) if data[position + 16] == CURRENT_MAGIC else legacy_header(data, position)
         yield BatchAt(position, header)
         position += size
@@ -69,7 +69,7 @@ def decode_records(data: bytes, position: int = 0, *, size_max: int = DECOMPRESS
     """
     size = batch_size_at(data, position, len(data))
     if size <= 0:
-        raise CorruptRecords(f"there is no whole record batch at {position}")
+        raise CorruptRecords(f"the record batch at {position} is incomplete")
     if data[position + 16] != CURRENT_MAGIC:
         return read_legacy_records(data, position, size_max)
     header = parse_header(data, position)
@@ -102,6 +102,4 @@ def known_codec(header: BatchHeader) -> Codec:
     try:
         return Codec(header.codec())
     except ValueError:
-        raise CorruptRecords(
-            f"the record batch at offset {header.base_offset} names codec {header.codec()}, which does not exist"
-        ) from None
+        raise CorruptRecords(f"the record batch at offset {header.base_offset} has the unknown codec {header.codec()}") from None

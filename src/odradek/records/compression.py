@@ -54,7 +54,7 @@ def codec_named(name: str) -> Codec:
     try:
         return Codec[name.upper()]
     except KeyError:
-        raise ValueError(f"there is no compression codec {name!r}") from None
+        raise ValueError(f"unknown compression codec {name!r}") from None
 
 
 def compress(codec: Codec, data: bytes, level: int | None = None) -> bytes:

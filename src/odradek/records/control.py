@@ -68,7 +68,7 @@ def control_type_of(key: bytes | None) -> ControlType:
         CorruptRecords: the key is too short or has a negative version.
     """
     if key is None or len(key) < _KEY.size:
-        raise CorruptRecords("a control record has no key that says its type")
+        raise CorruptRecords("a control record has no key with its type")
     version, number = _KEY.unpack_from(key)
     if version < 0:
         raise CorruptRecords(f"the key of a control record has version {version}")
@@ -88,10 +88,10 @@ def end_marker_of(record: Record) -> EndMarker:
     if control_type not in (ControlType.ABORT, ControlType.COMMIT):
         raise CorruptRecords(f"{control_type.name} does not end a transaction")
     if record.value is None or len(record.value) < _END_MARKER.size:
-        raise CorruptRecords("the marker that ends a transaction has no whole value")
+        raise CorruptRecords("the end transaction marker has an incomplete value")
     version, coordinator_epoch = _END_MARKER.unpack_from(record.value)
     if version < 0:
-        raise CorruptRecords(f"the marker that ends a transaction has version {version}")
+        raise CorruptRecords(f"the end transaction marker has version {version}")
     return EndMarker(control_type, coordinator_epoch)
 
 

@@ -114,7 +114,7 @@ def _read_message(data: bytes, position: int, header: BatchHeader) -> Record:
     key, position = _read_part(data, position, end)
     value, position = _read_part(data, position, end)
     if position != end:
-        raise CorruptRecords(f"the message at offset {header.base_offset} ends {end - position} bytes off its announced size")
+        raise CorruptRecords(f"the message at offset {header.base_offset} ends {end - position} bytes off its declared size")
     return Record(header.base_offset, header.max_timestamp, key, value)
 
 
@@ -124,5 +124,5 @@ def _read_part(data: bytes, position: int, end: int) -> tuple[bytes | None, int]
     if size < 0:
         return None, position
     if position + size > min(end, len(data)):
-        raise CorruptRecords(f"{size} bytes announced, {end - position} are left of the message")
+        raise CorruptRecords(f"{size} bytes declared, {end - position} are left of the message")
     return data[position : position + size], position + size

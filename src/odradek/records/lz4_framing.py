@@ -97,14 +97,14 @@ def _read_descriptor(data: bytes, is_checked: bool) -> tuple[int, int, int]:
     if data.startswith(_USUAL_FRONT):
         return _DESCRIPTOR[0], _BLOCK_SIZE, len(_USUAL_FRONT)
     if data[:4] != _MAGIC:
-        raise CorruptRecords("lz4 data does not begin with the magic of a frame")
+        raise CorruptRecords("lz4 data does not start with the frame magic")
     flags, block_flags = _piece(data, 4, 2)
     if flags & _RESERVED_FLAGS or flags & _VERSION_FLAGS != _VERSION:
-        raise CorruptRecords(f"the flags {flags:#04x} of an lz4 frame mean nothing")
+        raise CorruptRecords(f"the flags {flags:#04x} of an lz4 frame are invalid")
     if not flags & _INDEPENDENT_FLAG:
         raise CorruptRecords("an lz4 frame has blocks that depend on each other, which Kafka does not read")
     if block_flags & 0x8F or block_flags >> 4 < 4:
-        raise CorruptRecords(f"the block size {block_flags:#04x} of an lz4 frame means nothing")
+        raise CorruptRecords(f"the block size {block_flags:#04x} of an lz4 frame is invalid")
     end = 14 if flags & _CONTENT_SIZE_FLAG else 6
     checksum = _piece(data, end, 1)[0]
     if is_checked and checksum != xxh32(data[4:end]) >> 8 & 0xFF:

@@ -43,7 +43,7 @@ def read_records(body: bytes, record_count: int, base_offset: int, base_timestam
         CorruptRecords: it does not, or a record's structure is wrong.
     """
     if record_count < 0 or record_count * RECORD_SIZE_MIN > len(body):
-        raise CorruptRecords(f"a batch announces {record_count} records in {len(body)} bytes")
+        raise CorruptRecords(f"a batch declares {record_count} records in {len(body)} bytes")
     try:
         return _read_records(body, record_count, base_offset, base_timestamp)
     except (IndexError, ProtocolViolation) as error:
@@ -62,7 +62,7 @@ def _read_records(body: bytes, record_count: int, base_offset: int, base_timesta
             size, position = read_varint(body, position)
         end = position + size
         if size < RECORD_SIZE_MIN - 1 or end > len(body):
-            raise CorruptRecords(f"record {index} announces {size} bytes, {len(body) - position} are left")
+            raise CorruptRecords(f"record {index} declares {size} bytes, {len(body) - position} are left")
         # The attributes byte at `position` is unused.
         byte = body[position + 1]
         if byte < 0x80:
@@ -86,7 +86,7 @@ def _read_records(body: bytes, record_count: int, base_offset: int, base_timesta
         else:
             headers, position = _read_headers(body, position, end)
         if position != end:
-            raise CorruptRecords(f"record {index} ends {end - position} bytes off its announced size")
+            raise CorruptRecords(f"record {index} ends {end - position} bytes off its declared size")
         records.append(Record(offset, timestamp, key, value, headers))
     if position != len(body):
         raise CorruptRecords(f"{len(body) - position} bytes follow the last of {record_count} records")
@@ -109,7 +109,7 @@ def _read_bytes(body: bytes, position: int, end: int) -> tuple[bytes | None, int
     if size < 0:
         return None, position
     if position + size > end:
-        raise CorruptRecords(f"{size} bytes announced, {end - position} are left of the record")
+        raise CorruptRecords(f"{size} bytes declared, {end - position} are left of the record")
     return body[position : position + size], position + size
 
 
@@ -117,7 +117,7 @@ def _read_headers(body: bytes, position: int, end: int) -> tuple[Sequence[Header
     count, position = read_varint(body, position)
     # A header takes at least two bytes.
     if count < 0 or count * 2 > end - position:
-        raise CorruptRecords(f"{count} headers announced, {end - position} bytes are left of the record")
+        raise CorruptRecords(f"{count} headers declared, {end - position} bytes are left of the record")
     headers: list[Header] = []
     for _ in range(count):
         key, position = _read_bytes(body, position, end)

@@ -136,7 +136,7 @@ def _error_in(records: Sequence[Record], header: BatchHeader, rules: ProduceRule
     has_wrong_timestamp = False
     for index, record in enumerate(records):
         if rules.is_compacted and record.key is None:
-            reason = "a compacted topic takes no record without a key"
+            reason = "a compacted topic does not accept records without a key"
         else:
             reason = reason_of_timestamp(record.timestamp)
             if not reason:
@@ -149,7 +149,7 @@ def _error_in(records: Sequence[Record], header: BatchHeader, rules: ProduceRule
     # Kafka returns INVALID_TIMESTAMP if any record has an invalid timestamp, regardless of other errors.
     code = ErrorCode.INVALID_TIMESTAMP if has_wrong_timestamp else ErrorCode.INVALID_RECORD
     message = (
-        f"{len(record_errors)} of {len(records)} records were refused; record {record_errors[0].batch_index}: {record_errors[0].message}"
+        f"{len(record_errors)} of {len(records)} records were rejected; record {record_errors[0].batch_index}: {record_errors[0].message}"
     )
     return ValidationResult(code, message=message, record_errors=tuple(record_errors))
 
@@ -166,7 +166,7 @@ def _timestamp_check(header: BatchHeader, rules: ProduceRules, now_ms: int) -> C
             return append_time_reason
         if earliest_ms <= timestamp <= latest_ms:
             return ""
-        return f"the timestamp {timestamp} is out of range, this topic takes [{earliest_ms}, {latest_ms}]"
+        return f"the timestamp {timestamp} is out of range; this topic accepts [{earliest_ms}, {latest_ms}]"
 
     return reason
 

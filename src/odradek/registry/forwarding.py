@@ -33,7 +33,7 @@ async def forwarded(request: Request, url: str, topic: str, tls: ssl.SSLContext 
         Refusal: the leader is unreachable, or the request has already been forwarded once.
     """
     if request.headers.get(FORWARDED) is not None:
-        raise Refusal(Code.LEADER_UNKNOWN, f"Leader not known: this registry was taken for it, and takes {url} for it")
+        raise Refusal(Code.LEADER_UNKNOWN, f"Leader not known: the request was forwarded to this registry, but its leader is {url}")
     headers = {name: text for name in HANDED_ON if (text := request.headers.get(name)) is not None}
     headers |= {FORWARDED: "true", FORWARDED_TOPIC: topic, REQUEST_ID: request.state.request_id}
     query = request.scope["query_string"].decode("latin-1")

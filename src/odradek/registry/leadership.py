@@ -113,13 +113,13 @@ class Leadership:
         Raises:
             Refusal: the coordinator is unreachable or has moved.
         """
-        assert self._membership is not None, "a registry that is no member was never elected"
+        assert self._membership is not None, "a registry that is not a member was never elected"
         try:
             code = await self._membership.heartbeat(_CONFIRM_S)
         except ClientError as error:
-            raise Refusal(Code.LEADER_UNKNOWN, f"Leader not known: {error}; try again") from error
+            raise Refusal(Code.LEADER_UNKNOWN, f"Leader not known: {error}; retry the request") from error
         if code in ELSEWHERE:
-            raise Refusal(Code.LEADER_UNKNOWN, "Leader not known: the coordinator of the registries has moved; try again")
+            raise Refusal(Code.LEADER_UNKNOWN, "Leader not known: the coordinator of the registries has moved; retry the request")
         if code != ErrorCode.NONE:
             self._stop_writing()
         return self.is_leading
@@ -137,7 +137,7 @@ class Leadership:
                 while self._is_elected and not self.is_leading:
                     await asyncio.sleep(_PAUSE_S)
         except TimeoutError:
-            raise Refusal(Code.LEADER_UNKNOWN, "Leader not known: no registry can write now; try again") from None
+            raise Refusal(Code.LEADER_UNKNOWN, "Leader not known: no registry can write now; retry the request") from None
         if not self._is_elected:
             raise LedElsewhere(self._elected, self._topic, self._catch_up, self._settings.leader_tls)
 
@@ -174,7 +174,7 @@ class Leadership:
         self._elected = assignment
         self._was_leading = is_leading
         if assignment.leader is None:
-            why = "two registries have one address" if assignment.error == DUPLICATE_URLS else "no registry is eligible"
+            why = "two registries have the same address" if assignment.error == DUPLICATE_URLS else "no registry is eligible"
             log.error("no registry can write", extra={"reason": why, "own_address": identity.url})
             return
         if assignment.leader.topic not in (None, identity.topic):

@@ -127,7 +127,7 @@ class Registry:
                 registered = await self._register(subject, request, normalize=normalize, is_forced=is_forced)
             if registered is not None:
                 return registered
-        raise Refusal(Code.STORE_FAILED, "other registries have written at the same time, again and again; try again")
+        raise Refusal(Code.STORE_FAILED, "writes repeatedly conflicted with those of other registries; retry the request")
 
     async def _refuse_other_id(self, subject: str, request: SchemaRequest, *, normalize: bool) -> None:
         """Raises Refusal if the requested ID differs from the schema's existing ID in the subject. Only imports may do that."""
@@ -135,7 +135,7 @@ class Registry:
             return
         known = await self._find(subject, replace(request, id=None), normalize=normalize)
         if known is not None:
-            raise Refusal(Code.ID_MISMATCH, f"The given id {request.id} is not that of the schema, which has the id {known.id}.")
+            raise Refusal(Code.ID_MISMATCH, f"The given id {request.id} does not match the schema's id {known.id}.")
 
     async def _register(self, subject: str, request: SchemaRequest, *, normalize: bool, is_forced: bool) -> SchemaVersion | None:
         """Returns None if another registry's record took the ID or the version number first."""

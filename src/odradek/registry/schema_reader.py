@@ -43,9 +43,9 @@ class SchemaReader:
             Refusal: the schema is invalid, or parsing takes too long.
         """
         if content.schema_type not in SchemaType.__members__:
-            raise invalid_schema(f"there is no schema type {content.schema_type}; there are {', '.join(SchemaType)}")
+            raise invalid_schema(f"unknown schema type {content.schema_type}; choose from {', '.join(SchemaType)}")
         if len(content.schema) > TEXT_LENGTH_MAX:
-            raise Refusal(Code.SCHEMA_TOO_LARGE, f"the schema has {len(content.schema)} characters, and {TEXT_LENGTH_MAX} are allowed")
+            raise Refusal(Code.SCHEMA_TOO_LARGE, f"the schema has {len(content.schema)} characters; the limit is {TEXT_LENGTH_MAX}")
         key = (content.schema_type, content.schema, tuple(texts.items()), is_new)
         known = self._known.get(key)
         if known is None:
@@ -57,7 +57,7 @@ class SchemaReader:
             except RecursionError as error:
                 raise invalid_schema("it is nested too deeply") from error
             except WorkTookTooLong as error:
-                raise invalid_schema(f"understanding it takes longer than {self._work.timeout_s:g} s") from error
+                raise invalid_schema(f"parsing it took longer than {self._work.timeout_s:g} s") from error
         self._known[key] = known
         self._known.move_to_end(key)
         if len(self._known) > REMEMBERED_MAX:
@@ -71,7 +71,7 @@ class SchemaReader:
             try:
                 known = self._lookup_keys[id(schema)] = schema, await self._work.run(partial(lookup_key, schema))
             except WorkTookTooLong as error:
-                raise invalid_schema(f"looking it up takes longer than {self._work.timeout_s:g} s") from error
+                raise invalid_schema(f"looking it up took longer than {self._work.timeout_s:g} s") from error
             if len(self._lookup_keys) > REMEMBERED_MAX:
                 self._lookup_keys.popitem(last=False)
         return known[1]
@@ -92,4 +92,4 @@ class SchemaReader:
         except RecursionError as error:
             raise invalid_schema("it is nested too deeply to be compared") from error
         except WorkTookTooLong as error:
-            raise invalid_schema(f"comparing it with an older version takes longer than {self._work.timeout_s:g} s") from error
+            raise invalid_schema(f"comparing it with an older version took longer than {self._work.timeout_s:g} s") from error

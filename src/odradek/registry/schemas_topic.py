@@ -104,7 +104,9 @@ class SchemasTopic:
             async with asyncio.timeout(self._settings.write_timeout_s):
                 await self._append(records)
         except TimeoutError:
-            raise Refusal(Code.TIMED_OUT, "the write to the Kafka store timed out; whether it was stored is seen by asking again") from None
+            raise Refusal(
+                Code.TIMED_OUT, "the write to the Kafka store timed out; repeat the request to find out whether it was stored"
+            ) from None
         except Misuse as error:  # the producer's limit, max.request.size
             raise _too_large(error) from error
         except ClientError as error:

@@ -70,7 +70,7 @@ class _Job(Generic[Result]):
     def run(self) -> Result:
         with self._lock:
             if self._is_stopped:
-                raise WorkTookTooLong("its time was over before it began")
+                raise WorkTookTooLong("it timed out before it started")
             self._thread_id = get_ident()
         try:
             return self._work()

@@ -83,6 +83,9 @@ def incompatibilities(new: ParsedSchema, earlier: Iterable[EarlierSchema], level
 
 def _differences(reader: ParsedSchema, writer: ParsedSchema) -> tuple[Difference, ...]:
     if reader.schema_type != writer.schema_type:
-        explanation = f"The reader's schema is {reader.schema_type}, but the writer's is {writer.schema_type}: no reader has both."
+        explanation = (
+            f"The reader's schema is {reader.schema_type}, but the writer's is {writer.schema_type}: different schema types are never "
+            "compatible."
+        )
         return (Difference("SCHEMA_TYPE_CHANGED", "/", explanation),)
     return tuple(reader.differences_from(writer))

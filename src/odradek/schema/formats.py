@@ -37,7 +37,7 @@ def parse(schema_type: str, text: str, references: Mapping[str, str], *, is_new:
         InvalidSchema: the schema is invalid, or the format is unknown.
     """
     if schema_type not in _MODULES:
-        raise InvalidSchema(f'There is no schemaType "{schema_type}"; there are {", ".join(_MODULES)}.')
+        raise InvalidSchema(f'Unknown schemaType "{schema_type}"; choose from {", ".join(_MODULES)}.')
     parse_format: SchemaFormat = import_module(_MODULES[SchemaType(schema_type)]).parse
     return parse_format(text, references, is_new=is_new)
 

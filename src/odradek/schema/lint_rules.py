@@ -42,7 +42,7 @@ def _avro(path: Path, value: object) -> Iterator[Flaw]:
     if value.get("type") in ("record", "error") and isinstance(fields, list):
         yield from _alike(path, (field["name"] for field in fields))
         if "doc" not in value:
-            yield Flaw("NO_DOC", _written(path), f"{value['name']} has no doc, and nobody will know what it stands for")
+            yield Flaw("NO_DOC", _written(path), f"{value['name']} has no doc that explains its meaning")
         for index, field in enumerate(fields):
             yield from _field((*path, "fields", str(index)), field)
     if value.get("type") == "enum" and "default" not in value:
@@ -54,10 +54,10 @@ def _avro(path: Path, value: object) -> Iterator[Flaw]:
 
 def _field(path: Path, field: Mapping[str, object]) -> Iterator[Flaw]:
     if "default" not in field:
-        explanation = f"{field['name']} has no default: it can never be removed while somebody reads with this schema"
+        explanation = f"{field['name']} has no default: it can never be removed while a consumer reads with this schema"
         yield Flaw("NO_DEFAULT", _written(path), explanation)
     if "doc" not in field:
-        yield Flaw("NO_DOC", _written(path), f"{field['name']} has no doc, and nobody will know what it stands for")
+        yield Flaw("NO_DOC", _written(path), f"{field['name']} has no doc that explains its meaning")
     yield from _avro((*path, "type"), field["type"])
 
 
@@ -72,7 +72,7 @@ def _json(path: Path, value: object) -> Iterator[Flaw]:
         if optional and not {"additionalProperties", "unevaluatedProperties"} & value.keys():
             explanation = (
                 f"it is open, and {', '.join(optional)} may be missing: no optional property can be added later, because data may hold "
-                'anything under its name; say "additionalProperties": false'
+                'anything under its name; set "additionalProperties": false'
             )
             yield Flaw("OPEN_WITH_OPTIONAL", _written(path), explanation)
     for keyword, below in value.items():
@@ -92,7 +92,7 @@ def _alike(path: Path, names: Iterable[str]) -> Iterator[Flaw]:
         by_folded[name.casefold()].append(name)
     for alike in by_folded.values():
         if len(alike) > 1:
-            explanation = f"{' and '.join(alike)} differ in case only: tables and many languages take them for one"
+            explanation = f"{' and '.join(alike)} differ only in case: tables and many languages treat them as the same name"
             yield Flaw("NAMES_DIFFER_IN_CASE", _written(path), explanation)
 
 

@@ -68,7 +68,7 @@ def super_users_of(setting: str) -> frozenset[str]:
     principals = frozenset(one.strip() for one in setting.split(";") if one.strip())
     for one in principals:
         if ":" not in one:
-            raise Misuse(f"{one!r} is not a type and a name, such as User:{one}")
+            raise Misuse(f"{one!r} is not of the form TYPE:NAME, such as User:{one}")
     return principals
 
 

@@ -91,6 +91,6 @@ def _elements(data: bytes) -> Iterator[_Element]:
             position += count
         end = position + size
         if end > len(data):
-            raise ValueError("an element is longer than what it is in")
+            raise ValueError("an element is longer than its container")
         yield _Element(tag, data[position:end], data[start:end])
         position = end

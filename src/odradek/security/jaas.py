@@ -45,7 +45,7 @@ def parse_login_module(text: str, *, needs_semicolon: bool = True) -> LoginModul
     """
     module = _MODULE.match(text)
     if module is None:
-        raise Misuse('it has to begin with a login module and "required", as in: PlainLoginModule required user_anna="...";')
+        raise Misuse('it must start with a login module and "required", as in: PlainLoginModule required user_anna="...";')
     options, position = {}, module.end()
     while (option := _OPTION.match(text, position)) is not None:
         options[_unquoted(option[1])] = _unquoted(option[2])
@@ -53,7 +53,7 @@ def parse_login_module(text: str, *, needs_semicolon: bool = True) -> LoginModul
     end = _END.match(text, position)
     if end is None or (needs_semicolon and not end[1]):
         after = f" after {list(options)[-1]}" if options else ""
-        raise Misuse(f'it cannot be read{after}: each option has the form name="value", and the last one is followed by ;')
+        raise Misuse(f'it cannot be parsed{after}: each option has the form name="value", and the last one is followed by ;')
     package, _, name = _unquoted(module[1]).rpartition(".")
     return LoginModule(name, options, package)
 

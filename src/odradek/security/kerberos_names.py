@@ -49,7 +49,7 @@ class LocalNames:
         parts = [found[3], found[1], *([] if found[2] is None else [found[2]])]
         name = next((name for rule in self._rules if (name := rule(parts)) is not None), None)
         if name is not None and ("/" in name or "@" in name):
-            raise Misuse(f"a rule makes {name!r} of it, which is no simple name")
+            raise Misuse(f"a rule maps it to {name!r}, which is not a simple name")
         return name
 
 
@@ -61,11 +61,11 @@ def _rule(text: str, default_realm: str) -> Rule:
         raise Misuse(f"{text!r} is neither DEFAULT nor RULE:[parts:format](expression)s/pattern/replacement/g/L")
     form, parts_count = found["format"], int(found["parts"])
     if any(not number or int(number) > parts_count for number in _PARAMETER.findall(form)):
-        raise Misuse(f"{text!r} has a $ without a number from 0 to {parts_count} behind it")
+        raise Misuse(f"{text!r} has a $ that is not followed by a number from 0 to {parts_count}")
     wanted, pattern = (_compiled(found[name]) for name in ("match", "pattern"))
     replacement, count, case = found["replacement"], 0 if found["all"] else 1, found["case"]
     if pattern is not None and any(mark[1] and int(mark[1]) > pattern.groups for mark in _REPLACED.finditer(replacement)):
-        raise Misuse(f"{text!r} replaces by a group that {found['pattern']!r} does not have")
+        raise Misuse(f"{text!r} refers to a group that {found['pattern']!r} does not have")
 
     def apply(parts: Sequence[str]) -> str | None:
         if len(parts) - 1 != parts_count:
@@ -91,4 +91,4 @@ def _compiled(text: str | None) -> re.Pattern[str] | None:
     try:
         return None if text is None else re.compile(text, re.ASCII)  # as in Java, `\w` and `\d` cover ASCII only
     except re.error as error:
-        raise Misuse(f"{text!r} is no regular expression: {error}") from error
+        raise Misuse(f"{text!r} is not a valid regular expression: {error}") from error

@@ -32,7 +32,7 @@ class PrincipalMapping:
         while position < len(text.rstrip()):
             match = _RULE.match(text, position)
             if match is None:
-                raise Misuse(f"{text[position:].strip()!r} is neither DEFAULT nor RULE:pattern/replacement/, with L or U behind it")
+                raise Misuse(f"{text[position:].strip()!r} is neither DEFAULT nor RULE:pattern/replacement/, optionally followed by L or U")
             self._rules.append(str if match[1] else _rule(match[2], match[3], match[4]))
             position = match.end()
 
@@ -45,7 +45,7 @@ def _rule(pattern_text: str, replacement: str, letter_case: str) -> Callable[[st
     try:
         pattern = re.compile(pattern_text, re.ASCII)  # as in Java, `\w` and `(?i)` cover ASCII only
     except re.error as error:
-        raise Misuse(f"{pattern_text!r} is no regular expression: {error}") from error
+        raise Misuse(f"{pattern_text!r} is not a valid regular expression: {error}") from error
 
     def apply(subject: str) -> str | None:
         if (found := pattern.fullmatch(subject)) is None:

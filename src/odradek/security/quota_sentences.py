@@ -55,7 +55,7 @@ def _named(noun: str, name: str | None) -> str:
 _SAYINGS: Final[Mapping[str, Callable[[float], str]]] = {
     PRODUCER_BYTE_RATE: lambda value: f"produce {rate(value)}",
     CONSUMER_BYTE_RATE: lambda value: f"fetch {rate(value)}",
-    REQUEST_PERCENTAGE: lambda value: f"take {number(value)}% of a processor",
+    REQUEST_PERCENTAGE: lambda value: f"use {number(value)}% of a CPU core",
     CONTROLLER_MUTATION_RATE: lambda value: f"create and delete {number(value)} partitions/s",
     CONNECTION_CREATION_RATE: lambda value: f"open {number(value)} connections/s",
 }

@@ -70,12 +70,12 @@ def issued(
     except TypeError as error:
         raise ValueError("its key has a password") from error
     if not isinstance(signing, ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey):
-        raise ValueError("its key is of another kind")
+        raise ValueError("its key is of an unsupported type")
     issuer = x509.load_pem_x509_certificate(authority)
     if issuer.public_key() != signing.public_key():
         raise ValueError("its key belongs to another certificate")
     if issuer.not_valid_after_utc <= now:
-        raise ValueError(f"it has expired on {issuer.not_valid_after_utc:%Y-%m-%d}")
+        raise ValueError(f"it expired on {issuer.not_valid_after_utc:%Y-%m-%d}")
     key = ec.generate_private_key(ec.SECP256R1())
     # Nodes are clients of each other.
     purposes = [ExtendedKeyUsageOID.CLIENT_AUTH, *([ExtendedKeyUsageOID.SERVER_AUTH] if hosts else [])]

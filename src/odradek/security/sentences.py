@@ -62,7 +62,7 @@ def thing(resource: ResourceKind, name: str, pattern: PatternType = PatternType.
     if resource is ResourceKind.USER:
         name = name.removeprefix("User:")
     if pattern is PatternType.PREFIXED:
-        return f"{noun}s that begin with {quoted(name)}"
+        return f"{noun}s that start with {quoted(name)}"
     return f"every {noun}" if name == WILDCARD else f"the {noun} {quoted(name)}"
 
 

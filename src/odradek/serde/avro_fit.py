@@ -135,7 +135,7 @@ class _Compiler:
 
         def check(value: Any) -> None:
             if type(value) is not dict and not isinstance(value, Mapping):
-                raise _Misfit(f"{_shown(value)} is no record; give a mapping with {', '.join(sorted(names)) or 'no fields'}")
+                raise _Misfit(f"{_shown(value)} is not a record; pass a mapping with {', '.join(sorted(names)) or 'no fields'}")
             count = 0
             name = ""
             try:
@@ -183,7 +183,7 @@ class _Compiler:
                     last = misfit if fits in others else last
             if len(others) == 1 and last is not None and value is not None:
                 raise last
-            raise _Misfit(f"{_shown(value)} is none of {', '.join(names)}")
+            raise _Misfit(f"{_shown(value)} is not one of {', '.join(names)}")
 
         return check
 
@@ -209,7 +209,7 @@ def _primitive(name: str) -> Check:
         def check_integer(value: Any) -> None:
             # Nearly every number is an int, and the `Integral` check is slow.
             if type(value) is not int and (isinstance(value, bool) or not isinstance(value, Integral)):
-                raise _Misfit(f"{_shown(value)} is no {name}")
+                raise _Misfit(f"{_shown(value)} is not a valid {name}")
             if not low <= int(value) <= high:
                 raise _Misfit(f"{value} is too large for an {name}" if name == "int" else f"{value} is too large for a {name}")
 
@@ -218,7 +218,7 @@ def _primitive(name: str) -> Check:
 
     def check(value: Any) -> None:
         if not isinstance(value, classes) or (isinstance(value, bool) and name != "boolean"):
-            raise _Misfit("null is not allowed" if value is None else f"{_shown(value)} is no {name}")
+            raise _Misfit("null is not allowed" if value is None else f"{_shown(value)} is not a valid {name}")
 
     def check_float(value: Any) -> None:
         check(value)
@@ -233,7 +233,7 @@ def _enum(symbols: Sequence[str]) -> Check:
 
     def check(value: Any) -> None:
         if not isinstance(value, str) or value not in known:
-            raise _Misfit(f"{_shown(value)} is none of {', '.join(symbols)}")
+            raise _Misfit(f"{_shown(value)} is not one of {', '.join(symbols)}")
 
     return check
 
@@ -259,7 +259,7 @@ def _logical_fixed(plain: Check) -> Check:
 def _array(fits: Check) -> Check:
     def check(value: Any) -> None:
         if type(value) is not list and (isinstance(value, str | bytes) or not isinstance(value, Sequence)):
-            raise _Misfit(f"{_shown(value)} is no array; give a list")
+            raise _Misfit(f"{_shown(value)} is not an array; pass a list")
         count = 0
         try:
             for one in value:
@@ -275,12 +275,12 @@ def _array(fits: Check) -> Check:
 def _map(fits: Check) -> Check:
     def check(value: Any) -> None:
         if type(value) is not dict and not isinstance(value, Mapping):
-            raise _Misfit(f"{_shown(value)} is no map; give a dict")
+            raise _Misfit(f"{_shown(value)} is not a map; pass a dict")
         key = None
         try:
             for key, one in value.items():
                 if not isinstance(key, str):
-                    raise _Misfit("keys of a map are texts")
+                    raise _Misfit("map keys must be strings")
                 fits(one)
         except _Misfit as misfit:
             misfit.parts.append(f"[{key!r}]")
@@ -331,7 +331,7 @@ def _decimal(schema: Mapping[str, Any], plain: Check) -> Check:
             return
         _, digits, exponent = value.as_tuple()
         if not isinstance(exponent, int):
-            raise _Misfit(f"{value} is no number that a decimal can have")
+            raise _Misfit(f"{value} is not a finite decimal")
         if -exponent > scale:
             raise _Misfit(f"{value} has {-exponent} decimal places, and the schema keeps {scale}: round it with quantize()")
         if value and len(digits) + exponent + scale > precision:

@@ -129,7 +129,7 @@ class AvroSerde:
         except SchemaMismatch as error:
             raise SerdeError(f"{where}, and this schema cannot read it: {error}; give new fields a default") from error
         except (EOFError, ValueError, TypeError, LookupError, OverflowError) as error:
-            raise SerdeError(f"{where}, and it is damaged ({error or 'it ends too soon'})") from error
+            raise SerdeError(f"{where}, and it is corrupt ({error or 'it ends too soon'})") from error
         if wanted is not None and wanted.migrations:
             value = self._as_wanted(topic, wanted.schema, self._choice.rules.migrated(value, wanted.migrations))
         value = self._choice.rules.applied(written if wanted is None else wanted.schema, value, Phase.VALUE, is_writing=False)
@@ -151,7 +151,9 @@ class AvroSerde:
         except SchemaMismatch as error:
             raise SerdeError(f"{topic}: the class cannot read version {wanted.version}: {error}; give new fields a default") from error
         except (ValueError, TypeError, LookupError, OverflowError, AttributeError) as error:
-            what = f"{topic}: migration rules have made a value that is no {parsed.name or 'such value'} of version {wanted.version}"
+            what = (
+                f"{topic}: migration rules produced a value that is not a valid {parsed.name or 'such value'} of version {wanted.version}"
+            )
             raise SerdeError(f"{what}: {error}") from error
         return result
 
@@ -169,7 +171,7 @@ class AvroSerde:
         else:
             own = Schema(json.dumps(schema, ensure_ascii=False))
         if own.schema_type is not SchemaType.AVRO:
-            raise Misuse(f"this is a schema of {own.schema_type}, and AvroSerde writes Avro")
+            raise Misuse(f"the schema type is {own.schema_type}, but AvroSerde writes Avro")
         if self._choice.settings[setting.AVRO_REMOVE_JAVA_PROPERTIES]:
             own = replace(own, text=without_java_properties(own.text))
         if not own.references:
@@ -178,7 +180,7 @@ class AvroSerde:
 
     def _parse(self, schema: Schema) -> ParsedAvro:
         if schema.schema_type is not SchemaType.AVRO:
-            raise SerdeError(f"the schema is one of {schema.schema_type}, not of Avro: another serde reads it")
+            raise SerdeError(f"the schema type is {schema.schema_type}, not Avro: use another serde")
         referenced = {name: one.text for name, one in self._registry.referenced(schema).items()}
         return parse_avro(schema.text, referenced, is_strict=self._is_strict)
 

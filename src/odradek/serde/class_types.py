@@ -109,7 +109,7 @@ def instance_of(record: RecordClass, plain: Any, topic: str) -> Any:
     try:
         return record.from_plain(plain)
     except (TypeError, ValueError, LookupError, AttributeError) as error:
-        raise SerdeError(f"{topic}: no {record.type.__name__} can be made of a record: {error}") from error
+        raise SerdeError(f"{topic}: cannot create a {record.type.__name__} from a record: {error}") from error
 
 
 def is_model(value: object) -> bool:
@@ -131,7 +131,7 @@ def fields_of(record: type) -> Sequence[ClassField]:
     try:
         hints = get_type_hints(record, include_extras=True)
     except NameError as error:
-        raise Misuse(f"{record.__name__}: the type {error.name} is not known where the class is; define it in the same module") from error
+        raise Misuse(f"{record.__name__}: the type {error.name} cannot be resolved; define it in the same module as the class") from error
     return _of_model(record, hints) if is_model(record) else _of_dataclass(record, hints)
 
 
@@ -200,7 +200,7 @@ def kind_of(hint: Any, where: str, metadata: Sequence[Any] = ()) -> Kind:
             return RecordOf(hint)
         if hint in SCALARS:
             return Scalar(hint, _digits(metadata))
-    raise Misuse(f"{where}: a schema has nothing like {hint}; {_instead(hint)}")
+    raise Misuse(f"{where}: no schema type corresponds to {hint}; {_instead(hint)}")
 
 
 def converted_items(convert: Callable[[Any], Any], values: Any) -> Any:
@@ -245,7 +245,7 @@ def _digits(metadata: Sequence[Any]) -> Digits:
 
 def _instead(hint: Any) -> str:
     if hint in (list, tuple, set, frozenset, dict) or hint in _LISTS or hint in _MAPS:
-        return "say what is in it, as list[str] and dict[str, int]"
+        return "specify the element types, as in list[str] and dict[str, int]"
     if hint is datetime.timedelta:
         return "use a float of seconds"
-    return "use numbers, texts, bytes, dates, decimals, UUIDs, enums, other such classes, and lists, dicts and unions of them"
+    return "use numbers, strings, bytes, dates, decimals, UUIDs, enums, other such classes, and lists, dicts and unions of them"

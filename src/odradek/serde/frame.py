@@ -68,7 +68,7 @@ def read_frame(data: bytes, headers: Iterable[Header], *, is_key: bool, has_inde
         try:
             indexes, position = decode_message_indexes(source, position)
         except ProtocolViolation as error:
-            raise SerdeError(f"schema {schema_id} is not followed by the position of a Protobuf message: {error}") from error
+            raise SerdeError(f"schema {schema_id} is not followed by valid Protobuf message indexes: {error}") from error
     return Frame(schema_id, data if in_header is not None else data[position:], indexes)
 
 
@@ -78,4 +78,4 @@ def _not_framed(source: bytes, header: str | None) -> str:
     shown = f"{source[:20]!r}{'...' if len(source) > 20 else ''}"
     is_json = source[:1] in (b"{", b"[", b'"')
     hint = "it looks like JSON without a schema: json.loads reads it" if is_json else "read it without this deserializer to see what it is"
-    return f"no schema id stands before {shown}, so no schema registry's serializer has written it; {hint}"
+    return f"{shown} does not start with a schema id, so it was not written by a schema registry serializer; {hint}"

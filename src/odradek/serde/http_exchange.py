@@ -65,7 +65,7 @@ def parse_registry_address(text: str) -> RegistryAddress:
     if not host or parts.scheme not in ("http", "https") or "@" in parts.path + parts.query + parts.fragment:
         shown = f"***@{text.rpartition('@')[2]}" if "@" in text else text
         hint = ", and percent-encode special characters in the credentials" if "@" in text else ""
-        raise Misuse(f"{shown!r} is no address of a registry: write it as http://127.0.0.1:8081{hint}")
+        raise Misuse(f"{shown!r} is not a registry URL, such as http://127.0.0.1:8081{hint}")
     is_tls = parts.scheme == "https"
     user_info = None if parts.username is None else f"{unquote(parts.username)}:{unquote(parts.password or '')}"
     return RegistryAddress(is_tls, host, port or (443 if is_tls else 80), parts.path.rstrip("/"), user_info)
@@ -133,7 +133,7 @@ class HttpExchange:
                     return answer
                 reasons[address] = str(answer)
         told = ", ".join(f"{address} ({reason})" for address, reason in reasons.items())
-        raise RegistryUnreachable(f"no schema registry can be reached at {told}; is schema.registry.url right, and does it run?")
+        raise RegistryUnreachable(f"cannot reach a schema registry at {told}; check schema.registry.url, and that the registry is running")
 
     def close(self) -> None:
         """Closes the idle connections. The exchange can still be used."""
@@ -200,12 +200,12 @@ class HttpExchange:
 def _read(status: int, content: bytes) -> Any | Refusal:
     """Parses a response. A body that is not JSON comes from a proxy or another kind of server."""
     if 300 <= status < 400:
-        return Refusal(status, status, "this address redirects elsewhere: put the other one into schema.registry.url")
+        return Refusal(status, status, "this URL redirects: set schema.registry.url to its target")
     try:
         answer = json.loads(content) if content else None
     except ValueError:
         text = " ".join(content.decode(errors="replace").split())[:FOREIGN_TEXT_MAX]
-        return Refusal(status, status, f"the response is not a registry's: {text!r}")
+        return Refusal(status, status, f"the response is not from a schema registry: {text!r}")
     if status in SUCCEEDED:
         return answer
     if isinstance(answer, dict) and "error_code" in answer:

@@ -54,7 +54,7 @@ def _exactly(*types: type) -> Callable[[Any], Any]:
 
     def checked(plain: Any) -> Any:
         if type(plain) not in types:
-            raise TypeError(f"{plain!r} is no {types[0].__name__}")
+            raise TypeError(f"{plain!r} is not a valid {types[0].__name__}")
         return plain
 
     return checked

@@ -130,7 +130,7 @@ class JsonSchemaSerde:
         try:
             value = self._decode(payload)
         except ValueError as error:
-            raise SerdeError(f"{topic}: a record with schema {frame.schema_id} is no JSON: {error}") from error
+            raise SerdeError(f"{topic}: a record with schema {frame.schema_id} is not valid JSON: {error}") from error
         if wanted is not None:
             value = self._choice.rules.migrated(value, wanted.migrations)
         value = self._choice.rules.applied(written if wanted is None else wanted.schema, value, Phase.VALUE, is_writing=False)
@@ -158,7 +158,7 @@ class JsonSchemaSerde:
         else:
             own = Schema(schema if isinstance(schema, str) else json.dumps(schema, ensure_ascii=False), SchemaType.JSON)
         if own.schema_type is not SchemaType.JSON:
-            raise Misuse(f"this is a schema of {own.schema_type}, and JsonSchemaSerde writes JSON")
+            raise Misuse(f"the schema type is {own.schema_type}, but JsonSchemaSerde writes JSON")
         check_schema(own.text)
         if not own.references:
             self._schemas.parsed(own)  # report an invalid schema now, not at the first record
@@ -166,6 +166,6 @@ class JsonSchemaSerde:
 
     def _parse(self, schema: Schema) -> _Parsed:
         if schema.schema_type is not SchemaType.JSON:
-            raise SerdeError(f"the schema is one of {schema.schema_type}, not JSON Schema: another serde reads it")
+            raise SerdeError(f"the schema type is {schema.schema_type}, not JSON Schema: use another serde")
         validator = validator_of(schema.text, {name: one.text for name, one in self._registry.referenced(schema).items()})
         return _Parsed(validator, validator.schema.get("title") if isinstance(validator.schema, dict) else None)

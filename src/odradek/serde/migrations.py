@@ -62,7 +62,9 @@ class Migrations:
             versions_found = self._versions_up_to(subject, max(source.version or 0, wanted.version or 0))
             source = next((one for one in versions_found if one.schema == source.schema and not _ids_differ(one, written)), source)
         if source.version is None or wanted.version is None:
-            raise SerdeError(f"the registry does not say which versions of {subject} these are, so that migration rules cannot be found")
+            raise SerdeError(
+                f"the registry did not return the versions of {subject} for these schemas, so their migration rules cannot be found"
+            )
         is_upgrade = source.version < wanted.version
         first, last = sorted((source.version, wanted.version))
         versions = [

@@ -42,7 +42,7 @@ def message_of(kind: type[Message], data: Any) -> Message:
     try:
         ParseDict(data, message)
     except (ParseError, TypeError, ValueError, AttributeError) as error:
-        raise SerdeError(f"this is no {message.DESCRIPTOR.full_name}: {error}") from error
+        raise SerdeError(f"this is not a valid {message.DESCRIPTOR.full_name}: {error}") from error
     return message
 
 

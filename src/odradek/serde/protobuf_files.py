@@ -27,7 +27,7 @@ class FileOfMessages:
     def __init__(self, schema: Schema, imported: Mapping[str, Schema]) -> None:
         """Raises SerdeError if the schema is invalid."""
         if schema.schema_type is not SchemaType.PROTOBUF:
-            raise SerdeError(f"the schema is one of {schema.schema_type}, not of Protobuf: another serde reads it")
+            raise SerdeError(f"the schema type is {schema.schema_type}, not Protobuf: use another serde")
         self._texts = {name: one.text for name, one in imported.items()}
         self._file = self._parsed(schema.text)
         self._pool: DescriptorPool | None = None
@@ -60,7 +60,7 @@ class FileOfMessages:
         try:
             return indexes_of_message(full_name, self._file.package, self._file.messages)
         except Misuse as error:
-            raise SerdeError(f"{error}: the newest version of the subject is another file") from error
+            raise SerdeError(f"{error}: the latest version of the subject is a different file") from error
 
     def class_of(self, full_name: str) -> type[Message]:
         """A class for a message of this file."""
@@ -85,7 +85,7 @@ class FileOfMessages:
         try:
             return parse(text, self._texts, is_new=False)
         except InvalidSchema as error:
-            raise SerdeError(f"a schema of Protobuf cannot be understood: {error}") from error
+            raise SerdeError(f"cannot parse a Protobuf schema: {error}") from error
 
 
 def _descriptor(schema: ProtobufSchema, name: str) -> Any:

@@ -69,7 +69,7 @@ class ProtobufSerde:
         """
         for one in classes:
             if not (isinstance(one, type) and issubclass(one, Message)):
-                raise Misuse(f"{one!r} is no class of messages; `protoc --python_out=. FILE.proto` makes some")
+                raise Misuse(f"{one!r} is not a Protobuf message class; generate one with `protoc --python_out=. FILE.proto`")
         self._registry = registry if isinstance(registry, RegistryClient) else RegistryClient(registry)
         self._choice = SchemaChoice(self._registry, settings, subject=subject, rules=rules)
         self._classes = {one.DESCRIPTOR.full_name: one for one in classes}
@@ -97,7 +97,7 @@ class ProtobufSerde:
         if data is None:
             return None
         if not isinstance(data, Message):
-            raise SerdeError(f"{topic}: {type(data).__name__} is no message of Protobuf; give an instance of {self._known()}")
+            raise SerdeError(f"{topic}: {type(data).__name__} is not a Protobuf message; pass an instance of {self._known()}")
         name = data.DESCRIPTOR.full_name
         if self._classes and name not in self._classes:
             raise SerdeError(f"{topic}: this serde writes {self._known()}, not {name}")
@@ -134,7 +134,7 @@ class ProtobufSerde:
         try:
             message.ParseFromString(self._choice.rules.applied(written, frame.payload, Phase.BYTES, is_writing=False))
         except DecodeError as error:
-            raise SerdeError(f"{topic}: a record with schema {frame.schema_id} is no {name}: {error}") from error
+            raise SerdeError(f"{topic}: a record with schema {frame.schema_id} is not a valid {name}: {error}") from error
         if wanted is not None and wanted.migrations:
             message = self._migrated(topic, message, name, wanted)
         return self._choice.rules.applied(written if wanted is None else wanted.schema, message, Phase.VALUE, is_writing=False)
@@ -151,7 +151,7 @@ class ProtobufSerde:
         try:
             return ParseDict(value, self._class_of(topic, wanted_name, file)())
         except ParseError as error:
-            raise SerdeError(f"{topic}: migration rules have made a message that is no {wanted_name}: {error}") from error
+            raise SerdeError(f"{topic}: migration rules produced a message that is not a valid {wanted_name}: {error}") from error
 
     def _class_of(self, topic: str, name: str, file: FileOfMessages) -> type[Message]:
         if not self._classes:
@@ -159,7 +159,7 @@ class ProtobufSerde:
         # The package may differ between languages; the name may not.
         found = self._classes.get(name) or next((one for known, one in self._classes.items() if _last(known) == _last(name)), None)
         if found is None:
-            raise SerdeError(f"{topic}: a record is {name}, and this serde reads {self._known()}; add its class, or leave out all of them")
+            raise SerdeError(f"{topic}: a record is {name}, and this serde reads {self._known()}; add its class, or pass no classes")
         return found
 
     def _for_writing(self, subject: str, descriptor: Any) -> _Choice:

@@ -144,9 +144,7 @@ class RegistryClient:
         def load() -> RegisteredSchema:
             answer = self._exchange.ask("POST", path, schema.as_json())
             if isinstance(answer, Refusal):
-                raise RegistryRefused(
-                    f"{subject} does not have this schema", answer, "register it first, or leave auto.register.schemas switched on"
-                )
+                raise RegistryRefused(f"{subject} does not have this schema", answer, "register it first, or enable auto.register.schemas")
             return registered_schema_of(answer, schema)
 
         return self._registered.get((subject, schema, path), load)
@@ -195,7 +193,7 @@ class RegistryClient:
 
     def _gather(self, schema: Schema, found: dict[str, Schema], form: str, depth_left: int) -> None:
         if depth_left == 0:
-            raise Misuse(f"references lead to references {REFERENCE_DEPTH_MAX} times: is there a circle?")
+            raise Misuse(f"references are nested more than {REFERENCE_DEPTH_MAX} levels deep: are they circular?")
         for reference in schema.references:
             if reference.name not in found:
                 referred = self.version(reference.subject, reference.version, form=form).schema
@@ -228,7 +226,7 @@ def registry_path(*segments: str) -> str:
 def _way_out(refusal: Refusal, subject: str | None) -> str:
     match refusal.status:
         case 401 | 403:
-            return "check basic.auth.user.info or bearer.auth.token, and what this user may do"
+            return "check basic.auth.user.info or bearer.auth.token, and this user's permissions"
         case 409 if subject is not None:
             return f"give new fields a default and keep old ones, or change the compatibility level of {subject}"
         case _:
@@ -238,9 +236,9 @@ def _way_out(refusal: Refusal, subject: str | None) -> str:
 def _authorization(rows: Settings, token: Callable[[], str] | None) -> Callable[[RegistryAddress], str | None]:
     user_info, static_token = rows[setting.BASIC_AUTH_USER_INFO], rows[setting.BEARER_AUTH_TOKEN]
     if user_info is not None and (token or static_token):
-        raise Misuse("a registry takes a user or a token: give basic.auth.user.info or bearer.auth.token, not both")
+        raise Misuse("set either basic.auth.user.info or bearer.auth.token, not both")
     if user_info is not None and ":" not in user_info:
-        raise Misuse("basic.auth.user.info is written as user:password")
+        raise Misuse("basic.auth.user.info must have the form user:password")
     if user_info is None and rows[setting.BASIC_AUTH_CREDENTIALS_SOURCE].upper() == "USER_INFO":
         raise Misuse("basic.auth.credentials.source=USER_INFO needs basic.auth.user.info")
 

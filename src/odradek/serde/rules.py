@@ -34,7 +34,7 @@ class RuleFailed(SerdeError):
     """A rule of the schema rejected a record."""
 
     def __init__(self, rule: Mapping[str, Any], reason: str) -> None:
-        super().__init__(f"the rule {rule.get('name')} of the schema refuses the record: {reason}")
+        super().__init__(f"the rule {rule.get('name')} of the schema rejects the record: {reason}")
         self.rule = rule
 
 
@@ -85,7 +85,7 @@ class Rules:
         executor = self._executors.get(str(rule.get("type")).upper())
         if executor is None:
             raise RuleFailed(
-                rule, f"nothing here carries out rules of the type {rule.get('type')}; pass rules={{'{rule.get('type')}': function}}"
+                rule, f"no executor is registered for rules of the type {rule.get('type')}; pass rules={{'{rule.get('type')}': function}}"
             )
         try:
             outcome = executor(rule, value)

@@ -73,7 +73,7 @@ class SchemaChoice:
         if self.is_given_by_registry:
             return self.registry.latest(subject, metadata=self._metadata)
         if own is None:
-            raise SerdeError(f"with which schema shall {subject} be written? Give one, or set {setting.USE_LATEST_VERSION.name}=true")
+            raise SerdeError(f"no schema to write {subject} with: pass one, or set {setting.USE_LATEST_VERSION.name}=true")
         is_normalized = self.settings[setting.NORMALIZE_SCHEMAS]
         if self._is_registering:
             return self.registry.register(subject, own, is_normalized=is_normalized)
@@ -143,7 +143,7 @@ class SchemaChoice:
             return prefix_of(schema, indexes) + content
         if headers is None:
             raise SerdeError(
-                "the id of the schema shall go into a header: pass the serde itself to the producer, or `headers=[]` to serialize"
+                "the schema id must be written to a header: pass the serde itself to the producer, or `headers=[]` to serialize"
             )
         header = header_of(schema, indexes, is_key=is_key)
         headers[:] = [*(one for one in headers if one[0] != header.key), header]
@@ -176,14 +176,17 @@ def is_registering(settings: Settings, *, is_given_by_registry: bool) -> bool:
     if not is_given_by_registry:
         return settings[setting.AUTO_REGISTER_SCHEMAS]
     if settings[setting.AUTO_REGISTER_SCHEMAS] and settings.is_given(setting.AUTO_REGISTER_SCHEMAS):
-        raise Misuse("auto.register.schemas=true registers the schema you give, and use.latest... writes with another one: choose")
+        raise Misuse(
+            "auto.register.schemas=true cannot be combined with use.latest...: one registers your schema, the other writes with a "
+            "different one"
+        )
     return False
 
 
 def _pairs(text: str | None) -> dict[str, str]:
     found = dict(pair.partition("=")[::2] for pair in (text or "").split(",") if pair.strip())
     if not all(found.values()):
-        raise Misuse(f"{setting.USE_LATEST_WITH_METADATA.name}={text} is written as name=value,name=value")
+        raise Misuse(f"{setting.USE_LATEST_WITH_METADATA.name}={text} must have the form name=value,name=value")
     return {name.strip(): value.strip() for name, value in found.items()}
 
 
@@ -193,4 +196,4 @@ def _is_header(name: str, of: str) -> bool:
             return False
         case "header":
             return True
-    raise Misuse(f"{of} is PrefixSchemaIdSerializer or HeaderSchemaIdSerializer, not {name}")
+    raise Misuse(f"{of} must be PrefixSchemaIdSerializer or HeaderSchemaIdSerializer, not {name}")

@@ -50,7 +50,7 @@ class NamedSubjects:
         self._of_values = strategy_named(settings[setting.VALUE_SUBJECT_NAME_STRATEGY])
         self._fallback = settings[setting.FALLBACK_TYPE].upper()
         if self._fallback != "NONE" and strategy_named(self._fallback) == "ASSOCIATED":
-            raise Misuse(f"{setting.FALLBACK_TYPE.name} is TOPIC, RECORD, TOPIC_RECORD or NONE")
+            raise Misuse(f"{setting.FALLBACK_TYPE.name} must be TOPIC, RECORD, TOPIC_RECORD or NONE")
         self._associated: BoundedCache[tuple[str, bool], str | None] = BoundedCache(TOPICS_MAX)
 
     def __call__(self, topic: str, is_key: bool, record_name: str | None) -> str:
@@ -70,11 +70,12 @@ class NamedSubjects:
         if isinstance(found, Refusal):
             if found.status in (404, 405):  # a registry without associations
                 return None
-            raise RegistryRefused(f"the registry does not say which subject belongs to {topic}", found)
+            raise RegistryRefused(f"cannot look up the subject associated with {topic}", found)
         if len(found) > 1:
             names = ", ".join(str(one["subject"]) for one in found)
             raise SerdeError(
-                f"{topic} is tied to several subjects ({names}); set value.subject.name.strategy=TopicNameStrategy, or untie one"
+                f"{topic} is associated with several subjects ({names}); set value.subject.name.strategy=TopicNameStrategy, or remove an "
+                "association"
             )
         return str(found[0]["subject"]) if found else None
 
@@ -88,8 +89,8 @@ def strategy_named(name: str) -> str:
     found = _NAMES.get(name.rpartition(".")[2].lower(), name.upper())
     if found not in _STRATEGIES:
         raise Misuse(
-            f"there is no subject name strategy {name}; there are TopicNameStrategy, RecordNameStrategy, TopicRecordNameStrategy "
-            "and AssociatedNameStrategy, and `subject=` takes a function of your own"
+            f"unknown subject name strategy {name}; use TopicNameStrategy, RecordNameStrategy, TopicRecordNameStrategy or "
+            "AssociatedNameStrategy, or pass a function as `subject=`"
         )
     return found
 
@@ -99,9 +100,9 @@ def subject_name(strategy: str, topic: str, record_name: str | None, *, is_key: 
     if strategy == "TOPIC":
         return f"{topic}-{'key' if is_key else 'value'}"
     if strategy == "NONE":
-        raise NamelessSubject(f"no subject is tied to {topic}, and {setting.FALLBACK_TYPE.name}=NONE allows no other")
+        raise NamelessSubject(f"no subject is associated with {topic}, and {setting.FALLBACK_TYPE.name}=NONE allows no fallback")
     if record_name is None:
         raise NamelessSubject(
-            f"a subject by the name of the record needs a schema that has one (record, message or title); {topic} gets one without"
+            f"a record name strategy needs a schema with a name (record, message or title), but the schema for {topic} has none"
         )
     return record_name if strategy == "RECORD" else f"{topic}-{record_name}"

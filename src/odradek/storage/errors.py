@@ -42,14 +42,14 @@ def shortage(topic_partition: object, directory: str, error: OSError) -> NoRoom:
     """What to raise when the log of a partition could not do something for want of what `error` says."""
     if is_descriptor_shortage(error):
         return NoDescriptors(f"too many files are open to use the log of {topic_partition} in {directory}: {error}")
-    return NoRoom(f"there is no room for the log of {topic_partition} in {directory}: {error}")
+    return NoRoom(f"there is no disk space for the log of {topic_partition} in {directory}: {error}")
 
 
 class OffsetOutOfRange(OdradekError):
     """A read below the log start or above the log end (error code 1)."""
 
     def __init__(self, offset: int, *, log_start_offset: int, log_end_offset: int) -> None:
-        super().__init__(f"offset {offset} is outside of the log, which goes from {log_start_offset} to {log_end_offset}")
+        super().__init__(f"offset {offset} is outside the log's range of {log_start_offset} to {log_end_offset}")
         self.offset = offset
         self.log_start_offset = log_start_offset
         self.log_end_offset = log_end_offset
@@ -59,14 +59,14 @@ class MovedToRemote(OdradekError):
     """A read of records that are in the remote store, and not on the local disk any more."""
 
     def __init__(self, offset: int, *, local_log_start_offset: int) -> None:
-        super().__init__(f"offset {offset} is in the remote store only: the local log begins at {local_log_start_offset}")
+        super().__init__(f"offset {offset} is only in the remote store: the local log starts at {local_log_start_offset}")
 
 
 class NotInMemory(OdradekError):
     """A read that may not wait for the disk would have to: `pages` have to be brought into memory before it is tried again."""
 
     def __init__(self, pages: ColdPages) -> None:
-        super().__init__(f"{pages.size} bytes at position {pages.position} of a file are on the disk only")
+        super().__init__(f"{pages.size} bytes at position {pages.position} of a file are not in the page cache")
         self.pages = pages
 
 

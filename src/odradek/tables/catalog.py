@@ -41,7 +41,7 @@ def catalog_properties(warehouse: str, catalog: str, environment: Mapping[str, s
     if not catalog:
         if location is None:
             raise Misuse(
-                f"the warehouse {warehouse} is no directory, so its catalog cannot be a file there: name a REST catalog or a database"
+                f"the warehouse {warehouse} is not a directory, so it cannot hold a catalog file: specify a REST catalog or a database"
             )
         catalog = f"{_SQLITE}{location / CATALOG_FILE}?timeout={_SQLITE_WAIT_S}"
     return properties | {"type": "sql", "uri": catalog}

@@ -68,7 +68,7 @@ def destination(text: str, environment: Mapping[str, str]) -> Destination:
     if text.startswith((S3_SCHEME, *OBJECT_SCHEMES)):
         scheme, _, path = text.rstrip("/").partition("://")
         if not path or path.startswith("/"):
-            raise UnknownDestination(f"{text} names no bucket")
+            raise UnknownDestination(f"{text} has no bucket name")
         if text.startswith(S3_SCHEME):
             return Destination(_s3(environment), path, is_local=False)
         bucket, _, path = path.partition("/")

@@ -124,9 +124,7 @@ class IcebergTable:
     def _checked_positions(self, table: Table) -> dict[int, LogPosition]:
         properties = table.properties
         if properties.get(TOPIC_ID_PROPERTY) != self._topic_id:
-            raise AnotherTopic(
-                f"the table {self._name} is not of this topic, but of one that had its name before: rename or drop the table"
-            )
+            raise AnotherTopic(f"the table {self._name} belongs to an earlier topic with the same name: rename or drop the table")
         partitions = [name.removeprefix(NEXT_OFFSET_PROPERTY) for name in properties if name.startswith(NEXT_OFFSET_PROPERTY)]
         return {
             int(one): LogPosition.parse(properties[NEXT_OFFSET_PROPERTY + one], properties.get(LEADER_EPOCHS_PROPERTY + one, ""))

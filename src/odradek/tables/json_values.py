@@ -200,10 +200,10 @@ def _object_converter(convert_by_name: dict[str, Converter]) -> Converter:
         if value is None:
             return None
         if not isinstance(value, dict):
-            raise Misfit("it has something else where others have an object")
+            raise Misfit("its column expects an object")
         unknown = value.keys() - convert_by_name.keys()
         if unknown:
-            raise Misfit(f"no column is there for {', '.join(sorted(unknown))}")
+            raise Misfit(f"there is no column for {', '.join(sorted(unknown))}")
         return {name: convert_by_name[name](one) for name, one in value.items()}
 
     return convert
@@ -214,7 +214,7 @@ def _list_converter(convert_element: Converter) -> Converter:
         if value is None:
             return None
         if not isinstance(value, list):
-            raise Misfit("it has something else where others have a list")
+            raise Misfit("its column expects a list")
         return [convert_element(one) for one in value]
 
     return convert
@@ -223,13 +223,13 @@ def _list_converter(convert_element: Converter) -> Converter:
 def _boolean(value: object) -> object:
     if value is None or isinstance(value, bool):
         return value
-    raise Misfit("it has something else where others have true or false")
+    raise Misfit("its column expects true or false")
 
 
 def _whole(value: object) -> object:
     if value is None or (isinstance(value, int) and not isinstance(value, bool) and INT64_MIN <= value <= INT64_MAX):
         return value
-    raise Misfit("it has something else where others have a whole number")
+    raise Misfit("its column expects an integer")
 
 
 def _big(value: object) -> object:

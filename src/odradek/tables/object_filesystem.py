@@ -95,7 +95,7 @@ class _Objects(fs.FileSystemHandler):  # type: ignore[misc]  # Arrow has no type
         return fs.FileInfo(path, fs.FileType.Directory if is_there else fs.FileType.NotFound)
 
     def _refuse(self, *_: object) -> NoReturn:
-        raise NotImplementedError("an export does not do this in a store")
+        raise NotImplementedError("exports to an object store do not support this operation")
 
     move = copy_file = delete_dir = delete_dir_contents = delete_root_dir_contents = open_append_stream = _refuse
 

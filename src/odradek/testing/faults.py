@@ -158,14 +158,14 @@ def _fail(code: ErrorCode, handler: FrameHandler, connection: FrameConnection, f
 
 
 def _lose_request(handler: FrameHandler, connection: FrameConnection, frame: bytes) -> None:
-    connection.close("a fault of the test has lost the request")
+    connection.close("an injected fault dropped the request")
 
 
 def _lose_response(handler: FrameHandler, connection: FrameConnection, frame: bytes) -> None:
     def break_off() -> None:
         connection.outgoing.clear()
         connection.outgoing_size = 0
-        connection.close("a fault of the test has lost the response")
+        connection.close("an injected fault dropped the response")
 
     # Responses are sent in order, and this slot is never filled. The request completes in this loop iteration or after the disconnect.
     connection.hold()
@@ -176,7 +176,7 @@ def _lose_response(handler: FrameHandler, connection: FrameConnection, frame: by
 def _api_key(name: str) -> int:
     key = KEY_BY_NAME.get(name)
     if key is None:
-        raise ValueError(f"there is no API {name!r}{_nearest(name, KEY_BY_NAME)}")
+        raise ValueError(f"unknown API {name!r}{_nearest(name, KEY_BY_NAME)}")
     return key
 
 
@@ -184,7 +184,7 @@ def _error_code(error: str | int) -> ErrorCode:
     if isinstance(error, int):
         return ErrorCode(error)
     if error not in ErrorCode.__members__:
-        raise ValueError(f"there is no error {error!r}{_nearest(error, ErrorCode.__members__)}")
+        raise ValueError(f"unknown error {error!r}{_nearest(error, ErrorCode.__members__)}")
     return ErrorCode[error]
 
 

@@ -194,7 +194,7 @@ class KafkaCluster:
         """
         milliseconds = round(timedelta(**duration).total_seconds() * 1_000)
         if milliseconds < 0:
-            raise ValueError("time goes forward only")
+            raise ValueError("time can only move forward")
         for node in self.nodes.values():
             node.move_time(milliseconds)
 

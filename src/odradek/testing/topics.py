@@ -95,7 +95,7 @@ class Topic(str):
                 return found
             if time.monotonic() > deadline:
                 raise AssertionError(
-                    f"topic {self.name!r} has {len(found)} records after {timeout_s:g} s, and not {at_least}{_standstill(at_least)}"
+                    f"topic {self.name!r} has {len(found)} records after {timeout_s:g} s, but expected {at_least}{_standstill(at_least)}"
                 )
             time.sleep(_PAUSE_S)
 
@@ -117,7 +117,7 @@ def _standstill(at_least: int) -> str:
         asyncio.get_running_loop()
     except RuntimeError:
         return ""
-    return f"; the event loop stood still meanwhile: write `await asyncio.to_thread(topic.records, at_least={at_least})`"
+    return f"; the event loop was blocked meanwhile: write `await asyncio.to_thread(topic.records, at_least={at_least})`"
 
 
 class Group(str):

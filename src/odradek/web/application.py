@@ -138,7 +138,7 @@ class JsonApplication:
         try:
             await self._respond(request, scope, receive, send_marked)
         except ClientDisconnect:
-            log.debug("the client has gone before its request was read", extra={"request_id": request_id})
+            log.debug("the client disconnected before its request was read", extra={"request_id": request_id})
         except Exception as error:
             if is_begun:
                 raise
@@ -220,4 +220,4 @@ def _refusal_for(error: Exception, request_id: str) -> HttpRefusal:
         phrase = HTTPStatus(error.status_code).phrase
         return HttpRefusal(error.status_code, f"HTTP {error.status_code} {phrase}", headers=error.headers)
     log.error("a request failed", extra={"request_id": request_id}, exc_info=error)
-    return HttpRefusal(500, f"Internal Server Error: the log has it as request {request_id}")
+    return HttpRefusal(500, f"Internal Server Error: see request {request_id} in the server's log")

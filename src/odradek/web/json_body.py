@@ -25,11 +25,11 @@ def parsed(data: bytes) -> JsonValue:
             # An escaped unpaired surrogate parses but cannot be serialized again, so check for that now.
             compact_json(value)
     except RecursionError:
-        raise HttpRefusal(400, "the JSON of the body is nested too deeply") from None
+        raise HttpRefusal(400, "the JSON body is nested too deeply") from None
     except UnicodeEncodeError:
-        raise HttpRefusal(400, "the body has half of a surrogate pair in a string") from None
+        raise HttpRefusal(400, "the body has an unpaired surrogate in a string") from None
     except ValueError as error:
-        raise HttpRefusal(400, f"the body is no JSON: {error}") from None
+        raise HttpRefusal(400, f"the body is not valid JSON: {error}") from None
     return value
 
 
@@ -62,7 +62,7 @@ def object_in(data: bytes) -> JsonObject:
     if value is None:
         raise HttpRefusal(422, MISSING_BODY)
     if not isinstance(value, dict):
-        raise HttpRefusal(400, f"the body has to be a JSON object, and is {type(value).__name__}")
+        raise HttpRefusal(400, f"the body must be a JSON object, not {type(value).__name__}")
     return value
 
 
@@ -72,4 +72,4 @@ def _too_large(bytes_max: int) -> HttpRefusal:
 
 
 def _refuse_constant(name: str) -> NoReturn:
-    raise ValueError(f"{name} is no value of JSON")
+    raise ValueError(f"{name} is not a valid JSON value")

@@ -83,7 +83,7 @@ class UserFile:
         for user in _rows(data, "users"):
             algorithm = _field(user, "users", "algorithm")
             if algorithm not in ALGORITHMS:
-                raise StartRefused(f"the file of users has the algorithm {algorithm!r}; there are {', '.join(ALGORITHMS)}")
+                raise StartRefused(f"the users file has the unknown algorithm {algorithm!r}; choose from {', '.join(ALGORITHMS)}")
             name = _field(user, "users", "username")
             self._passwords[name] = _Password(algorithm, _field(user, "users", "salt"), _field(user, "users", "password_hash"))
         for token in _rows(data, "tokens"):
@@ -92,12 +92,12 @@ class UserFile:
         for permission in _rows(data, "permissions"):
             operation, resource = _field(permission, "permissions", "operation"), _field(permission, "permissions", "resource")
             if operation not in OPERATIONS:
-                raise StartRefused(f"the file of users has the operation {operation!r}; there are {' and '.join(OPERATIONS)}")
+                raise StartRefused(f"the users file has the unknown operation {operation!r}; the operations are {' and '.join(OPERATIONS)}")
             if not has_resources:
                 if resource.startswith(("Config:", "^Config:")):
                     continue
                 if resource not in EVERYTHING:
-                    raise StartRefused(f"the file of users permits {resource!r}, and permissions are for everything (`.*`) here")
+                    raise StartRefused(f"the users file permits {resource!r}, but this server supports only `.*`")
             name = _field(permission, "permissions", "username")
             known, pattern = self._rights.get(name, Rights()), _pattern(resource)
             writable = (*known.writable, pattern) if operation == "Write" else known.writable
@@ -110,9 +110,9 @@ class UserFile:
         try:
             data = json.loads(path.read_bytes())
         except (OSError, ValueError) as error:
-            raise StartRefused(f"the file of users {path} cannot be read: {error}") from error
+            raise StartRefused(f"the users file {path} cannot be read: {error}") from error
         if not isinstance(data, dict):
-            raise StartRefused(f"the file of users {path} has to be a JSON object")
+            raise StartRefused(f"the users file {path} must be a JSON object")
         return cls(data, has_resources=has_resources)
 
     async def check(self, authorization: str | None, *, is_reading: bool) -> Rights:
@@ -123,7 +123,7 @@ class UserFile:
         """
         rights = self._rights.get(await self._user(authorization or ""), Rights())
         if not (rights.readable if is_reading else rights.writable):
-            raise HttpRefusal(403, "Forbidden: this user may not do that")
+            raise HttpRefusal(403, "Forbidden: this user is not authorized for this operation")
         return rights
 
     async def _user(self, authorization: str) -> str:
@@ -157,21 +157,21 @@ def _pattern(resource: str) -> re.Pattern[str]:
     try:
         return re.compile(resource)
     except re.error as error:
-        raise StartRefused(f"the file of users permits {resource!r}, which is no regular expression: {error}") from error
+        raise StartRefused(f"the users file permits {resource!r}, which is not a valid regular expression: {error}") from error
 
 
 def _rows(data: JsonObject, name: str) -> list[JsonObject]:
     rows = data.get(name) or []
     if not isinstance(rows, list):
-        raise StartRefused(f"the file of users needs a list of objects in {name!r}")
+        raise StartRefused(f"the users file needs a list of objects in {name!r}")
     found = [row for row in rows if isinstance(row, dict)]
     if len(found) < len(rows):
-        raise StartRefused(f"the file of users needs a list of objects in {name!r}")
+        raise StartRefused(f"the users file needs a list of objects in {name!r}")
     return found
 
 
 def _field(row: JsonObject, rows: str, name: str) -> str:
     value = row.get(name)
     if not isinstance(value, str) or not value:
-        raise StartRefused(f"an entry of {rows!r} in the file of users has no {name!r}")
+        raise StartRefused(f"an entry of {rows!r} in the users file has no {name!r}")
     return value

@@ -35,5 +35,5 @@ def whole_number(text: str) -> int:
         HttpRefusal: the text is not such an integer. The status is 404, because no such resource can exist.
     """
     if _NUMBER.fullmatch(text) is None or not -NUMBER_MAX - 1 <= int(text) <= NUMBER_MAX:
-        raise HttpRefusal(404, f"HTTP 404 Not Found: {text!r} is no number")
+        raise HttpRefusal(404, f"HTTP 404 Not Found: {text!r} is not a number")
     return int(text)

@@ -135,7 +135,7 @@ def bound_sockets(address: ServerAddress) -> list[socket.socket]:
     try:
         found = socket.getaddrinfo(address.host or None, address.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
     except OSError as error:
-        raise StartRefused(f"there is no address {address.host}: {error.strerror}") from error
+        raise StartRefused(f"cannot resolve the address {address.host}: {error.strerror}") from error
     bound: list[socket.socket] = []
     port = address.port
     # IPv4 first, because the first socket is the one that the server reports.

@@ -41,7 +41,7 @@ class TooManyEntries(ProtocolViolation):
 
 
 def _truncated(position: int, size: int, length: int) -> ProtocolViolation:
-    return ProtocolViolation(f"{size} bytes announced at {position}, {length - position} are left")
+    return ProtocolViolation(f"{size} bytes declared at {position}, {length - position} are left")
 
 
 def _null_refused(position: int) -> ProtocolViolation:
@@ -132,7 +132,7 @@ def read_compact_nullable_bytes(data: bytes, position: int) -> tuple[bytes | Non
 def _check_count(data: bytes, position: int, count: int, element_size_min: int) -> None:
     if count * element_size_min > len(data) - position:
         raise ProtocolViolation(
-            f"{count} elements of at least {element_size_min} bytes announced at {position}, {len(data) - position} bytes are left"
+            f"{count} elements of at least {element_size_min} bytes declared at {position}, {len(data) - position} bytes are left"
         )
     if type(data) is LimitedFrame:
         data.spend(count)

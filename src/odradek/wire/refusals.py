@@ -28,7 +28,7 @@ def malformed(name: str, version: int, error: Exception) -> ProtocolViolation:
 
 def tag_size_mismatch(name: str, tag: int) -> ProtocolViolation:
     """A tagged field's declared size does not match its value."""
-    return ProtocolViolation(f"{name} tag {tag} has another size than it announces")
+    return ProtocolViolation(f"{name} tag {tag} has another size than it declares")
 
 
 def unencodable_version(name: str, version: int) -> Misuse:

@@ -74,7 +74,7 @@ def test_listener_has_the_certificate_and_the_users_that_were_set_last(tmp_path:
 
         assert let_in(at, trusted) == ["anna"]
         assert changed(at, LOGIN, jaas("plain.PlainLoginModule", user_bob=PASSWORD)) == ""
-        assert "it has to begin with a login module" in changed(at, LOGIN, f'user_carl="{PASSWORD}";')
-        assert "Nobody can log in by PLAIN" in changed(at, LOGIN, "PlainLoginModule required;")
+        assert "it must start with a login module" in changed(at, LOGIN, f'user_carl="{PASSWORD}";')
+        assert "PLAIN has no users" in changed(at, LOGIN, "PlainLoginModule required;")
         assert let_in(at, trusted) == ["bob"]
         assert changed(at, "log.retention.ms", "1000") == ""

@@ -73,7 +73,7 @@ def test_certificate_is_shown_whichever_way_it_is_stored(store: Callable[[Path, 
     ("content", "given", "sentence"),
     [
         (b"\xfe\xed\xfe\xed\0\0\0\2", {}, "keytool -importkeystore"),
-        (AUTHORITY.issue().pkcs12("secret"), {"ssl_keystore_password": "wrong"}, "the password is another one"),
+        (AUTHORITY.issue().pkcs12("secret"), {"ssl_keystore_password": "wrong"}, "the password is wrong"),
         (AUTHORITY.pem().encode(), {}, "has no private key"),
         (b"hello", {}, "neither a PEM nor a PKCS12 file"),
         (AUTHORITY.issue().pem().encode(), {"ssl_enabled_protocols": "TLSv1"}, "there are TLSv1.2, TLSv1.3"),
@@ -127,4 +127,4 @@ def test_renewed_certificate_is_shown_without_a_restart(tmp_path: Path, caplog: 
         seen.append(shown(contexts.context_of("SSL")))
 
     assert seen == [first.certificate.serial_number, first.certificate.serial_number, second.certificate.serial_number]
-    assert [record.message for record in caplog.records] == ["renewed certificate cannot be used: the old one goes on serving"]
+    assert [record.message for record in caplog.records] == ["renewed certificate cannot be used; keeping the old one"]

@@ -298,7 +298,7 @@ def test_batch_that_fails_its_checksum_is_refused(spoilt: Batch | Marker) -> Non
 
 
 def test_bytes_that_are_no_batch_are_refused() -> None:
-    with pytest.raises(CorruptRecords, match="no record batch"):
+    with pytest.raises(CorruptRecords, match="the record batch"):
         GatheredRecords(shard().gatherer()).take(encoded([Batch([commit("a", "t", 0, 1)])]) + bytes(64), 0)
 
 

@@ -299,7 +299,7 @@ def test_setting_of_a_group_is_kept_within_bounds_that_were_changed(caplog: pyte
         find_coordinator(client)
         assert heartbeat_interval_ms(client) == 8_000
 
-    (warning,) = [record for record in caplog.records if record.getMessage() == "setting of a group is out of its bounds"]
+    (warning,) = [record for record in caplog.records if record.getMessage() == "group setting is out of range"]
     assert (warning.group, warning.value, warning.used) == ("readers", "15000", 8_000)  # type: ignore[attr-defined]
 
 

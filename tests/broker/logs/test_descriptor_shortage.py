@@ -55,7 +55,7 @@ def test_node_without_descriptors_for_a_while_goes_on_and_keeps_what_it_acknowle
         assert await node.create("later") == 0
         assert await node.produce("later", b"x") == (0, 0)
         # The disk is not blamed.
-        assert node.said("log directory has no room") == node.said("log directory is offline") == 0
+        assert node.said("log directory is out of disk space") == node.said("log directory is offline") == 0
         await node.crash_and_start(CrashKind.PROCESS)
         found: list[bytes] = []
         while True:

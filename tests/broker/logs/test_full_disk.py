@@ -45,8 +45,8 @@ def test_produce_is_refused_while_the_disk_is_full_and_taken_again_without_a_res
         assert await node.produce("orders", b"after") == (0, 1)
         assert await node.fetch("orders") == (0, [b"before", b"after"])
         await asyncio.sleep(20)
-        assert node.said("log directory has no room") == 1
-        assert node.said("log directory has room again") == 1
+        assert node.said("log directory is out of disk space") == 1
+        assert node.said("log directory has disk space again") == 1
         assert node.said("offline") == 0
 
     run_scenario(scenario)
@@ -128,8 +128,8 @@ def test_topics_are_refused_while_the_metadata_log_has_no_room_and_the_node_goes
         assert await node.produce("refused", b"x") == (0, 0)
         producer = await node.ask(InitProducerIdRequest(transactional_id=None), InitProducerIdResponse, 4)
         assert producer.error_code == 0
-        assert node.said("metadata log has no room") == 1
-        assert node.said("metadata log has room again") == 1
+        assert node.said("metadata log is out of disk space") == 1
+        assert node.said("metadata log has disk space again") == 1
         await node.crash_and_start(CrashKind.POWER)
         assert (await node.partition("refused")).error_code == 0
 

@@ -240,11 +240,11 @@ def test_retention_that_is_due_during_a_cleaning_runs_after_it(monkeypatch: pyte
 
         # Retention is due once, 30 seconds after the start.
         await asyncio.sleep(35)
-        assert (cleanings_count, node.said("dropped old segments")) == (1, 0)
+        assert (cleanings_count, node.said("deleted old segments")) == (1, 0)
         await asyncio.sleep(15)
 
         assert node.said("compacted log")
-        assert node.said("dropped old segments")
+        assert node.said("deleted old segments")
         assert not node.said("ERROR")
 
     monkeypatch.setattr(cleaner_runner, "in_thread", slowly)

@@ -33,7 +33,7 @@ def test_log_with_old_batches_costs_its_partition_and_not_its_directory() -> Non
         assert await node.produce("orders", b"x", index=1) == (0, 1)
         assert (await node.fetch("orders"))[0] == ErrorCode.KAFKA_STORAGE_ERROR
         assert await node.produce("orders", b"x") == (ErrorCode.KAFKA_STORAGE_ERROR, -1)
-        assert node.said("has batches of a format before magic 2") >= 1
+        assert node.said("has batches older than magic 2") >= 1
         assert node.disk.mount().read_bytes(path) == content
         # Whoever does not need it can delete the topic, and use its name again.
         assert await node.delete("orders") == 0

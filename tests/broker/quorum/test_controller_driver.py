@@ -361,6 +361,6 @@ async def test_quorum_is_described_by_its_leader() -> None:
 
 @in_a_loop
 async def test_node_without_voters_does_not_start() -> None:
-    with pytest.raises(StartRefused, match="names no voters"):
+    with pytest.raises(StartRefused, match="has no voters"):
         async with running(MemoryFileSystem()):
             pass

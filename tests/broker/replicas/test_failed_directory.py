@@ -150,7 +150,7 @@ def test_node_ends_when_it_cannot_report_a_failed_directory() -> None:
 
         await node.until(has_ended)
         assert 15_000 <= node.clock.monotonic_ms() - began_ms < 25_000
-        assert "did not accept in time" in str(node.node.failure.exceptions[0])  # type: ignore[union-attr]
+        assert "did not acknowledge a failed" in str(node.node.failure.exceptions[0])  # type: ignore[union-attr]
 
     run_scenario(scenario, log_dirs=TWO, log_dir_failure_timeout_ms="15000")
 

@@ -239,7 +239,7 @@ def test_session_that_the_leader_has_lost_begins_anew() -> None:
 
 
 def test_request_that_is_refused_as_a_whole_ends_the_connection() -> None:
-    with pytest.raises(ProtocolViolation, match="refuses to be followed"):
+    with pytest.raises(ProtocolViolation, match="rejected the fetch"):
         Copying().take(FetchResponse(error_code=ErrorCode.CLUSTER_AUTHORIZATION_FAILED))
 
 

@@ -60,5 +60,5 @@ def test_node_without_the_means_says_so_and_begins_no_process(
         asyncio.run(run())
 
     (record,) = caplog.records
-    assert record.getMessage() == "tables are not kept"
+    assert record.getMessage() == "Iceberg tables are disabled"
     assert reason in record.__dict__["reason"]

@@ -19,17 +19,17 @@ def response(status: str, code: str, message: str) -> str:
     ("text", "kind", "message"),
     [
         (response("404 Not Found", "NoSuchBucket", "It does not exist"), StoreRefused,
-         "s3://x cannot be used: there is no such bucket: Generic S3 error: Server returned non-2xx status code: 404 Not Found: "
+         "s3://x cannot be used: the bucket does not exist: Generic S3 error: Server returned non-2xx status code: 404 Not Found: "
          "NoSuchBucket: It does not exist"),
         (response("400 Bad Request", "ExpiredToken", "The token has expired."), StoreRefused,
-         "s3://x refuses these credentials: Generic S3 error: Server returned non-2xx status code: 400 Bad Request: "
+         "s3://x rejected the credentials: Generic S3 error: Server returned non-2xx status code: 400 Bad Request: "
          "ExpiredToken: The token has expired."),
         (response("503 Service Unavailable", "SlowDown", "Reduce your request rate."), StoreUnavailable,
-         "s3://x did not do it: Generic S3 error: Server returned non-2xx status code: 503 Service Unavailable: "
+         "request to s3://x failed: Generic S3 error: Server returned non-2xx status code: 503 Service Unavailable: "
          "SlowDown: Reduce your request rate."),
         (f"Generic S3 error: status code: 500 Internal Server Error: <!doctype html>\n<html lang=en>{STATE}", StoreUnavailable,
-         "s3://x did not do it: Generic S3 error: status code: 500 Internal Server Error:"),
-        (f"connection refused{STATE}", StoreUnavailable, "s3://x did not do it: connection refused"),
+         "request to s3://x failed: Generic S3 error: status code: 500 Internal Server Error:"),
+        (f"connection refused{STATE}", StoreUnavailable, "request to s3://x failed: connection refused"),
     ],
 )  # fmt: skip
 def test_failure_is_told_in_one_line_with_the_stores_own_reason(text: str, kind: type[StoreError], message: str) -> None:

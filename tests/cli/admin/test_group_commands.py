@@ -293,7 +293,7 @@ def test_reset_refuses_a_group_with_members_and_resets_others(shell: Shell, work
         (["idle", "--topic", "nowhere", "--to-latest"], ExitCode.REFUSED, "UNKNOWN_TOPIC_OR_PARTITION 3"),
         (["idle", "--topic", "orders:7", "--to-latest"], ExitCode.REFUSED, "partition orders-7 does not exist"),
         (["nobody", "--all-topics", "--to-latest"], ExitCode.REFUSED, "it has no committed offsets"),
-        (["born-never", "--topic", "orders", "--shift-by", "1"], ExitCode.REFUSED, "nothing is committed for orders-0"),
+        (["born-never", "--topic", "orders", "--shift-by", "1"], ExitCode.REFUSED, "orders-0 has no committed offset"),
         (["idle", "--to-latest"], ExitCode.WRONG_USAGE, "no partitions selected"),
         (["idle", "--topic", "orders"], ExitCode.WRONG_USAGE, "one of the arguments"),
         (["idle", "--topic", "orders", "--to-latest", "--to-earliest"], ExitCode.WRONG_USAGE, "not allowed with"),

@@ -18,7 +18,7 @@ def test_quotas_are_set_listed_and_removed(shell: Shell) -> None:
     assert shell("quota", "set", *reporting, "--fetch", "10MB", "--dry-run").out == f"would set: {fetches}\n"
     assert shell("quota", "list").out == ""
     assert shell("quota", "set", *reporting, "--fetch", "10MB", "--produce", "1.5MiB", "--yes").out == f"set: {fetches}\nset: {produces}\n"
-    assert shell("quota", "set", "--user", "*", "--processor", "50%", "--yes").out == "set: any other user may take 50% of a processor.\n"
+    assert shell("quota", "set", "--user", "*", "--processor", "50%", "--yes").out == "set: any other user may use 50% of a CPU core.\n"
     assert shell("quota", "list", "--user", "alice").out == f"{fetches}\n{produces}\n"
     assert shell("quota", "remove", *reporting, "--produce", "--yes").out == f"removed: {produces}\n"
     assert shell("quota", "list", "--client-id", "reporting", "-o", "json").rows == [row]

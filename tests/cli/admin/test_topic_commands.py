@@ -145,5 +145,5 @@ def test_missing_replicas_are_explained_in_sentences() -> None:
         "waits for the replica to reach the end of the leader's log"
     )
     assert lines[2].startswith("orders-0 lacks replica 3: its broker is down, last seen 19")
-    assert lines[2].endswith(", lagging by 1 record; waits for the broker to start again; it then copies what it lacks")
+    assert lines[2].endswith(", lagging by 1 record; waits for the broker to restart and catch up")
     assert lines[3] == "orders-1 has no leader: it is unavailable until broker 3 is back"

@@ -107,7 +107,7 @@ def test_report_for_people_names_node_listeners_and_directories(tmp_path: Path, 
         ("SSL", ["ssl.keystore.location=/absent/node.pem"], "/absent/node.pem cannot be read"),
         ("SASL_PLAINTEXT", ["sasl.enabled.mechanisms=PLAIN", "sasl.jaas.config=PlainLoginModule required user_a"], "sasl.jaas.config"),
         ("SASL_PLAINTEXT", ["sasl.enabled.mechanisms=OAUTHBEARER"], "cannot verify OAUTHBEARER tokens"),
-        ("SASL_PLAINTEXT", ["sasl.enabled.mechanisms=SCRAM-SHA-256", "sasl.mechanism.inter.broker.protocol=PLAIN"], "needs username"),
+        ("SASL_PLAINTEXT", ["sasl.enabled.mechanisms=SCRAM-SHA-256", "sasl.mechanism.inter.broker.protocol=PLAIN"], "needs a username"),
         ("SASL_PLAINTEXT", ["sasl.enabled.mechanisms=SCRAM-SHA-256", "sasl.mechanism.inter.broker.protocol=OAUTHBEARER"], "by OAUTHBEARER"),
     ],
 )

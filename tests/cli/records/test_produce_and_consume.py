@@ -105,12 +105,12 @@ def test_line_that_is_too_large_is_named_and_those_before_it_are_written(odradek
     large.write_text(f"2\n\n3\n{'x' * 2_000}\n4\n")
 
     refused = odradek("produce", "large", str(small), str(large), "--set", "max.request.size=1000", code=2)[1]
-    assert f"{large}, line 4: the record takes 2036 bytes, and max.request.size is 1000" in refused
+    assert f"{large}, line 4: the record is 2036 bytes, but max.request.size is 1000" in refused
     assert "the preceding input was written: 3 records" in refused
     assert odradek("consume", "large", "-e")[0] == "1\n2\n3\n"
 
     with_keys = odradek("produce", "large", str(large), "-k", "a", "--set", "max.request.size=1000", code=2)[1]
-    assert "record 3: the record takes 2037 bytes" in with_keys
+    assert "record 3: the record is 2037 bytes" in with_keys
 
 
 def test_printed_records_can_be_written_again(odradek: Shell, tmp_path: Path) -> None:

@@ -161,7 +161,7 @@ def test_value_that_cannot_be_decoded_stays_as_it_is_and_the_reason_is_told_once
     assert quiet.out == told.out == "one\ntwo\n\0\0\0\0\7seven\n\0\0\0\0\7eight\n"
     assert [line.partition(":")[0] for line in quiet.err.splitlines()] == ["note"]
     assert "offset 2 of plain-0 is shown as raw bytes: schema 7 was not found" in quiet.err
-    assert ["no schema id stands before b'one'" in line for line in told.err.splitlines()] == [True, False]
+    assert ["b'one' does not start with a schema id" in line for line in told.err.splitlines()] == [True, False]
 
 
 def test_registry_that_is_away_keeps_no_record_from_being_shown() -> None:

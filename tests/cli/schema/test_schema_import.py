@@ -112,7 +112,7 @@ def test_export_for_glue_has_ids_and_leaves_out_what_glue_cannot_say(
     first.client.ask("POST", "/subjects/z-list/versions", {"schema": json.dumps(LIST), "references": [reference]})
 
     assert first("export", str(path), "--form", "glue") == ExitCode.DONE
-    assert "left out: version 1 of z-list refers to others" in capsys.readouterr().err
+    assert "skipped: version 1 of z-list has references" in capsys.readouterr().err
     assert second("import", str(path), "--yes") == ExitCode.DONE
 
     assert everything(second) == everything(first)[:2]

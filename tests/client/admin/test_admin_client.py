@@ -116,7 +116,7 @@ def test_coordinator_that_cannot_be_found_yet_is_looked_for_again() -> None:
 
 def test_operation_fails_at_its_deadline_with_the_last_error() -> None:
     async def work(admin: AdminClient) -> None:
-        with pytest.raises(DeadlinePassed, match=r"not done within 0\.4 s; the last error was COORDINATOR_LOAD_IN_PROGRESS 14"):
+        with pytest.raises(DeadlinePassed, match=r"not completed within 0\.4 s; the last error was COORDINATOR_LOAD_IN_PROGRESS 14"):
             await admin.delete_groups(["readers"])
 
     def script(request: Message, version: int) -> ScriptedResponse:

@@ -57,7 +57,7 @@ def test_move_that_somebody_takes_back_is_not_waited_for() -> None:
         moves.take_view(view((1, 2)), ())
 
     assert moves.is_over
-    assert "taken the move back" in str(moves.refused[FIRST])
+    assert "another client has changed or cancelled its reassignment" in str(moves.refused[FIRST])
 
 
 def test_topic_that_is_deleted_meanwhile_is_not_waited_for() -> None:

@@ -31,7 +31,7 @@ def test_malformed_address_is_refused(text: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "complaint"), [("::1:9092", r"before its port: \[::1\]:9092"), ("SASL_SSL://broker:9093", "give host:port alone")]
+    ("text", "complaint"), [("::1:9092", r"before its port: \[::1\]:9092"), ("SASL_SSL://broker:9093", "specify only host:port")]
 )
 def test_unusable_address_is_refused_with_the_reason(text: str, complaint: str) -> None:
     with pytest.raises(Misuse, match=complaint):

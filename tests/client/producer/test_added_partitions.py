@@ -66,7 +66,7 @@ def test_records_are_given_up_with_the_number_of_partitions_when_none_is_added(m
         async with Producer(address, {"max.block.ms": 1_000}, partitioner=lambda *_: 7) as producer:
             assert await producer.partitions("orders") == 1
             asked_at_s.clear()
-            message = "topic orders has 1 partition, numbered from 0, and no partition 7 has come within 1 s"
+            message = "topic orders has 1 partition, numbered from 0, and partition 7 did not appear within 1 s"
             with pytest.raises(DeadlinePassed, match=message):
                 await producer.send("orders", "x")
             with pytest.raises(DeadlinePassed, match=message):

@@ -63,7 +63,10 @@ def test_send_many_says_that_records_were_not_written() -> None:
 def test_records_of_a_user_who_may_not_write_are_given_up_at_once() -> None:
     async def scenario(kafka: Kafka) -> None:
         async with Producer(kafka.bootstrap) as producer:
-            with kafka.faults.fail("InitProducerId", "CLUSTER_AUTHORIZATION_FAILED"), pytest.raises(Refused, match="may not write to any"):
+            with (
+                kafka.faults.fail("InitProducerId", "CLUSTER_AUTHORIZATION_FAILED"),
+                pytest.raises(Refused, match="is not authorized to write to any"),
+            ):
                 await producer.send("orders", "1")
             assert (await producer.send("orders", "2")).offset == 0
 

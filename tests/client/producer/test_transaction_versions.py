@@ -108,7 +108,7 @@ def test_producer_hears_that_it_is_fenced_whatever_it_does_next(
             first.begin_transaction()
             await first.send("orders", "before")
             async with Producer(node.bootstrap, {"transactional.id": "fencing"}) as second:
-                with pytest.raises(Fenced, match=r"another producer has transactional\.id 'fencing' now"):
+                with pytest.raises(Fenced, match=r"another producer now uses transactional\.id 'fencing'"):
                     await go_on(first)
                 for attempt in (first.abort_transaction, first.begin_transaction):
                     with pytest.raises(Fenced):

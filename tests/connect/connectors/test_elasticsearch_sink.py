@@ -156,7 +156,7 @@ def test_request_is_sent_again_when_the_cluster_is_busy_and_in_halves_when_it_is
 @pytest.mark.parametrize(
     ("answer", "told"),
     [
-        (Answer(200, b"<html>hello</html>"), "is no search cluster: HTTP status 200 <html>hello"),
+        (Answer(200, b"<html>hello</html>"), "does not point to a search cluster: HTTP status 200 <html>hello"),
         (Answer(200, {"version": {"number": "6.8.0"}}), "too old"),
         (Answer(401), "connection.username"),
     ],

@@ -123,7 +123,7 @@ def test_objects_are_in_a_bucket_of_a_server(options: Mapping[str, str]) -> None
 def test_bucket_of_another_cloud_is_named_in_one_place() -> None:
     settings = settings_from(S3Settings, {"s3.bucket.name": "archive", "flush.size": "2", "store.url": "gs://archive"})
 
-    assert asyncio.run(S3Sink.validate(settings)) == {"store.url": "the bucket stands in s3.bucket.name, and store.url is only gs://"}
+    assert asyncio.run(S3Sink.validate(settings)) == {"store.url": "put the bucket in s3.bucket.name, and set store.url to just gs://"}
 
 
 def test_parquet_files_have_the_schema_of_their_records(tmp_path: Path) -> None:

@@ -18,21 +18,21 @@ def record(*fields: str) -> str:
 UNREADABLE = {
     "nothing": (" \n", "The schema is empty."),
     "no JSON": ('{"type": "record",\n "name" "Order"}', "not JSON: Expecting ':' delimiter at line 2, column 9"),
-    "a name without quotes": ("string", 'with its quotes: "string"'),
+    "a name without quotes": ("string", 'must be quoted: "string"'),
     "Protobuf": ('syntax = "proto3";', "schemaType is PROTOBUF"),
     "JSON Schema": ('{"type":"object","properties":{}}', "sent with the schemaType JSON"),
     "an open comment": ('"string" /* the end', "not JSON: Extra data"),
     "two schemas": ('"string" "int"', "not JSON: Extra data"),
     "NaN without quotes": ('{"type":"string","x":NaN}', 'Write "NaN"'),
     "a number that is too long": ('{"type":"string","x":' + "9" * 5_000 + "}", "a number of more than 4,300 digits"),
-    "half a character": ('{"type":"string","x":"\\ud83d"}', "half of a surrogate pair"),
+    "half a character": ('{"type":"string","x":"\\ud83d"}', "an unpaired surrogate"),
     "a number": ("5", "A type is a name, an object or a list of types, not 5 (at /)."),
     "no type": ('{"name":"x"}', 'The type at / has no "type".'),
     "a type in a type": ('{"type":{"type":"string"}}', 'If the type is {"type":"string"}, write that alone.'),
-    "an unknown type": (record('{"name":"a","type":"Money"}'), 'Nothing defines the type "shop.Money" (at /fields/0/type).'),
+    "an unknown type": (record('{"name":"a","type":"Money"}'), 'The type "shop.Money" is not defined (at /fields/0/type).'),
     "a name from another namespace": (
         f'[{{"type":"fixed","name":"base.Money","size":8}},{record("""{"name":"a","type":"Money"}""")}]',
-        "There is base.Money: write the full name",
+        "Did you mean base.Money? Use the full name",
     ),
     "a complex type without its object": (record('{"name":"a","type":"array","items":"int"}'), 'write "type": {"type": "array", ...}'),
     "a record without name": ('{"type":"record","fields":[]}', 'The record at / has no "name".'),
@@ -44,20 +44,20 @@ UNREADABLE = {
         record('{"name":"a","type":"int"}', '{"name":"a","type":"long"}'),
         'The record "shop.Order" has the field "a" twice.',
     ),
-    "an unknown order": (record('{"name":"a","type":"int","order":"up"}'), 'the order "up"; there are ascending, descending and ignore'),
+    "an unknown order": (record('{"name":"a","type":"int","order":"up"}'), 'the order "up"; use ascending, descending or ignore'),
     "an enum without symbols": ('{"type":"enum","name":"E"}', 'The enum "E" has no "symbols".'),
     "a symbol twice": ('{"type":"enum","name":"E","symbols":["A","A"]}', 'The enum "E" has the symbol "A" twice.'),
     "symbols that are numbers": (
         '{"type":"enum","name":"E","symbols":[1]}',
-        '"symbols" of the enum "E" has to be a list of names, not [1].',
+        '"symbols" of the enum "E" must be a list of names, not [1].',
     ),
     "a fixed without size": ('{"type":"fixed","name":"F"}', 'The fixed "F" needs a "size" in bytes'),
     "a fixed of size true": ('{"type":"fixed","name":"F","size":true}', "not true"),
     "an array of nothing": ('{"type":"array"}', 'The array at / has no "items"'),
-    "a union in a union": ('["null",["int"]]', "A union may not have a union in it (at /1)."),
+    "a union in a union": ('["null",["int"]]', "A union cannot contain another union (at /1)."),
     "a type twice in a union": ('["int",{"type":"int","logicalType":"date"}]', 'The union at / has "int" twice'),
-    "a name of Avro's": ('{"type":"fixed","name":"string","size":1}', 'A fixed cannot be called "string"'),
-    "an alias that is a text": ('{"type":"fixed","name":"F","size":1,"aliases":"G"}', "has to be a list of names"),
+    "a name of Avro's": ('{"type":"fixed","name":"string","size":1}', 'A fixed cannot be named "string"'),
+    "an alias that is a text": ('{"type":"fixed","name":"F","size":1,"aliases":"G"}', "must be a list of names"),
 }
 
 
@@ -82,28 +82,28 @@ STRICT = {
     "a symbol with a space": ('{"type":"enum","name":"E","symbols":["A B"]}', 'The symbol "A B" of the enum "E" is not allowed'),
     "a default that is no symbol": (
         '{"type":"enum","name":"E","symbols":["A"],"default":"B"}',
-        'the default "B", which is none of its symbols: A',
+        'the default "B", which is not one of its symbols: A',
     ),
     "two types of one name": (
         '[{"type":"array","items":{"type":"fixed","name":"F","size":1}},{"type":"map","values":{"type":"fixed","name":"F","size":2}}]',
-        '"F" is defined twice, and not the same way',
+        '"F" has two different definitions',
     ),
     "null for a text": (
         field('"string"', "null"),
-        'The field "a" of the record "shop.Order" has the default null, which is no value of its type, string.',
+        'The field "a" of the record "shop.Order" has the default null, which is not a value of its type, string.',
     ),
     "a text for null or a number": (field('["null","int"]', '"x"'), "a union of null, int"),
-    "too much for an int": (field('"int"', "2147483648"), "no value of its type, int"),
-    "a fraction for a long": (field('"long"', "1.0"), "no value of its type, long"),
-    "true for a number": (field('"double"', "true"), "no value of its type, double"),
-    "a number for bytes": (field('"bytes"', "1"), "no value of its type, bytes"),
-    "a number for an enum": (field('{"type":"enum","name":"E","symbols":["A"]}', "0"), "no value of its type, the enum shop.E"),
-    "null for a fixed": (field('{"type":"fixed","name":"F","size":2}', "null"), "no value of its type, the fixed shop.F"),
-    "an item that does not fit": (field('{"type":"array","items":"int"}', '[1,"2"]'), "no value of its type, an array"),
-    "a value that does not fit": (field('{"type":"map","values":"int"}', '{"a":null}'), "no value of its type, a map"),
+    "too much for an int": (field('"int"', "2147483648"), "not a value of its type, int"),
+    "a fraction for a long": (field('"long"', "1.0"), "not a value of its type, long"),
+    "true for a number": (field('"double"', "true"), "not a value of its type, double"),
+    "a number for bytes": (field('"bytes"', "1"), "not a value of its type, bytes"),
+    "a number for an enum": (field('{"type":"enum","name":"E","symbols":["A"]}', "0"), "not a value of its type, the enum shop.E"),
+    "null for a fixed": (field('{"type":"fixed","name":"F","size":2}', "null"), "not a value of its type, the fixed shop.F"),
+    "an item that does not fit": (field('{"type":"array","items":"int"}', '[1,"2"]'), "not a value of its type, an array"),
+    "a value that does not fit": (field('{"type":"map","values":"int"}', '{"a":null}'), "not a value of its type, a map"),
     "a record that lacks a field": (
         field('{"type":"record","name":"R","fields":[{"name":"x","type":"int"}]}', "{}"),
-        "no value of its type, the record shop.R",
+        "not a value of its type, the record shop.R",
     ),
 }
 
@@ -142,7 +142,7 @@ def test_fault_names_the_reference_when_it_is_in_one() -> None:
 
 
 def test_missing_type_is_told_with_the_references_when_there_are_some() -> None:
-    with pytest.raises(InvalidSchema, match=r"The references bring shop\.Adress, b\.$"):
+    with pytest.raises(InvalidSchema, match=r"The references define shop\.Adress, b\.$"):
         parse('"shop.Address"', {"shop.Adress": '{"type":"fixed","name":"F","size":1}', "b": '"string"'})
 
 
@@ -174,7 +174,7 @@ def test_types_are_refused_when_they_would_be_nested_too_deep_in_one_text() -> N
     from_the_end = f"[{','.join([last, *reversed(chain)])}]"
 
     assert parse(from_the_end, {}).canonical_text == from_the_end
-    with pytest.raises(InvalidSchema, match="Define those that many others need first"):
+    with pytest.raises(InvalidSchema, match="Define widely used types first"):
         parse(f"[{','.join([*chain, last])}]", {})
 
 

@@ -228,9 +228,9 @@ def test_explanation_names_two_ways_out_when_a_property_is_added_to_an_open_sche
     explanation = explanations(record(), record(city=TEXT))
 
     assert explanation == (
-        """The reader's schema asks for a string in the property "city". The writer's does not describe that property and allows further"""
-        """ ones, so data may have anything under this name. Two ways out: the compatibility policy LENIENT for this subject, or schemas"""
-        """ that say "additionalProperties": false from their first version on."""
+        """The reader's schema requires a string in the property "city". The writer's does not describe that property and allows"""
+        """ additional ones, so data may have anything under this name. Either use the compatibility policy LENIENT for this subject,"""
+        """ or set "additionalProperties": false from the first version on."""
     )
 
 

@@ -126,7 +126,7 @@ UNRESOLVED = (
 
 @pytest.mark.parametrize("reference", UNRESOLVED)
 def test_schema_is_refused_when_a_reference_leads_nowhere(reference: str) -> None:
-    with pytest.raises(InvalidSchema, match=re.escape(f"$ref {reference!r} at #/items leads to no schema")):
+    with pytest.raises(InvalidSchema, match=re.escape(f"$ref {reference!r} at #/items cannot be resolved")):
         parse(json.dumps({"items": {"$ref": reference}}), {"text.json": "{}"})
 
 

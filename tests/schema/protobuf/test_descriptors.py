@@ -111,7 +111,7 @@ message M {
 @pytest.mark.parametrize(
     ("descriptor", "message"),
     [
-        (FileDescriptorProto(message_type=[DescriptorProto(name="A {} message B")]), "has names that no .proto file can have"),
+        (FileDescriptorProto(message_type=[DescriptorProto(name="A {} message B")]), "has names that are invalid in a .proto file"),
         (FileDescriptorProto(syntax="proto4"), 'has the syntax "proto4"'),
         (
             FileDescriptorProto(

@@ -33,12 +33,12 @@ def test_user_of_the_token_is_let_in_until_it_expires() -> None:
 @pytest.mark.parametrize(
     ("changed", "reason"),
     [
-        ({"exp": 999_900}, "it has expired 100 s ago by the clock of this node"),
+        ({"exp": 999_900}, "it expired 100 s ago by this node's clock"),
         ({"exp": None}, "it never expires"),
-        ({"iat": 1_000_100}, "it is not valid for another 100 s by the clock of this node"),
+        ({"iat": 1_000_100}, "it is not valid for another 100 s by this node's clock"),
         ({"sub": ""}, "it has no claim sub"),
         ({"iss": "https://other"}, "its issuer is not https://issuer"),
-        ({"aud": "other"}, "it is not meant for kafka"),
+        ({"aud": "other"}, "its audience does not include kafka"),
     ],
 )
 def test_client_hears_first_that_its_token_is_invalid_and_then_why(changed: dict[str, object], reason: str) -> None:

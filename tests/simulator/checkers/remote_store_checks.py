@@ -20,7 +20,7 @@ from tests.simulator.checkers.replica_checks import batches_of
 from tests.simulator.machine.node import SimulatedNode
 from tests.simulator.machine.world import World
 
-DROPPED = "INFO dropped old segments"
+DROPPED = "INFO deleted old segments"
 # Without transactions there is no index of them.
 INDEXES = (IndexType.OFFSET, IndexType.TIMESTAMP, IndexType.PRODUCER_SNAPSHOT, IndexType.LEADER_EPOCH)
 

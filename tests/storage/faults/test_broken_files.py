@@ -125,7 +125,7 @@ MADE_ANEW = (
         (empty, cut, garbage),
         ("a clean stop",),
         "does not look at them since 4.0",
-        "the last segment is looked at in any case, since its end has to be found",
+        "the last segment is looked at in any case, since its end must be found",
     ),
     Row("/b/payments-0", ".txnindex", (garbage, zeros), ANY, "recovers a segment whose index of aborted transactions cannot be right"),
     Row("/b/payments-0", "24.snapshot", (missing, empty, cut, zeros, garbage), ANY, "uses the snapshot before, and the batches"),
@@ -305,7 +305,7 @@ def test_batches_from_before_magic_2_are_not_taken_for_damage(magic: int, cleanl
     assert [directory.is_online for directory in logs.directories] == [True, True]
     assert (logs.get(PAYMENTS), logs.holds(PAYMENTS)) == (None, True)
     for _ in range(2):
-        with pytest.raises(LegacyBatches, match="before magic 2"):
+        with pytest.raises(LegacyBatches, match="older than magic 2"):
             logs.open_again(PAYMENTS)
     assert before.disk.mount().read_bytes(path) == content
 

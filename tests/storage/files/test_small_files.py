@@ -210,10 +210,10 @@ def test_meta_properties_of_the_zookeeper_era_are_read(filesystem: MemoryFileSys
     ("text", "complaint"),
     [
         (b"version=1\nnode.id=1\n", "/d/meta.properties has no cluster.id"),
-        (b"version=1\ncluster.id=a\nnode.id=x\n", "/d/meta.properties cannot be understood"),
+        (b"version=1\ncluster.id=a\nnode.id=x\n", "/d/meta.properties cannot be parsed"),
         (b"version=9\ncluster.id=a\nnode.id=1\n", "version 9 is unknown"),
         (b"version=1\ncluster.id=a\nnode.id=1\ndirectory.id=AAAAAAAAAAAAAAAAAAAAAQ\n", "is reserved"),
-        (b"version=1\ncluster.id=a\nnode.id=1\ndirectory.id=short\n", "cannot be understood"),
+        (b"version=1\ncluster.id=a\nnode.id=1\ndirectory.id=short\n", "cannot be parsed"),
     ],
 )
 def test_unreadable_meta_properties_refuse_the_start_with_one_sentence(filesystem: MemoryFileSystem, text: bytes, complaint: str) -> None:

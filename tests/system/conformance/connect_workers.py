@@ -28,7 +28,7 @@ _ANY: Final = {"worker_id": "ADDRESS", "version": "VERSION", "commit": "COMMIT",
 _LEFT_OUT: Final = frozenset({"documentation", "display_name", "order_in_group"})
 _ADDRESS: Final = re.compile(r"(?:127\.0\.0\.1|localhost):\d+")
 # Which classes there are changes with every one that is added.
-_CHOICE: Final = re.compile(r"(; near it are|could not be found; there are) [^\\\"]+")
+_CHOICE: Final = re.compile(r"(; similar names:|could not be found; choose from) [^\\\"]+")
 
 
 @contextmanager

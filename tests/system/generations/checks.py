@@ -22,7 +22,7 @@ from odradek.client.producer.producer import Producer
 
 CODECS: Final = ("none", "gzip", "snappy", "lz4", "zstd")
 # The client's own words for what came later than the broker.
-CAME_WITH: Final = re.compile(r"which came with Kafka ([0-9.]+)")
+CAME_WITH: Final = re.compile(r"which was added in Kafka ([0-9.]+)")
 READ_S_MAX: Final = 60
 COMMAND_S_MAX: Final = 120
 FROM_START: Final = {"auto.offset.reset": "earliest"}

@@ -31,7 +31,7 @@ def test_table_of_the_manual_is_that_of_the_newest_checks() -> None:
 
 def test_outcome_says_since_when_there_is_what_a_release_lacks() -> None:
     errors: list[Exception] = [
-        UnsupportedByBroker("the broker at 127.0.0.1:1 does not offer DescribeQuorum, which came with Kafka 3.3"),
+        UnsupportedByBroker("the broker at 127.0.0.1:1 does not offer DescribeQuorum, which was added in Kafka 3.3"),
         UnsupportedByBroker("it offers Fetch only up to version 3"),
         ClientError("it did not"),
     ]

@@ -52,7 +52,7 @@ def test_brokers_come_get_their_share_and_go_without_a_record_lost(tmp_path: Pat
         # The limit is lifted; every broker hears of it in its time.
         assert until(lambda: said("topic", "describe", "orders")[0]["settings"], lambda found: not found) == {}
         assert main(["broker", "remove", "4", "--yes", "-b", bootstrap]) == ExitCode.REFUSED
-        assert " serves\n  help: stop it first\n" in capsys.readouterr().err
+        assert " is still running\n  help: stop it first\n" in capsys.readouterr().err
         fourth.terminate()
         assert fourth.wait(START_S_MAX) == 0
         said("broker", "remove", "4", "--yes")

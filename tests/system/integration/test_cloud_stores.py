@@ -76,7 +76,7 @@ def test_bucket_that_is_gone_refuses_everything(cloud: Cloud) -> None:
     gone = cloud.bucket("gone/kafka")
 
     for call in (lambda: BucketStore(gone).copy(SEGMENT, files()), lambda: list(gone.objects()), lambda: gone.delete(["a", "b"])):
-        with pytest.raises(StoreRefused, match="no such bucket"):
+        with pytest.raises(StoreRefused, match="the bucket does not exist"):
             call()
 
 
@@ -86,7 +86,7 @@ def test_wrong_key_is_refused_by_name(cloud: Cloud) -> None:
     bucket = cloud.bucket("archive/kafka", account_key="AAAA")
 
     for call in (lambda: BucketStore(bucket).copy(SEGMENT, files()), lambda: list(bucket.objects()), lambda: bucket.delete(["a", "b"])):
-        with pytest.raises(StoreRefused, match="refuses these credentials"):
+        with pytest.raises(StoreRefused, match="rejected the credentials"):
             call()
 
 

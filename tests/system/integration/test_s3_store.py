@@ -67,7 +67,7 @@ def test_download_that_breaks_off_is_finished_by_the_library(options: Mapping[st
 
 
 def test_bucket_that_is_gone_takes_no_segments(options: Mapping[str, str]) -> None:
-    with pytest.raises(StoreRefused, match="no such bucket"):
+    with pytest.raises(StoreRefused, match="the bucket does not exist"):
         BucketStore(ObjectBucket("s3://gone", options)).copy(SEGMENT, files())
 
 

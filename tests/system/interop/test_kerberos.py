@@ -76,7 +76,7 @@ def test_node_lets_in_who_has_a_ticket_by_the_name_of_its_rules(known_realm: Rea
         monkeypatch.setenv("KRB5CCNAME", f"FILE:{known_realm.directory}/none")
         monkeypatch.setenv("KRB5_CLIENT_KTNAME", str(known_realm.directory / "none.keytab"))
         assert asyncio.run(write(at, by_keytab)) == 1
-        with pytest.raises(ClientError, match="Kerberos gives no way into kafka/localhost"):
+        with pytest.raises(ClientError, match="Kerberos authentication to kafka/localhost failed"):
             asyncio.run(write(at))
         _check_tool_of_kafka(at, known_realm)
 

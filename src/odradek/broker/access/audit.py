@@ -124,11 +124,11 @@ class AuditTrail:
         except OSError as error:
             self._choice.left_out += len(lines)
             if not self._has_failed:
-                log.error("audit cannot be written", extra={"reason": str(error), "file": self._file, "topic": self._topic})
+                log.error("cannot write the audit log", extra={"reason": str(error), "file": self._file, "topic": self._topic})
             self._has_failed = True
         else:
             if self._has_failed:
-                log.info("audit is written again")
+                log.info("audit log writes have resumed")
             self._has_failed = False
 
     async def _write_topic(self, lines: list[bytes]) -> None:

@@ -70,7 +70,7 @@ RULES: Final[Mapping[int, Rule]] = {
     api_keys.PRODUCE: _rule(by_handler="WRITE TOPIC for each; WRITE TRANSACTIONAL_ID for records of a transaction"),
     api_keys.FETCH: _rule(by_handler="READ TOPIC for each; CLUSTER_ACTION CLUSTER for a follower"),
     api_keys.LIST_OFFSETS: _rule(each="DESCRIBE TOPIC topics.name"),
-    api_keys.METADATA: _rule(by_handler="DESCRIBE TOPIC for each; CREATE CLUSTER or CREATE TOPIC for one that is made"),
+    api_keys.METADATA: _rule(by_handler="DESCRIBE TOPIC for each; CREATE CLUSTER or CREATE TOPIC for one that is created"),
     api_keys.OFFSET_COMMIT: _rule("READ GROUP group_id", each="READ TOPIC topics"),
     api_keys.OFFSET_FETCH: _rule(by_handler="DESCRIBE GROUP for each; DESCRIBE TOPIC for each"),
     api_keys.FIND_COORDINATOR: _rule(
@@ -90,12 +90,11 @@ RULES: Final[Mapping[int, Rule]] = {
     api_keys.DELETE_TOPICS: _rule(
         each="DELETE TOPIC topics",
         instead="DELETE CLUSTER",
-        by_handler="DESCRIBE TOPIC for one given by name, and for the name behind an id",
+        by_handler="DESCRIBE TOPIC for one given by name, and for the name that an id resolves to",
     ),
     api_keys.DELETE_RECORDS: _rule(each="DELETE TOPIC topics.name"),
     api_keys.INIT_PRODUCER_ID: _rule(
-        by_handler="WRITE TRANSACTIONAL_ID, and TWO_PHASE_COMMIT where it is asked for; "
-        "without an id IDEMPOTENT_WRITE CLUSTER or WRITE on any TOPIC"
+        by_handler="WRITE TRANSACTIONAL_ID, and TWO_PHASE_COMMIT if requested; without an id IDEMPOTENT_WRITE CLUSTER or WRITE on any TOPIC"
     ),
     api_keys.OFFSET_FOR_LEADER_EPOCH: _rule(each="DESCRIBE TOPIC topics.topic", instead="CLUSTER_ACTION CLUSTER"),
     api_keys.ADD_PARTITIONS_TO_TXN: _rule(
@@ -114,7 +113,7 @@ RULES: Final[Mapping[int, Rule]] = {
     api_keys.DESCRIBE_LOG_DIRS: _DESCRIBE,
     api_keys.SASL_AUTHENTICATE: _EVERYBODY,
     api_keys.CREATE_PARTITIONS: _rule(each="ALTER TOPIC topics.name"),
-    api_keys.CREATE_DELEGATION_TOKEN: _rule(by_handler="CREATE_TOKENS USER for the token of somebody else"),
+    api_keys.CREATE_DELEGATION_TOKEN: _rule(by_handler="CREATE_TOKENS USER for another user's token"),
     api_keys.RENEW_DELEGATION_TOKEN: _EVERYBODY,
     api_keys.EXPIRE_DELEGATION_TOKEN: _EVERYBODY,
     api_keys.DESCRIBE_DELEGATION_TOKEN: _rule(by_handler="DESCRIBE DELEGATION_TOKEN or DESCRIBE_TOKENS USER for tokens of others"),

@@ -61,7 +61,7 @@ class KeyStore:
             # Pass a callable, because OpenSSL would prompt on the terminal if the password were None.
             context.load_cert_chain(path, password=lambda: self.password or "")
         except ssl.SSLError as error:
-            reason = "the key does not belong to the certificate" if error.reason == "KEY_VALUES_MISMATCH" else "is ssl.key.password right?"
+            reason = "the key does not match the certificate" if error.reason == "KEY_VALUES_MISMATCH" else "is ssl.key.password correct?"
             raise SettingError(f"{self._name} cannot be used: {reason}") from error
         finally:
             os.unlink(path)
@@ -125,7 +125,7 @@ def _inline_certificates(text: str, setting: Setting[str | None]) -> str:
 
 def _kind(text: str, setting: Setting[str]) -> str:
     if text.upper() not in _TYPES:
-        raise SettingError(f"Invalid value {text} for configuration {setting.name}: there are PEM and PKCS12")
+        raise SettingError(f"Invalid value {text} for configuration {setting.name}: use PEM or PKCS12")
     return text.upper()
 
 
@@ -159,7 +159,7 @@ def _from_pkcs12(data: bytes, name: str, path: str, password: str) -> KeyStore:
     try:
         store = pkcs12.load_pkcs12(data, password.encode())
     except ValueError as error:
-        raise SettingError(f"{name} cannot be opened: the password is another one, or the file is damaged") from error
+        raise SettingError(f"{name} cannot be opened: the password is wrong, or the file is corrupt") from error
     found = [store.cert, *store.additional_certs]
     certificates = "\n".join(one.certificate.public_bytes(Encoding.PEM).decode() for one in found if one is not None)
     if not certificates:

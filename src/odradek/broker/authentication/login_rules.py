@@ -94,7 +94,7 @@ class ListenerLogins:
             if listener_name not in self._rules_before:
                 raise
             # The settings were validated, but possibly on another node, and a file may have been removed since.
-            log.error("logins go on as before", extra={"listener": listener_name, "reason": str(error)})
+            log.error("new SASL settings are invalid; keeping the previous ones", extra={"listener": listener_name, "reason": str(error)})
             return self._rules_before[listener_name]
         self._rules_before[listener_name] = rules
         return rules
@@ -133,8 +133,8 @@ def _mechanism(
 ) -> Mechanism:
     if name not in SUPPORTED:
         raise SettingError(
-            f"Invalid value {name} for configuration {SASL_ENABLED_MECHANISMS.name}: listener {listener_name} cannot offer it; "
-            f"there are {', '.join(SUPPORTED)}"
+            f"Invalid value {name} for configuration {SASL_ENABLED_MECHANISMS.name}: listener {listener_name} does not support it; "
+            f"choose from {', '.join(SUPPORTED)}"
         )
     options = login_options(settings, listener_name, name)
     if name in DIGEST_BY_MECHANISM:
@@ -148,7 +148,7 @@ def _mechanism(
     passwords = passwords_of(options)
     if not passwords:
         raise SettingError(
-            f"Nobody can log in by PLAIN at listener {listener_name}: give each user a password with "
+            f"PLAIN has no users on listener {listener_name}: give each user a password with "
             f'{jaas_name(listener_name, name)}=PlainLoginModule required user_anna="...";'
         )
     return lambda: PlainExchange(passwords)
@@ -164,7 +164,7 @@ def _kerberos(settings: Settings, listener_name: str, options: Mapping[str, str]
         service, realm = KerberosService(Keytab.named_in(options)), default_realm()
     except Misuse as error:
         raise SettingError(
-            f"Nobody can log in by GSSAPI at listener {listener_name}: {error}. {jaas_name(listener_name, GSSAPI)} names a keytab, as in: "
+            f"GSSAPI cannot be used on listener {listener_name}: {error}. Specify a keytab in {jaas_name(listener_name, GSSAPI)}, as in: "
             'Krb5LoginModule required useKeyTab=true keyTab="..." principal="kafka/HOST@REALM";'
         ) from error
     try:

@@ -67,7 +67,7 @@ class NodeSession:
         body = yield _framed(SaslHandshakeRequest(mechanism=mechanism), HANDSHAKE_VERSION)
         handshake, _ = SaslHandshakeResponse.decode(body, BODY_POSITION, HANDSHAKE_VERSION)
         if handshake.error_code != ErrorCode.NONE:
-            raise ProtocolViolation(f"{mechanism} is not offered there, but {', '.join(handshake.mechanisms) or 'nothing'}")
+            raise ProtocolViolation(f"the peer does not support {mechanism}; it offers {', '.join(handshake.mechanisms) or 'nothing'}")
         while True:
             body = yield _framed(SaslAuthenticateRequest(auth_bytes=message), AUTHENTICATE_VERSION)
             response, _ = SaslAuthenticateResponse.decode(body, BODY_POSITION, AUTHENTICATE_VERSION)
@@ -89,7 +89,9 @@ def node_login(settings: Settings, listener_name: str, mechanism: str) -> NodeLo
         service = settings.of_listener(listener_name, SASL_KERBEROS_SERVICE_NAME, mechanism)
         return NodeLogin(mechanism, partial(_kerberos, options, service), is_slow=True)
     if mechanism != "PLAIN" and mechanism not in DIGEST_BY_MECHANISM:
-        raise SettingError(f"Nodes do not log in by {mechanism}; there are PLAIN, {', '.join(DIGEST_BY_MECHANISM)}, GSSAPI")
+        raise SettingError(
+            f"Nodes cannot authenticate to each other with {mechanism}; choose from PLAIN, {', '.join(DIGEST_BY_MECHANISM)}, GSSAPI"
+        )
     user, password = node_credentials(settings, listener_name, mechanism)
     if mechanism == "PLAIN":
         return NodeLogin(mechanism, lambda host: plain(user, password))
@@ -113,7 +115,7 @@ def node_credentials(settings: Settings, listener_name: str, mechanism: str) -> 
     user, password = options.get("username"), options.get("password")
     if user is None or password is None:
         name = jaas_name(listener_name, mechanism)
-        raise SettingError(f"This node logs in at listener {listener_name} of others: {name} needs username and password for that")
+        raise SettingError(f"This node authenticates to other nodes on listener {listener_name}: {name} needs a username and password")
     return user, password
 
 

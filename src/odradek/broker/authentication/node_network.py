@@ -94,7 +94,7 @@ class SecuredNetwork:
             try:
                 self._login = _login(settings, self._target)
             except SettingError as error:
-                log.error("this node goes on to log in at others as before", extra={"reason": str(error)})
+                log.error("new inter-node credentials are invalid; keeping the previous ones", extra={"reason": str(error)})
         assert self._login is not None, "a listener's security protocol cannot change while the node runs"
         return self._login
 

@@ -122,7 +122,7 @@ class _Client:
             connection.handler = self.on_login_frame
             self.on_login_frame(connection, data, start, end)
         elif now_ms > self._ends_at_ms:
-            connection.close(f"the session of {connection.identity.principal} is over, and the client did not log in again")
+            connection.close(f"the session of {connection.identity.principal} expired, and the client did not re-authenticate")
         else:
             self._handler(connection, data, start, end)
 

@@ -104,7 +104,7 @@ def _trust(context: ssl.SSLContext, trusted: KeyStore | None) -> None:
         try:
             context.load_verify_locations(cadata=trusted.certificates)
         except (ssl.SSLError, TypeError) as error:
-            raise SettingError(f"The truststore {trusted.path or 'in the settings'} has a damaged certificate") from error
+            raise SettingError(f"The truststore {trusted.path or 'in the settings'} has a corrupt certificate") from error
         # As in Java, every certificate in the truststore is a trust anchor, whether it is self-signed or not.
         context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
 
@@ -174,10 +174,10 @@ class TlsContexts:
         try:
             self._loaded[name] = self._load(settings, name, now_ms)
         except SettingError as error:
-            log.error("renewed certificate cannot be used: the old one goes on serving", extra={"listener": name, "reason": str(error)})
+            log.error("renewed certificate cannot be used; keeping the old one", extra={"listener": name, "reason": str(error)})
             return
         if is_renewed:
-            log.info("certificates were read again", extra={"listener": name})
+            log.info("certificates were reloaded", extra={"listener": name})
 
 
 def principal_source(settings: Settings, listener_name: str) -> Callable[[bytes], str]:
@@ -198,7 +198,7 @@ def principal_source(settings: Settings, listener_name: str) -> Callable[[bytes]
             raise TlsFailure(str(violation)) from violation
         name = mapping.name_of(subject)
         if name is None:
-            raise TlsFailure(f"no rule of {SSL_PRINCIPAL_MAPPING_RULES.name} is about the certificate of {subject}")
+            raise TlsFailure(f"no rule of {SSL_PRINCIPAL_MAPPING_RULES.name} matches the certificate of {subject}")
         return f"{USER_TYPE}:{name}"
 
     return principal_of

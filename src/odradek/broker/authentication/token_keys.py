@@ -83,7 +83,7 @@ class TokenKeys:
         except (JoseError, ValueError) as error:
             if age_ms >= FETCH_INTERVAL_MS_MIN:
                 self._fetch_again()
-            raise Misuse("its signature is not one of the provider's") from error
+            raise Misuse("its signature does not match any key of the provider") from error
         if not isinstance(claims, dict):
             raise Misuse("it is not a well-formed JWT")
         return claims
@@ -96,7 +96,7 @@ class TokenKeys:
         try:
             self._keys = _fetched(self._url)
         except (OSError, ValueError, HTTPException) as error:
-            log.warning("keys of tokens cannot be fetched: the old ones hold", extra={"url": self._url, "reason": str(error)})
+            log.warning("cannot refresh the JWKS; keeping the old keys", extra={"url": self._url, "reason": str(error)})
 
 
 class _NoDowngrade(urllib.request.HTTPRedirectHandler):
@@ -119,8 +119,8 @@ def _fetched(url: str) -> KeySet:
     with urllib.request.build_opener(_NoDowngrade).open(url, timeout=FETCH_TIMEOUT_S) as response:
         data = response.read(KEYS_SIZE_MAX + 1)
     if len(data) > KEYS_SIZE_MAX:
-        raise ValueError(f"more than {KEYS_SIZE_MAX} bytes are no set of keys")
+        raise ValueError(f"the JWKS is larger than {KEYS_SIZE_MAX} bytes")
     try:
         return KeySet.import_key_set(json.loads(data))
     except (JoseError, KeyError, TypeError) as error:
-        raise ValueError("that is no set of keys (JWKS)") from error
+        raise ValueError("the response is not a valid JWKS") from error

@@ -66,7 +66,7 @@ class TokenValidators:
             _check_unsigned_is_intended(settings, listener_name, handler, rules)
             if listener_name not in self._warned:
                 self._warned.add(listener_name)
-                log.warning("OAUTHBEARER takes tokens that nobody has signed", extra={"listener": listener_name})
+                log.warning("OAUTHBEARER accepts unsigned tokens", extra={"listener": listener_name})
             return lambda: BearerExchange(unsigned_claims, rules)
         if handler == UNSIGNED_TOKEN_HANDLER:
             raise SettingError(

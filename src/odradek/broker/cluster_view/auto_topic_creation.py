@@ -93,7 +93,7 @@ class AutoTopicCreation:
         if len(self._metadata.image.topics.by_name) + len(names) > topics_max:
             if self._refused_topics.is_news(AUTO_CREATE_TOPICS_MAX.name, ""):
                 log.warning(
-                    "topics that clients wait for are not made: the cluster has odradek.auto.create.topics.max",
+                    "automatic topic creation is suspended: the cluster has reached odradek.auto.create.topics.max",
                     extra={"topic": names[0], "topics_max": topics_max, "client_id": context.client_id, "client_host": context.client_host},
                 )
             return dict.fromkeys(names, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
@@ -120,12 +120,12 @@ class AutoTopicCreation:
         extra: dict[str, object] = {"topic": refused.name, "error": ErrorCode(refused.error_code).name}
         if refused.error_code == ErrorCode.INVALID_REPLICATION_FACTOR:
             setting = FACTOR_SETTINGS.get(refused.name, DEFAULT_REPLICATION_FACTOR)
-            sentence = f"topic that clients wait for cannot be made: set {setting.name} to the number of brokers or less"
+            sentence = f"cannot auto-create topic: set {setting.name} to the number of brokers or less"
             brokers_up = sum(not broker.is_fenced for broker in self._metadata.image.cluster.brokers.values())
             factor = replication_setting(self._settings, setting, len(self._metadata.image.cluster.brokers))
             extra |= {"replication_factor": factor, "brokers_up": brokers_up}
         else:
-            sentence = "topic that clients wait for cannot be made"
+            sentence = "cannot auto-create topic"
             extra["reason"] = refused.error_message
         if self._refused_topics.is_news(refused.name, f"{sentence} {extra}"):
             log.warning(sentence, extra={**extra, "client_id": context.client_id})
@@ -134,9 +134,9 @@ class AutoTopicCreation:
         self._refused_topics.forget(name)
         extra = {"topic": name, "client_id": context.client_id, "client_host": context.client_host}
         if self._deleted_topics.take_out(name):
-            log.warning("deleted topic was created again because a client asked for it (auto.create.topics.enable)", extra=extra)
+            log.warning("deleted topic was recreated because a client requested it (auto.create.topics.enable)", extra=extra)
         else:
-            log.info("topic was created because a client asked for it", extra=extra)
+            log.info("topic was auto-created on a client's request", extra=extra)
 
 
 def automatic_topic(settings: Settings, name: str, brokers_count: int = 1) -> CreatableTopic:

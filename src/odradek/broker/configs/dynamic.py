@@ -118,7 +118,7 @@ class DynamicConfiguration:
         try:
             return topic_log_configuration(overrides, self._current)
         except SettingError as error:
-            log.error("settings of topic cannot be taken", extra={"topic": topic, "reason": str(error)})
+            log.error("cannot apply the topic's settings", extra={"topic": topic, "reason": str(error)})
         return topic_log_configuration({name: text for name, text in overrides.items() if _is_readable(name, text)}, self._current)
 
     def on_metadata_update(self, delta: MetadataDelta, image: MetadataImage) -> None:
@@ -150,13 +150,13 @@ class DynamicConfiguration:
                 subscriber(change)
             except Exception:
                 # The other subscribers must still be notified, and the new settings remain in effect.
-                log.exception("change of settings was not carried out", extra={"settings": ",".join(names)})
+                log.exception("failed to apply a settings change", extra={"settings": ",".join(names)})
 
 
 def _taken(stored: Mapping[str, str], of_whom: str, *, is_per_broker: bool) -> Mapping[str, str]:
     taken, complaints = applicable(stored, is_per_broker=is_per_broker)
     for complaint in complaints:
-        log.error("stored setting is left out", extra={"of": of_whom, "reason": complaint})
+        log.error("ignoring an invalid stored setting", extra={"of": of_whom, "reason": complaint})
     _warn_of_inert(DYNAMIC_SETTINGS, taken, of_whom)
     return taken
 

@@ -102,7 +102,7 @@ class DecidedQueue:
         try:
             self._perform(effect)
         except Exception:
-            log.exception("what a coordinator has decided could not be done")
+            log.exception("failed to apply a coordinator's result")
 
 
 def tell(then: Then, code: ErrorCode) -> None:
@@ -110,4 +110,4 @@ def tell(then: Then, code: ErrorCode) -> None:
     try:
         then(code)
     except Exception:
-        log.exception("a coordinator's response could not be given")
+        log.exception("failed to send a coordinator's response")

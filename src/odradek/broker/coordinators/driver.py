@@ -174,7 +174,7 @@ class CoordinatorDriver(Generic[AnyShard]):
                 runner.on_metadata_update(delta, image)
             except Exception:
                 # A bug affects only this shard, which is reloaded from its log.
-                log.exception("coordinator could not follow the metadata", extra={"partition": str(runner.partition.topic_partition)})
+                log.exception("coordinator failed to apply a metadata update", extra={"partition": str(runner.partition.topic_partition)})
                 runner.fail()
         for index, partition in led.items():
             if index not in self._runners:
@@ -209,7 +209,7 @@ class CoordinatorDriver(Generic[AnyShard]):
                 runner.after_writes()
             except Exception:
                 # A bug affects only this shard, which is reloaded from its log.
-                log.exception("coordinator could not go on", extra={"partition": str(runner.partition.topic_partition)})
+                log.exception("coordinator failed unexpectedly", extra={"partition": str(runner.partition.topic_partition)})
                 runner.fail()
             if runner.state is RunnerState.FAILED:
                 self._reload(runner)
@@ -285,4 +285,4 @@ class CoordinatorDriver(Generic[AnyShard]):
 
 
 def _refuse_effect(runner: object, effect: object) -> None:
-    raise AssertionError(f"nobody does {effect}")
+    raise AssertionError(f"no handler for {effect}")

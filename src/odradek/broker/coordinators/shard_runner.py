@@ -144,7 +144,7 @@ class ShardRunner(Generic[AnyShard]):
                 self.fail()
                 extra = {"partition": str(self.partition.topic_partition), "reason": str(error)}
                 is_foreseen = isinstance(error, (CorruptRecords, StorageFailure, OSError))
-                log.error("coordinator could not load", extra=extra, exc_info=None if is_foreseen else error)
+                log.error("coordinator failed to load", extra=extra, exc_info=None if is_foreseen else error)
             return
         log.info(
             "coordinator loaded",
@@ -185,7 +185,7 @@ class ShardRunner(Generic[AnyShard]):
         if self._unreadable_count:
             partition = str(self.partition.topic_partition)
             extra = {"partition": partition, "records": self._unreadable_count, "first": self._first_unreadable}
-            log.warning("records that cannot be read were skipped", extra=extra)
+            log.warning("unreadable records were skipped", extra=extra)
         return count
 
     async def _has_paused(self) -> bool:
@@ -258,7 +258,7 @@ class ShardRunner(Generic[AnyShard]):
         try:
             self._take_all(self._shard.act_on_time(now), now)
         except Exception:
-            log.exception("coordinator could not do what was due", extra={"partition": str(self.partition.topic_partition)})
+            log.exception("coordinator failed to run its timers", extra={"partition": str(self.partition.topic_partition)})
             self.fail()
 
     def _take_all(self, outcomes: Iterable[Outcome], now: Moment) -> None:
@@ -275,7 +275,7 @@ class ShardRunner(Generic[AnyShard]):
 
     def marker_staged(self, producer_id: int, *, is_committed: bool) -> None:
         """Apply a transaction marker that was just staged in this partition. Later decisions wait for its commit."""
-        assert self.state is ACTIVE, "whoever loads this partition may or may not have read the marker"
+        assert self.state is ACTIVE, "a loader of this partition may or may not have read the marker"
         self._shard.replay_end_of_transaction(producer_id, is_committed=is_committed)
         self._note_staged(self.partition.log.staged_end_offset)
 

@@ -96,5 +96,5 @@ def read_replicas(
     if selector_class == RACK_AWARE:
         return ReadReplicas(partitions, metadata, endpoints)
     if selector_class is not None:
-        log.warning("replica selector is not known: consumers read from leaders", extra={"class": selector_class, "known": RACK_AWARE})
+        log.warning("unknown replica selector: consumers fetch from leaders", extra={"class": selector_class, "known": RACK_AWARE})
     return None

@@ -276,7 +276,7 @@ class RemoteReads:
             self._opened.move_to_end(part.segment.segment_id)
             self.on_read(read)
         elif not self._threads.begin(read):
-            log.warning("remote read was refused: too many wait", extra={"partition": str(read.partition.topic_partition)})
+            log.warning("remote read was rejected: the queue is full", extra={"partition": str(read.partition.topic_partition)})
             self._finish(read, ErrorCode.UNKNOWN_SERVER_ERROR)
 
     def _on_not_found(self, read: RemoteRead, remote_log: RemoteLog) -> None:

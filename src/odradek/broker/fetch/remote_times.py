@@ -76,7 +76,7 @@ class RemoteTimes:
             searched_to = log.local_log_start_offset
             remote_log = self._logs.remote_log(partition.topic_id, partition.index)
             if remote_log is None:
-                raise StoreUnavailable(f"this node does not know yet what the remote store has of {partition.topic_partition}")
+                raise StoreUnavailable(f"this node has not loaded the remote log metadata of {partition.topic_partition} yet")
             offset = max(offset, find_log_start(remote_log, log.leader_epochs, log.log_start_offset, searched_to).recorded)
             unbroken, end_offset = unbroken_parts(remote_log, log.leader_epochs, offset, searched_to)
             parts = [part for part in unbroken if part.segment.max_timestamp_ms >= timestamp]
@@ -92,7 +92,7 @@ class RemoteTimes:
     async def _search(self, parts: Sequence[RemotePart], timestamp: int, first_offset: int) -> TimestampAt | None:
         search = _Search(self._reader, parts, timestamp, first_offset)
         if not self._threads.begin(search):
-            raise StoreUnavailable("too many reads from the remote store wait already")
+            raise StoreUnavailable("the queue of remote reads is full")
         try:
             return await search.over
         finally:

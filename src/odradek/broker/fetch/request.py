@@ -148,7 +148,7 @@ def _read_tags(frame: FetchFrame, cursor: FrameCursor, version: i64) -> None:
             frame.replica_epoch = _offset(state)
             state.skip_tagged_fields()
             if state.position != value_end:
-                raise ProtocolViolation("the replica state has bytes left over")
+                raise ProtocolViolation("the replica state has trailing bytes")
         count -= 1
 
 

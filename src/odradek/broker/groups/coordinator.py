@@ -63,7 +63,7 @@ class GroupCoordinator(LazyCoordinator["GroupShard"]):
             if resource.type == ResourceType.GROUP and overrides:
                 for name, used in _settings_of(self._parts.configuration)().out_of_bounds(overrides).items():
                     extra = {"group": resource.name, "setting": name, "value": overrides[name], "used": used}
-                    log.warning("setting of a group is out of its bounds", extra=extra)
+                    log.warning("group setting is out of range", extra=extra)
 
     def _make_driver(self) -> CoordinatorDriver[GroupShard]:
         from odradek.broker.coordinators.driver import CoordinatorDriver

@@ -21,7 +21,7 @@ def handle(node: Node, request: DescribeAclsRequest, context: RequestContext) ->
     wanted = filter_of(request)
     if wanted is None:
         return refusals.refusal(
-            request, context, ErrorCode.INVALID_REQUEST, "The filter asks for something that this release does not know."
+            request, context, ErrorCode.INVALID_REQUEST, "The filter contains a value that this release does not recognize."
         )
     resources: dict[tuple[int, str, int], DescribeAclsResource] = {}
     for entry in node.image.acls.entries.values():

@@ -204,7 +204,7 @@ async def _search(node: Node, request: ListOffsetsRequest, search: _Search, vers
     except StorageFailure:
         found = ErrorCode.KAFKA_STORAGE_ERROR
     except OdradekError as error:
-        log.warning("time was not found in remote storage", extra={"partition": str(partition.topic_partition), "reason": str(error)})
+        log.warning("timestamp lookup in remote storage failed", extra={"partition": str(partition.topic_partition), "reason": str(error)})
         found = ErrorCode.UNKNOWN_SERVER_ERROR
     _fill(search.outcome, found, version)
 

@@ -54,7 +54,7 @@ _CODE_BY_KEY: Final[Mapping[int, tuple[ErrorCode, str | None]]] = {
     # Unauthenticated clients may not request tokens, which is checked first.
     **dict.fromkeys(TOKEN_KEYS, (ErrorCode.DELEGATION_TOKEN_REQUEST_NOT_ALLOWED, None)),
 }
-_NOT_SERVED: Final = (ErrorCode.UNSUPPORTED_VERSION, "This API is not served by this release.")
+_NOT_SERVED: Final = (ErrorCode.UNSUPPORTED_VERSION, "This API is not supported by this release.")
 
 
 def handle(node: Node, request: Message, context: RequestContext) -> Message:

@@ -244,13 +244,13 @@ class LogCleaner:
         if held.is_offline:
             return
         if isinstance(error, NoRoom) or (isinstance(error, OSError) and is_shortage(error)):
-            log.warning("log is compacted later, when there is room for a segment more", extra=extra)
+            log.warning("compaction is postponed until there is disk space for another segment", extra=extra)
             self._postpone(held)
         elif isinstance(error, CleanerEnded):
-            log.warning("log is compacted later, because its cleaner has ended", extra=extra)
+            log.warning("compaction is postponed because the cleaner process exited", extra=extra)
             self._postpone(held)
         elif isinstance(error, OSError):
-            log.error("log could not be compacted because its disk has failed", extra=extra)
+            log.error("compaction failed because of a disk error", extra=extra)
             held.location.disk.on_failure(error)
         else:
             self._set_aside(held, error)
@@ -261,7 +261,7 @@ class LogCleaner:
     def _set_aside(self, held: Log, error: Exception) -> None:
         self._uncleanable[held.topic_partition] = held
         log.error(
-            "log cannot be compacted and is set aside until the next start: it grows",
+            "log is marked uncleanable until the next restart and will keep growing",
             extra={"partition": str(held.topic_partition), "reason": str(error)},
             # Corruption is a disk problem. Any other error is a bug and gets a traceback.
             exc_info=None if isinstance(error, OdradekError) else error,

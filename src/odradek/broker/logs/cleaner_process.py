@@ -60,8 +60,8 @@ class _CleanerProcess:
         except (EOFError, BrokenPipeError):
             code = process.wait()
             self.end()
-            how = f"ended by {signal.Signals(-code).name}" if code < 0 else f"over, with exit code {code}"
-            raise CleanerEnded(f"the process that compacted it was {how}") from None
+            how = f"was killed by {signal.Signals(-code).name}" if code < 0 else f"exited with code {code}"
+            raise CleanerEnded(f"the cleaner process {how}") from None
         if isinstance(response, Exception):
             raise response
         return response
@@ -79,7 +79,7 @@ def _begun() -> subprocess.Popen[bytes]:
     try:
         return subprocess.Popen(own_program(PROGRAM), stdin=subprocess.PIPE, stdout=subprocess.PIPE)
     except OSError as error:
-        raise CleanerEnded(f"no process could be begun: {error}") from error
+        raise CleanerEnded(f"cannot start the cleaner process: {error}") from error
 
 
 def _may_go_on(pace: CleanerPace, byte_count: int) -> bool:

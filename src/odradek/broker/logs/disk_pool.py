@@ -36,5 +36,5 @@ def disk_pool(threads: int = POOL_THREADS) -> ThreadPoolExecutor:
     except RuntimeError as error:
         together.abort()
         pool.shutdown(wait=True, cancel_futures=True)
-        raise StartRefused(f"the system gives this node no {threads} threads: {error}") from error
+        raise StartRefused(f"cannot start {threads} disk threads: {error}") from error
     return pool

@@ -83,8 +83,8 @@ class GroupCommit:
                 continue
             except Exception as error:
                 # This is a bug, but it must not block this disk's rounds.
-                log.exception("flush could not begin", extra={"partition": str(partition.topic_partition)})
-                errors[partition] = StorageFailure(f"the flush of {partition.topic_partition} could not begin: {error!r}")
+                log.exception("flush could not start", extra={"partition": str(partition.topic_partition)})
+                errors[partition] = StorageFailure(f"the flush of {partition.topic_partition} could not start: {error!r}")
                 continue
             if work is not None:
                 works.append((partition, work))

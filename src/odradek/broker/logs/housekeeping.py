@@ -224,7 +224,7 @@ class LogHousekeeping:
                 return False
             work = make_way(held, now_ms)
         except (StorageFailure, OSError) as error:
-            log.error("old segments were not dropped", extra={"partition": str(held.topic_partition), "reason": str(error)})
+            log.error("failed to delete old segments", extra={"partition": str(held.topic_partition), "reason": str(error)})
             return False
         if work is not None:
             works.append((held, work))
@@ -254,7 +254,7 @@ class LogHousekeeping:
                 partition.log_start_moved()
             return bool(old_segments(held, now_ms, 1).segments)
         except (StorageFailure, OSError) as error:
-            log.error("old segments were not dropped", extra={"partition": str(held.topic_partition), "reason": str(error)})
+            log.error("failed to delete old segments", extra={"partition": str(held.topic_partition), "reason": str(error)})
             return False
 
     def _partition_of(self, held: Log) -> Partition | None:
@@ -307,7 +307,7 @@ class LogHousekeeping:
         if removal.cancelled():
             return
         for path, is_directory, error in removal.result():
-            log.warning("deleted files could not be removed and are tried again", extra={"path": path, "reason": str(error)})
+            log.warning("failed to remove deleted files; retrying", extra={"path": path, "reason": str(error)})
             self._logs.deletions.add_again(path, self._clock.monotonic_ms() + REMOVAL_RETRY_MS, is_directory=is_directory)
 
     async def _forget_gone_logs(self) -> None:
@@ -327,7 +327,7 @@ class LogHousekeeping:
 
 def _report_dropped(held: Log, reasons: list[Reason]) -> None:
     log.info(
-        "dropped old segments",
+        "deleted old segments",
         extra={
             "partition": str(held.topic_partition),
             "segments": len(reasons),

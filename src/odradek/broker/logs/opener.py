@@ -147,7 +147,7 @@ class LogOpener:
         if self._on_progress is not None:
             self._on_progress(progress)
         if self._is_interrupted:
-            log.warning("opening of logs was interrupted, the next start begins anew", extra=_fields(progress))
+            log.warning("log loading was interrupted; the next start repeats it", extra=_fields(progress))
         elif progress.logs_total:
             log.info("logs are open", extra=_fields(progress))
 

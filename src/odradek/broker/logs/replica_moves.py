@@ -100,7 +100,7 @@ class ReplicaMoves:
         log.info("replica is being moved", extra=extra)
         try:
             has_moved = await self._move(move)
-            log.info("replica was moved" if has_moved else "replica stays where it is", extra=extra)
+            log.info("replica was moved" if has_moved else "replica was not moved", extra=extra)
             if has_moved:
                 await self._note_moved(partition)
         except (OSError, StorageFailure) as error:

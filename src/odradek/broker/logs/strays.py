@@ -50,7 +50,7 @@ def set_strays_aside(logs: LogDirectories, image: MetadataImage) -> None:
         try:
             logs.set_aside(held.topic_partition)
         except StorageFailure as error:
-            log.error("stray log could not be set aside", extra={"partition": str(held.topic_partition), "reason": str(error)})
+            log.error("stray log could not be renamed", extra={"partition": str(held.topic_partition), "reason": str(error)})
             continue
         log.warning(
             "log belongs to no partition of the cluster and is set aside",

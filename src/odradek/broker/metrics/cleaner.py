@@ -14,24 +14,22 @@ from odradek.storage.log.log import Log
 BY_DIRECTORY: Final = ("logDirectory",)
 
 UNCLEANABLE: Final = Metric(
-    "kafka_log_logcleanermanager_uncleanable_partitions_count", BY_DIRECTORY, "Logs that cannot be compacted, because a segment is damaged."
+    "kafka_log_logcleanermanager_uncleanable_partitions_count", BY_DIRECTORY, "Number of uncleanable logs, which have a corrupt segment."
 )
-UNCLEANABLE_BYTES: Final = Metric("kafka_log_logcleanermanager_uncleanable_bytes", BY_DIRECTORY, "The bytes of these logs.")
-DIRTIEST: Final = Metric(
-    "kafka_log_logcleanermanager_max_dirty_percent", (), "How much of the dirtiest log that can be compacted is dirty, in percent."
-)
+UNCLEANABLE_BYTES: Final = Metric("kafka_log_logcleanermanager_uncleanable_bytes", BY_DIRECTORY, "Total size of uncleanable logs in bytes.")
+DIRTIEST: Final = Metric("kafka_log_logcleanermanager_max_dirty_percent", (), "Highest dirty ratio of any cleanable log, in percent.")
 SINCE_LAST_LOOK: Final = Metric(
-    "kafka_log_logcleanermanager_time_since_last_run_ms", (), "How long ago a log to compact was looked for last, in milliseconds."
+    "kafka_log_logcleanermanager_time_since_last_run_ms", (), "Time since the cleaner last searched for a log to compact, in milliseconds."
 )
-DURATION: Final = Metric("kafka_log_logcleaner_max_clean_time_secs", (), "How long the last compaction of a log took, in seconds.")
+DURATION: Final = Metric("kafka_log_logcleaner_max_clean_time_secs", (), "Duration of the last log compaction, in seconds.")
 RECOPIED: Final = Metric(
-    "kafka_log_logcleaner_cleaner_recopy_percent", (), "How much of what was read in the last compaction was written again, in percent."
+    "kafka_log_logcleaner_cleaner_recopy_percent", (), "Percentage of the bytes read in the last compaction that were rewritten."
 )
 MEMORY: Final = Metric(
-    "kafka_log_logcleaner_max_buffer_utilization_percent", (), "How full the table of keys was in the last compaction, in percent."
+    "kafka_log_logcleaner_max_buffer_utilization_percent", (), "Utilization of the deduplication buffer in the last compaction, in percent."
 )
 DELAY: Final = Metric(
-    "kafka_log_logcleaner_max_compaction_delay_secs", (), "For how long a log is overdue by its max.compaction.lag.ms, in seconds."
+    "kafka_log_logcleaner_max_compaction_delay_secs", (), "Longest delay of a compaction beyond max.compaction.lag.ms, in seconds."
 )
 
 

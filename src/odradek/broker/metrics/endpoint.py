@@ -90,7 +90,7 @@ class MetricsEndpoint:
             # The transport flushes its buffer before it closes.
             writer.close()
         except (OSError, TimeoutError) as error:
-            log.debug("client did not take the metrics", extra={"reason": str(error) or type(error).__name__})
+            log.debug("client did not read the metrics response", extra={"reason": str(error) or type(error).__name__})
             writer.transport.abort()
 
     async def _asked(self, reader: asyncio.StreamReader) -> tuple[HTTPStatus, bool]:

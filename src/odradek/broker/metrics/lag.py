@@ -28,44 +28,42 @@ GROUP_PARTITIONS_MAX: Final = 200_000
 CURRENT_OFFSET: Final = Metric(
     "kafka_consumergroup_current_offset",
     ("consumergroup", "topic", "partition"),
-    "The offset that a consumer group has committed for a partition. Only of groups that this node coordinates.",
+    "Committed offset of a consumer group in a partition, for groups that this node coordinates.",
 )
 LAG: Final = Metric(
     "kafka_consumergroup_lag",
     ("consumergroup", "topic", "partition"),
-    "How many offsets a consumer group is behind the high watermark of a partition. Only of groups that this node coordinates, "
-    "in partitions that it leads.",
+    "Lag of a consumer group relative to the high watermark, for groups that this node coordinates and partitions that it leads.",
 )
 CURRENT_OFFSET_SUM: Final = Metric(
     "kafka_consumergroup_current_offset_sum",
     ("consumergroup", "topic"),
-    "The sum of the offsets that a consumer group has committed for the partitions of a topic. Only of groups that this node coordinates.",
+    "Sum of a consumer group's committed offsets in a topic, for groups that this node coordinates.",
 )
 LAG_SUM: Final = Metric(
     "kafka_consumergroup_lag_sum",
     ("consumergroup", "topic"),
-    "The sum of a consumer group's lags in the partitions of a topic. Only of groups that this node coordinates, "
-    "and of partitions that it leads.",
+    "Total lag of a consumer group in a topic, for groups that this node coordinates and partitions that it leads.",
 )
 MEMBERS: Final = Metric(
     "kafka_consumergroup_members",
     ("consumergroup",),
-    "How many members a consumer group has. Only of groups that this node coordinates.",
+    "Number of members of a consumer group, for groups that this node coordinates.",
 )
 END_OFFSET: Final = Metric(
     "kafka_topic_partition_current_offset",
     ("topic", "partition"),
-    "The high watermark of a partition, up to which consumers can read. Only of partitions that this node leads.",
+    "High watermark of a partition that this node leads.",
 )
 OLDEST_OFFSET: Final = Metric(
     "kafka_topic_partition_oldest_offset",
     ("topic", "partition"),
-    "The offset of the first record that a partition still has. Only of partitions that this node leads.",
+    "Log start offset of a partition that this node leads.",
 )
 OMITTED: Final = Metric(
     "odradek_consumergroup_partitions_omitted",
     (),
-    f"How many partitions of consumer groups appear in the sums by topic only, because there are more than {GROUP_PARTITIONS_MAX}.",
+    f"Number of group partitions that are reported only in the per-topic sums, because there are more than {GROUP_PARTITIONS_MAX}.",
 )
 
 

@@ -108,7 +108,7 @@ def _fields(data: bytes) -> Iterator[Field]:
         if kind == _BYTES:
             size, position = _varint(data, position)
         if size < 0 or position + size > len(data):
-            raise ProtocolViolation("metrics are not in the form of OpenTelemetry")
+            raise ProtocolViolation("metrics are not valid OTLP")
         piece = data[position : position + size]
         position += size
         yield key >> 3, piece if kind == _BYTES else int.from_bytes(piece, "little")
@@ -123,4 +123,4 @@ def _varint(data: bytes, position: int) -> tuple[int, int]:
         if byte < 0x80:
             return value, position
         shift += 7
-    raise ProtocolViolation("metrics are not in the form of OpenTelemetry")
+    raise ProtocolViolation("metrics are not valid OTLP")

@@ -17,21 +17,25 @@ from odradek.broker.metrics.text import COUNTER, Family, Metric, Value, escaped
 if TYPE_CHECKING:
     from odradek.storage.directories.directory_set import DirectorySet
 
-CPU: Final = Metric("process_cpu_seconds_total", (), "Processor time that the node has used.", COUNTER)
-MEMORY: Final = Metric("process_resident_memory_bytes", (), "Memory that the node has.")
-OPEN_FILES: Final = Metric("process_open_fds", (), "Files and connections that the node has open.")
-DISK_READ: Final = Metric("kafka_server_kafkaserver_linux_disk_read_bytes", (), "Bytes that the node has had read from disks.")
-DISK_WRITTEN: Final = Metric("kafka_server_kafkaserver_linux_disk_write_bytes", (), "Bytes that the node has had written to disks.")
-CONNECTIONS: Final = Metric("kafka_server_socket_server_metrics_connection_count", ("listener",), "Connections that are open, by listener.")
-OFFLINE_DIRECTORIES: Final = Metric("kafka_log_logmanager_offlinelogdirectorycount", (), "Log directories whose disk has failed.")
+CPU: Final = Metric("process_cpu_seconds_total", (), "CPU time used by the node.", COUNTER)
+MEMORY: Final = Metric("process_resident_memory_bytes", (), "Resident memory of the node.")
+OPEN_FILES: Final = Metric("process_open_fds", (), "Number of open file descriptors.")
+DISK_READ: Final = Metric("kafka_server_kafkaserver_linux_disk_read_bytes", (), "Bytes that the node has read from disk.")
+DISK_WRITTEN: Final = Metric("kafka_server_kafkaserver_linux_disk_write_bytes", (), "Bytes that the node has written to disk.")
+CONNECTIONS: Final = Metric("kafka_server_socket_server_metrics_connection_count", ("listener",), "Open connections, by listener.")
+OFFLINE_DIRECTORIES: Final = Metric("kafka_log_logmanager_offlinelogdirectorycount", (), "Number of offline log directories.")
 # One event loop replaces both of Apache Kafka's thread pools, and dashboards have a panel for each.
 IDLE: Final = (
     Metric(
         "kafka_network_socketserver_networkprocessoravgidle_percent",
         (),
-        "The part of its time, from 0 to 1, in which the event loop had nothing to do.",
+        "Fraction of time that the event loop was idle, from 0 to 1.",
     ),
-    Metric("kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent", (), "The same: requests are handled in the event loop."),
+    Metric(
+        "kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent",
+        (),
+        "Fraction of time that the event loop, which handles requests, was idle.",
+    ),
 )
 
 # The shortest measurement interval. More frequent scrapes repeat the previous value.

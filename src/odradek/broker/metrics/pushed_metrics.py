@@ -90,7 +90,7 @@ class PushedMetrics:
         for name, values in values_by_name.items():
             # Prometheus treats a label with an empty value as absent.
             names = sorted({label for found, _ in values for label in found})
-            metric = Metric(name, names, "What clients have pushed (KIP-714).", self._kinds[name])
+            metric = Metric(name, names, "Metrics pushed by clients (KIP-714).", self._kinds[name])
             yield metric, _lines(values, names)
 
 

@@ -15,21 +15,21 @@ if TYPE_CHECKING:
     from odradek.broker.quorum.metadata_publisher import MetadataPublisher
     from odradek.broker.quorum.raft_driver import RaftDriver
 
-ACTIVE: Final = Metric("kafka_controller_kafkacontroller_activecontrollercount", (), "1 on the node that decides for the cluster, else 0.")
+ACTIVE: Final = Metric("kafka_controller_kafkacontroller_activecontrollercount", (), "1 on the active controller, else 0.")
 OFFLINE: Final = Metric("kafka_controller_kafkacontroller_offlinepartitionscount", (), "Partitions of the cluster without a leader.")
 NOT_PREFERRED: Final = Metric(
-    "kafka_controller_kafkacontroller_preferredreplicaimbalancecount", (), "Partitions that another replica leads than the first one."
+    "kafka_controller_kafkacontroller_preferredreplicaimbalancecount", (), "Partitions that are not led by their preferred replica."
 )
-TOPICS: Final = Metric("kafka_controller_kafkacontroller_globaltopiccount", (), "Topics of the cluster.")
-PARTITIONS: Final = Metric("kafka_controller_kafkacontroller_globalpartitioncount", (), "Partitions of the cluster.")
-ACTIVE_BROKERS: Final = Metric("kafka_controller_kafkacontroller_activebrokercount", (), "Brokers that serve.")
-FENCED_BROKERS: Final = Metric("kafka_controller_kafkacontroller_fencedbrokercount", (), "Brokers that are registered and do not serve.")
+TOPICS: Final = Metric("kafka_controller_kafkacontroller_globaltopiccount", (), "Number of topics in the cluster.")
+PARTITIONS: Final = Metric("kafka_controller_kafkacontroller_globalpartitioncount", (), "Number of partitions in the cluster.")
+ACTIVE_BROKERS: Final = Metric("kafka_controller_kafkacontroller_activebrokercount", (), "Number of active brokers.")
+FENCED_BROKERS: Final = Metric("kafka_controller_kafkacontroller_fencedbrokercount", (), "Number of fenced brokers.")
 
-STATE: Final = Metric("kafka_server_raftmetrics_current_state", ("current_state",), "1, with what this node is in the quorum as a label.")
-LEADER: Final = Metric("kafka_server_raftmetrics_current_leader", (), "The node that leads the quorum, -1 while nobody does.")
+STATE: Final = Metric("kafka_server_raftmetrics_current_state", ("current_state",), "1, with this node's quorum state as a label.")
+LEADER: Final = Metric("kafka_server_raftmetrics_current_leader", (), "Node id of the quorum leader, or -1 if there is none.")
 EPOCH: Final = Metric("kafka_server_raftmetrics_current_epoch", (), "The epoch of the quorum.")
-HIGH_WATERMARK: Final = Metric("kafka_server_raftmetrics_high_watermark", (), "Up to where the metadata log is committed.")
-LOG_END: Final = Metric("kafka_server_raftmetrics_log_end_offset", (), "Where the metadata log of this node ends.")
+HIGH_WATERMARK: Final = Metric("kafka_server_raftmetrics_high_watermark", (), "High watermark of the metadata log.")
+LOG_END: Final = Metric("kafka_server_raftmetrics_log_end_offset", (), "End offset of this node's metadata log.")
 
 OBSERVER: Final = "observer"
 

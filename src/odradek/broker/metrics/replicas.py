@@ -21,58 +21,57 @@ if TYPE_CHECKING:
 BY_TOPIC: Final = ("topic",)
 BY_PARTITION: Final = ("topic", "partition")
 
-PARTITIONS: Final = Metric("kafka_server_replicamanager_partitioncount", (), "How many replicas this node holds.")
-LEADERS: Final = Metric("kafka_server_replicamanager_leadercount", (), "How many partitions this node leads.")
+PARTITIONS: Final = Metric("kafka_server_replicamanager_partitioncount", (), "Number of replicas on this node.")
+LEADERS: Final = Metric("kafka_server_replicamanager_leadercount", (), "Number of partitions that this node leads.")
 UNDER_REPLICATED: Final = Metric(
-    "kafka_server_replicamanager_underreplicatedpartitions", (), "How many of the partitions that this node leads lack an in-sync replica."
+    "kafka_server_replicamanager_underreplicatedpartitions", (), "Number of under-replicated partitions that this node leads."
 )
 UNDER_MINIMUM_COUNT: Final = Metric(
-    "kafka_server_replicamanager_underminisrpartitioncount", (), "How many of the partitions that this node leads refuse acks=all."
+    "kafka_server_replicamanager_underminisrpartitioncount",
+    (),
+    "Number of partitions led by this node whose ISR is below min.insync.replicas.",
 )
 AT_MINIMUM_COUNT: Final = Metric(
     "kafka_server_replicamanager_atminisrpartitioncount",
     (),
-    "How many of the partitions that this node leads refuse acks=all once another replica is lost.",
+    "Number of partitions led by this node whose ISR is exactly at min.insync.replicas.",
 )
-SHRINKS: Final = Metric(
-    "kafka_server_replicamanager_isrshrinks_total", (), "How often a follower has left the in-sync set of a partition led here.", COUNTER
-)
+SHRINKS: Final = Metric("kafka_server_replicamanager_isrshrinks_total", (), "ISR shrinks of partitions that this node leads.", COUNTER)
 EXPANSIONS: Final = Metric(
-    "kafka_server_replicamanager_isrexpands_total", (), "How often a follower has joined the in-sync set of a partition led here.", COUNTER
+    "kafka_server_replicamanager_isrexpands_total", (), "ISR expansions of partitions that this node leads.", COUNTER
 )
-MAX_LAG: Final = Metric(
-    "kafka_server_replicafetchermanager_maxlag", ("clientId",), "The greatest lag of a replica that this node copies from its leader."
-)
+MAX_LAG: Final = Metric("kafka_server_replicafetchermanager_maxlag", ("clientId",), "Maximum lag of this node's follower replicas.")
 FOLLOWER_LAG: Final = Metric(
     "kafka_server_fetcherlagmetrics_consumerlag",
     ("clientId", *BY_PARTITION),
-    "How many offsets a replica of this node is behind the high watermark of its leader.",
+    "Lag of a follower replica relative to its leader's high watermark, in offsets.",
 )
-REPLICAS: Final = Metric("kafka_cluster_partition_replicascount", BY_PARTITION, "How many replicas a partition has that this node leads.")
-IN_SYNC: Final = Metric(
-    "kafka_cluster_partition_insyncreplicascount", BY_PARTITION, "How many replicas are in sync of a partition that this node leads."
-)
+REPLICAS: Final = Metric("kafka_cluster_partition_replicascount", BY_PARTITION, "Number of replicas of a partition that this node leads.")
+IN_SYNC: Final = Metric("kafka_cluster_partition_insyncreplicascount", BY_PARTITION, "ISR size of a partition that this node leads.")
 UNDER_MINIMUM: Final = Metric(
-    "kafka_cluster_partition_underminisr", BY_PARTITION, "1 where too few replicas are in sync for acks=all, of partitions led here."
+    "kafka_cluster_partition_underminisr", BY_PARTITION, "1 if the ISR of a partition that this node leads is below min.insync.replicas."
 )
 AT_MINIMUM: Final = Metric(
-    "kafka_cluster_partition_atminisr", BY_PARTITION, "1 where acks=all is refused once another replica is lost, of partitions led here."
+    "kafka_cluster_partition_atminisr", BY_PARTITION, "1 if the ISR of a partition that this node leads is exactly at min.insync.replicas."
 )
-LOG_SIZE: Final = Metric("kafka_log_log_size", BY_PARTITION, "The bytes of a replica's log on this node.")
+LOG_SIZE: Final = Metric("kafka_log_log_size", BY_PARTITION, "Size of a replica's log on this node, in bytes.")
 
 MESSAGES_IN: Final = Metric(
-    "kafka_server_brokertopicmetrics_messagesin_total", BY_TOPIC, "Records that were appended by leaders here.", COUNTER
+    "kafka_server_brokertopicmetrics_messagesin_total", BY_TOPIC, "Records appended to partitions that this node leads.", COUNTER
 )
-BYTES_IN: Final = Metric("kafka_server_brokertopicmetrics_bytesin_total", BY_TOPIC, "Bytes that were appended by leaders here.", COUNTER)
-BYTES_OUT: Final = Metric("kafka_server_brokertopicmetrics_bytesout_total", BY_TOPIC, "Bytes that consumers were given here.", COUNTER)
-REPLICATED_OUT: Final = Metric(
-    "kafka_server_brokertopicmetrics_replicationbytesout_total", BY_TOPIC, "Bytes that followers were given here.", COUNTER
+BYTES_IN: Final = Metric(
+    "kafka_server_brokertopicmetrics_bytesin_total", BY_TOPIC, "Bytes appended to partitions that this node leads.", COUNTER
 )
+BYTES_OUT: Final = Metric("kafka_server_brokertopicmetrics_bytesout_total", BY_TOPIC, "Bytes sent to consumers.", COUNTER)
+REPLICATED_OUT: Final = Metric("kafka_server_brokertopicmetrics_replicationbytesout_total", BY_TOPIC, "Bytes sent to followers.", COUNTER)
 PRODUCES: Final = Metric(
-    "kafka_server_brokertopicmetrics_totalproducerequests_total", BY_TOPIC, "Batches that were taken for a partition led here.", COUNTER
+    "kafka_server_brokertopicmetrics_totalproducerequests_total", BY_TOPIC, "Batches accepted for partitions that this node leads.", COUNTER
 )
 FETCHES: Final = Metric(
-    "kafka_server_brokertopicmetrics_totalfetchrequests_total", BY_TOPIC, "Responses to fetches that had news of a partition.", COUNTER
+    "kafka_server_brokertopicmetrics_totalfetchrequests_total",
+    BY_TOPIC,
+    "Fetch responses that included a partition's data or updates.",
+    COUNTER,
 )
 
 # The `clientId` label of Kafka's replica fetcher metrics.

@@ -26,11 +26,11 @@ TIMES_MAX: Final = 2048
 PERCENTILES: Final = ((0.5, "0.50"), (0.95, "0.95"), (0.99, "0.99"), (0.999, "0.999"))
 NS_PER_MS: Final = 1_000_000
 
-REQUESTS: Final = Metric("kafka_network_requestmetrics_requests_total", ("request",), "Requests that came, by API.", COUNTER)
+REQUESTS: Final = Metric("kafka_network_requestmetrics_requests_total", ("request",), "Requests received, by API.", COUNTER)
 TOTAL_TIME: Final = Metric(
     "kafka_network_requestmetrics_totaltimems",
     ("request", "quantile"),
-    f"Milliseconds from a request to its whole response, of the last {TIMES_MAX} that were timed.",
+    f"Total request time in milliseconds, over the last {TIMES_MAX} sampled requests.",
 )
 
 

@@ -19,20 +19,22 @@ BY_TOPIC: Final = ("topic",)
 BY_PARTITION: Final = ("topic", "partition")
 _TOPICS: Final = "kafka_server_brokertopicmetrics_"
 
-COPIES: Final = Metric(f"{_TOPICS}remotecopyrequests_total", BY_TOPIC, "How often the store was asked to take a segment.", COUNTER)
-COPIED_BYTES: Final = Metric(f"{_TOPICS}remotecopybytes_total", BY_TOPIC, "Bytes of segments that were copied to the store.", COUNTER)
-FAILED_COPIES: Final = Metric(f"{_TOPICS}remotecopyerrors_total", BY_TOPIC, "How often the store did not take a segment.", COUNTER)
-DELETIONS: Final = Metric(f"{_TOPICS}remotedeleterequests_total", BY_TOPIC, "How often the store was asked to delete a segment.", COUNTER)
-FAILED_DELETIONS: Final = Metric(f"{_TOPICS}remotedeleteerrors_total", BY_TOPIC, "How often the store did not delete a segment.", COUNTER)
-COPY_LAG_BYTES: Final = Metric(f"{_TOPICS}remotecopylagbytes", BY_PARTITION, "Bytes of closed segments that are not in the store yet.")
-COPY_LAG_SEGMENTS: Final = Metric(f"{_TOPICS}remotecopylagsegments", BY_PARTITION, "Closed segments that are not in the store yet.")
-DELETE_LAG_BYTES: Final = Metric(
-    f"{_TOPICS}remotedeletelagbytes", BY_PARTITION, "Bytes of segments whose deletion has begun and not ended."
+COPIES: Final = Metric(f"{_TOPICS}remotecopyrequests_total", BY_TOPIC, "Remote segment copy requests.", COUNTER)
+COPIED_BYTES: Final = Metric(f"{_TOPICS}remotecopybytes_total", BY_TOPIC, "Bytes copied to the remote store.", COUNTER)
+FAILED_COPIES: Final = Metric(f"{_TOPICS}remotecopyerrors_total", BY_TOPIC, "Failed remote segment copies.", COUNTER)
+DELETIONS: Final = Metric(f"{_TOPICS}remotedeleterequests_total", BY_TOPIC, "Remote segment delete requests.", COUNTER)
+FAILED_DELETIONS: Final = Metric(f"{_TOPICS}remotedeleteerrors_total", BY_TOPIC, "Failed remote segment deletions.", COUNTER)
+COPY_LAG_BYTES: Final = Metric(
+    f"{_TOPICS}remotecopylagbytes", BY_PARTITION, "Bytes of closed segments that are not yet copied to the remote store."
 )
-DELETE_LAG_SEGMENTS: Final = Metric(f"{_TOPICS}remotedeletelagsegments", BY_PARTITION, "Segments whose deletion has begun and not ended.")
-REMOTE_SIZE: Final = Metric(f"{_TOPICS}remotelogsizebytes", BY_PARTITION, "Bytes of a partition in the store.")
+COPY_LAG_SEGMENTS: Final = Metric(
+    f"{_TOPICS}remotecopylagsegments", BY_PARTITION, "Closed segments that are not yet copied to the remote store."
+)
+DELETE_LAG_BYTES: Final = Metric(f"{_TOPICS}remotedeletelagbytes", BY_PARTITION, "Bytes of remote segments whose deletion is in progress.")
+DELETE_LAG_SEGMENTS: Final = Metric(f"{_TOPICS}remotedeletelagsegments", BY_PARTITION, "Remote segments whose deletion is in progress.")
+REMOTE_SIZE: Final = Metric(f"{_TOPICS}remotelogsizebytes", BY_PARTITION, "Size of a partition in the remote store, in bytes.")
 REMOTE_SEGMENTS: Final = Metric(
-    f"{_TOPICS}remotelogmetadatacount", BY_PARTITION, "Segments that are known to be in the store, or on their way."
+    f"{_TOPICS}remotelogmetadatacount", BY_PARTITION, "Segments that are in the remote store or are being copied."
 )
 
 

@@ -19,17 +19,19 @@ if TYPE_CHECKING:
 
 _BY_PARTITION: Final = ("topic", "partition")
 
-BROKERS: Final = Metric("kafka_brokers", (), "Brokers of the cluster that serve.")
+BROKERS: Final = Metric("kafka_brokers", (), "Number of active brokers.")
 BROKER: Final = Metric("kafka_broker_info", ("id", "address"), "1, with this broker's id and address as labels.")
 PARTITIONS: Final = Metric("kafka_topic_partitions", ("topic",), "Partitions of a topic that this node leads.")
-LEADER: Final = Metric("kafka_topic_partition_leader", _BY_PARTITION, "The broker that leads a partition. Only of partitions led here.")
+LEADER: Final = Metric("kafka_topic_partition_leader", _BY_PARTITION, "Leader of a partition, for partitions that this node leads.")
 IS_PREFERRED: Final = Metric(
-    "kafka_topic_partition_leader_is_preferred", _BY_PARTITION, "1 where the first of the replicas leads, of partitions led here."
+    "kafka_topic_partition_leader_is_preferred",
+    _BY_PARTITION,
+    "1 if the preferred replica is the leader, for partitions that this node leads.",
 )
-REPLICAS: Final = Metric("kafka_topic_partition_replicas", _BY_PARTITION, "Replicas of a partition that this node leads.")
-IN_SYNC: Final = Metric("kafka_topic_partition_in_sync_replica", _BY_PARTITION, "Replicas in sync of a partition that this node leads.")
+REPLICAS: Final = Metric("kafka_topic_partition_replicas", _BY_PARTITION, "Number of replicas of a partition that this node leads.")
+IN_SYNC: Final = Metric("kafka_topic_partition_in_sync_replica", _BY_PARTITION, "ISR size of a partition that this node leads.")
 UNDER_REPLICATED: Final = Metric(
-    "kafka_topic_partition_under_replicated_partition", _BY_PARTITION, "1 where a replica is not in sync, of partitions led here."
+    "kafka_topic_partition_under_replicated_partition", _BY_PARTITION, "1 if a partition that this node leads is under-replicated."
 )
 
 

@@ -87,7 +87,7 @@ class Conversions:
         for part in frame.parts:
             if not part.is_to_look_into:
                 continue
-            assert part.header is not None, "the header has said so"
+            assert part.header is not None, "the header was already checked"
             rules: ProduceRules = part.partition.produce_rules
             work = Work(part, data, rules, now_ms, self._opened_bytes_max)
             if is_prompt(part.header, rules):

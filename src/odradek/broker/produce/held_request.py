@@ -52,7 +52,7 @@ class HeldRequest:
         try:
             self._produce.take_converted(connection, self._frame, self._data)
         except Exception as error:  # a bug: close only this connection
-            self._fail("a produce request could not be decided", error)
+            self._fail("a produce request could not be processed", error)
 
     def give_up(self, reason: str, error: BaseException) -> None:
         """Close the connection, because the awaited operation failed."""
@@ -66,5 +66,5 @@ class HeldRequest:
         self._held.fulfil([])
 
     def _fail(self, reason: str, error: BaseException) -> None:
-        log.error("a produce request could not go on", extra={"reason": reason}, exc_info=error)
+        log.error("a produce request failed unexpectedly", extra={"reason": reason}, exc_info=error)
         self._connection.close(reason)

@@ -167,7 +167,7 @@ class ProducePath(ProduceStages):
         """With acks=0 there is no response, so an error closes the connection, which makes the client refresh its metadata."""
         for part in frame.parts:
             if part.error_code != 0:
-                connection.close(f"a produce request with acks=0 was refused with error {part.error_code}")
+                connection.close(f"a produce request with acks=0 was rejected with error {part.error_code}")
                 break
         if is_appended:
             self._appends.add_response(connection, frame, b"")

@@ -180,7 +180,7 @@ class QueuedResponse:
         connection.outgoing_size -= len(self.response)
 
     def _leave(self) -> None:
-        assert self._held is not None, "it was taken back before it waited"
+        assert self._held is not None, "the response was cancelled before it was queued"
         self.connection.outgoing_size -= self._unwritten_bytes
         if self.frame.acks != NO_ACKS:
             self._held.fulfil([self.response if self._code_by_part is None else self._with_errors(self._code_by_part)])

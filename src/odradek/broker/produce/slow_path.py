@@ -67,7 +67,7 @@ class ProduceSlowPath:
         """
         size = int(batch_size_at(data, part.start, part.end))
         if size < 0:
-            part.error_message = "The records begin with a size or a magic that no record batch has."
+            part.error_message = "The records start with an invalid batch size or magic byte."
         elif size > 0 and part.error_code == ErrorCode.INVALID_RECORD and _is_one_batch_of_magic_2(data, part, size):
             part.log_start_offset = partition.log.log_start_offset
 

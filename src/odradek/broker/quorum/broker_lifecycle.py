@@ -94,7 +94,7 @@ class BrokerLifecycle:
                     await asyncio.sleep(CATCH_UP_PAUSE_S)
         except TimeoutError as timeout:
             limit = f"initial.broker.registration.timeout.ms={self._registration_timeout_ms}"
-            raise StartRefused(f"the controller did not let this broker serve within {limit}") from timeout
+            raise StartRefused(f"the controller did not unfence this broker within {limit}") from timeout
         log.info("broker registered", extra={"node": self._node_id, "broker_epoch": self.epoch})
 
     async def _is_unfenced(self) -> bool:
@@ -121,9 +121,9 @@ class BrokerLifecycle:
                 return cast(BrokerRegistrationResponse, response).broker_epoch
             except RequestRefused as refusal:
                 if refusal.code is ErrorCode.DUPLICATE_BROKER_REGISTRATION:
-                    log.info("broker waits for the session of its last run to end", extra={"node": self._node_id})
+                    log.info("waiting for this broker's previous session to expire", extra={"node": self._node_id})
                 elif refusal.code in _TRY_AGAIN:
-                    log.warning("registration was refused and is tried again", extra={"node": self._node_id, "error": refusal.code.name})
+                    log.warning("broker registration was rejected; retrying", extra={"node": self._node_id, "error": refusal.code.name})
                 else:
                     raise
                 await asyncio.sleep(REGISTRATION_PAUSE_S)
@@ -145,7 +145,7 @@ class BrokerLifecycle:
                 for directory in unreported:
                     del self._unreported[directory]
             elif self._unreported and min(self._unreported.values()) <= asyncio.get_running_loop().time():
-                raise NodeMustEnd("the node ends: the controller did not accept in time that a log directory has failed")
+                raise NodeMustEnd("shutting down: the controller did not acknowledge a failed log directory in time")
 
     def report_failed_directory(self, directory: Uuid) -> None:
         """Report a failed log directory with an immediate heartbeat."""
@@ -181,7 +181,7 @@ class BrokerLifecycle:
                     if heartbeat is not None and heartbeat.should_shut_down:
                         return True
                     await asyncio.sleep(LEAVING_PAUSE_S)
-        log.warning("the controller did not let this broker leave in order", extra={"node": self._node_id})
+        log.warning("controlled shutdown did not complete", extra={"node": self._node_id})
         return False
 
     async def _try_heartbeat(self, *, want_shut_down: bool) -> BrokerHeartbeatResponse | None:
@@ -189,7 +189,7 @@ class BrokerLifecycle:
         try:
             return await self._heartbeat(want_fence=False, want_shut_down=want_shut_down)
         except RequestRefused as refusal:
-            log.warning("heartbeat was refused", extra={"node": self._node_id, "error": refusal.code.name, "reason": str(refusal)})
+            log.warning("broker heartbeat was rejected", extra={"node": self._node_id, "error": refusal.code.name, "reason": str(refusal)})
             return None
 
     async def _heartbeat(self, *, want_fence: bool, want_shut_down: bool) -> BrokerHeartbeatResponse:

@@ -162,7 +162,7 @@ class ControllerDriver:
                 try:
                     self._act_on_time()
                 except Exception as error:  # a bug in periodic work must not affect requests
-                    log.error("periodic work of the controller failed and is tried again", exc_info=error)
+                    log.error("periodic controller task failed; retrying", exc_info=error)
                 # If a commit fails because leadership was lost, decisions staged meanwhile fail along with it.
                 while self._staged and self.is_active:
                     await self._commit_staged()
@@ -250,7 +250,7 @@ class ControllerDriver:
                 self._apply_committed()
             except NoDescriptors as error:
                 # The records read so far stay applied. The rest is replayed once file descriptors are available.
-                log.warning("metadata log waits for a file to be opened", extra={"reason": str(error)})
+                log.warning("metadata log is waiting for a free file descriptor", extra={"reason": str(error)})
                 asyncio.get_running_loop().call_later(SHORTAGE_RETRY_S, self._work.set)
                 return False
             # A leader that has committed a record of its own epoch has committed all earlier ones. Any later control records must be
@@ -279,7 +279,7 @@ class ControllerDriver:
 
     def _step_down(self) -> None:
         """Become a standby. Decisions that were not committed in time fail, although their records may still be in the log."""
-        log.info("controller is not active any more", extra={"epoch": self._active_epoch})
+        log.info("controller is no longer active", extra={"epoch": self._active_epoch})
         self._active_epoch = None
         self._controller.go_back_to(self._publisher.image)
         self._followed_offset = max(self._publisher.image.offset + 1, self._raft.log.start_offset)
@@ -353,7 +353,7 @@ class ControllerDriver:
         return staged
 
     async def _commit_staged(self) -> None:
-        assert not self._committing, "somebody would wait for ever for what was to be committed before"
+        assert not self._committing, "requests would wait forever for earlier records to be committed"
         self._committing = list(self._staged)
         self._staged.clear()
         if not self._committing:
@@ -372,7 +372,7 @@ class ControllerDriver:
             return
         if not self._has_room:
             self._has_room = True
-            log.info("metadata log has room again")
+            log.info("metadata log has disk space again")
         self._snapshots.on_records(sum(len(batch.data) for batch in batches))
         for staged in self._committing:
             assert staged.update.image.offset < high_watermark, "published before it was committed"
@@ -399,10 +399,10 @@ class ControllerDriver:
         """Discard and fail all decisions since the last commit. None of their records is in the log."""
         if self._has_room:
             self._has_room = False
-            log.error("metadata log has no room: changes are refused until there is", extra={"reason": str(error)})
+            log.error("metadata log is out of disk space: changes are rejected until space is freed", extra={"reason": str(error)})
         self._controller.go_back_to(self._publisher.image)
         self._next_offset = self._raft.node.log_end_offset
-        self._refuse_waiting(RequestRefused(ErrorCode.KAFKA_STORAGE_ERROR, "The disk of the controller has no room for the change."))
+        self._refuse_waiting(RequestRefused(ErrorCode.KAFKA_STORAGE_ERROR, "The controller has no disk space for the change."))
 
     def _refuse_waiting(self, refusal: RequestRefused) -> None:
         for staged in [*self._committing, *self._staged]:

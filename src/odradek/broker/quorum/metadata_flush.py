@@ -82,7 +82,7 @@ class MetadataFlush:
         self._loop.run_in_executor(self._pool, work.run).add_done_callback(done)
 
     def _flush_later(self, error: NoDescriptors) -> None:
-        log.warning("metadata log waits for a file to be opened", extra={"reason": str(error)})
+        log.warning("metadata log is waiting for a free file descriptor", extra={"reason": str(error)})
         self._loop.call_later(SHORTAGE_RETRY_S, self._flush_again)
 
     def _flush_again(self) -> None:

@@ -148,8 +148,8 @@ class RaftDriver:
             history.voters = static_voters
         if history.voters is None and not bootstrap:
             raise StartRefused(
-                f"the metadata log in {metadata_log.directory} names no voters: format it for a quorum of its own, or set "
-                "controller.quorum.voters"
+                f"the metadata log in {metadata_log.directory} has no voters: format it with --standalone or --initial-controllers, or "
+                "set controller.quorum.voters"
             )
         node = RaftNode(
             local=local,
@@ -204,7 +204,7 @@ class RaftDriver:
             if self._node.is_whole_quorum:
                 await self._until_committed(self._node.log_end_offset)
         except (OSError, StorageFailure) as error:
-            raise StartRefused(f"the quorum cannot be led from {self._log.directory}: {error}") from error
+            raise StartRefused(f"cannot become quorum leader with {self._log.directory}: {error}") from error
 
     async def commit(self, batches: Sequence[ProposedBatch]) -> int:
         """Append `batches`, wait until they are committed, and return the high watermark.
@@ -343,7 +343,7 @@ class RaftDriver:
             case AppendFetched(base_offset, data):
                 self._append_fetched(data)
             case TruncateLog(end_offset):
-                log.info("metadata log cut to the leader's", extra={"from": self._log.end_offset, "to": end_offset})
+                log.info("truncated the metadata log to match the leader", extra={"from": self._log.end_offset, "to": end_offset})
                 self._log.truncate(end_offset)
                 self._on_cut()
             case FlushLog():
@@ -365,7 +365,7 @@ class RaftDriver:
             case HighWatermarkAdvanced(offset):
                 self._on_committed(offset)
             case ProposalRefused():
-                raise AssertionError("a proposal was made without the leadership")
+                raise AssertionError("a proposal was made by a non-leader")
             case _:
                 assert_never(effect)
 
@@ -416,7 +416,7 @@ class RaftDriver:
             append()
         except NoRoom as error:
             if self._log.end_offset != base_offset:
-                raise StorageFailure(f"the metadata log took a part of what belongs together: {error}") from error
+                raise StorageFailure(f"the metadata log holds only part of an atomic write: {error}") from error
             self._refused_append = error
             self._decide(AppendRefused(base_offset))
             if self._node.is_leader and not self._node.has_committed_epoch:
@@ -429,7 +429,7 @@ class RaftDriver:
         try:
             self._log.append_fetched(data)
         except NoRoom as error:
-            log.error("metadata log has no room for what the leader has written", extra={"reason": str(error)})
+            log.error("metadata log has no disk space for the leader's records", extra={"reason": str(error)})
             self._decide(AppendRefused(self._log.end_offset))
 
     def _on_flushed(self, end_offset: int) -> None:
@@ -444,7 +444,7 @@ class RaftDriver:
         def installed(snapshot: Snapshot) -> None:
             self.installed_count += 1
             history = snapshot.quorum or self._node.committed_quorum
-            log.info("metadata snapshot of the leader taken over", extra={"end_offset": snapshot_id.end_offset, "epoch": snapshot_id.epoch})
+            log.info("installed the leader's metadata snapshot", extra={"end_offset": snapshot_id.end_offset, "epoch": snapshot_id.epoch})
             self._take(SnapshotInstalled(OffsetAndEpoch(*snapshot_id), history))
             self._on_cut()
 

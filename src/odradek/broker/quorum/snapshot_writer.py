@@ -82,7 +82,7 @@ class SnapshotWriter:
         error = task.exception()
         if error is not None:
             self._schedule.on_failure(self._clock.monotonic_ms())
-            log.error("metadata snapshot failed and is tried again", extra={"reason": str(error)})
+            log.error("metadata snapshot failed; retrying", extra={"reason": str(error)})
             return
         log.info("metadata snapshot written", extra={"bytes": task.result()})
         self._raft.on_snapshot_written(self._snapshot_id)

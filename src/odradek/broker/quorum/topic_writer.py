@@ -50,7 +50,7 @@ class TopicWriter:
         try:
             response = await self._brokers.request(leader, ProduceRequest, lambda _: request, ProduceResponse, TIMEOUT_S + 1)
         except ProtocolViolation as error:
-            raise OSError(f"broker {leader} did not take it: {error}") from error
+            raise OSError(f"broker {leader} did not accept the write: {error}") from error
         code = response.responses[0].partition_responses[0].error_code
         if code != ErrorCode.NONE:
-            raise OSError(f"broker {leader} did not take it: {ErrorCode(code).name}")
+            raise OSError(f"broker {leader} did not accept the write: {ErrorCode(code).name}")

@@ -68,14 +68,14 @@ class DirectoryAssignments:
         try:
             response = cast(AssignReplicasToDirsResponse, await self._controller.decide(request, AssignReplicasToDirsRequest.VERSION_MAX))
         except RequestRefused as refusal:
-            log.warning("assignment of replicas to directories was refused", extra={"reason": str(refusal)})
+            log.warning("assignment of replicas to directories was rejected", extra={"reason": str(refusal)})
             return False
         for directory in response.directories:
             for topic in directory.topics:
                 for partition in topic.partitions:
                     if partition.error_code:
                         # The topic was deleted or reassigned meanwhile, so there is nothing left to report.
-                        log.debug("assignment of a replica was refused", extra={"index": partition.partition_index})
+                        log.debug("assignment of a replica was rejected", extra={"index": partition.partition_index})
         return True
 
 

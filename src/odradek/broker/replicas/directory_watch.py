@@ -55,10 +55,10 @@ class DirectoryWatch:
         if directory.path == self._metadata_directory:
             self._end.set_exception(
                 NodeMustEnd(
-                    f"the node ends: the log directory {directory.path} holds the metadata log and has failed ({directory.failure})"
+                    f"shutting down: the log directory {directory.path} holds the metadata log and has failed ({directory.failure})"
                 )
             )
         elif not any(other.is_online for other in self._logs.directories):
             self._end.set_exception(
-                NodeMustEnd(f"the node ends: its last log directory, {directory.path}, has failed ({directory.failure})")
+                NodeMustEnd(f"shutting down: its last log directory, {directory.path}, has failed ({directory.failure})")
             )

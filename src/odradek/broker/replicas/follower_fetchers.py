@@ -290,7 +290,7 @@ class _Fetcher:
         self._unreached_ms = None
         if not self._was_reached:
             self._was_reached = True
-            log.info("leader is reached again", extra={"leader": self._leader})
+            log.info("reconnected to the leader", extra={"leader": self._leader})
 
     def _note_unreached(self, reason: str) -> None:
         now_ms = self._parts.clock.monotonic_ms()
@@ -307,7 +307,7 @@ class _Fetcher:
         start = self._parts.tiered_start
         if start is None:
             log.error(
-                "replica cannot be copied: its leader has records in remote storage, which this node does not use",
+                "cannot replicate: the leader has records in remote storage, which is not enabled on this node",
                 extra={"partition": str(partition.topic_partition)},
             )
         elif not start.is_under_way(partition):

@@ -137,7 +137,7 @@ class InSyncProposals:
         try:
             response = cast(AlterPartitionResponse, await self._controller.decide(request, AlterPartitionRequest.VERSION_MAX))
         except RequestRefused as refusal:
-            log.warning("in-sync replicas could not be changed", extra={"partitions": len(proposals), "error": refusal.code.name})
+            log.warning("ISR update failed", extra={"partitions": len(proposals), "error": refusal.code.name})
             for partition, _ in proposals:
                 if partition.followers is not None:
                     partition.followers.in_sync.repeat()
@@ -154,7 +154,7 @@ class InSyncProposals:
                 log.info("in-sync replicas changed", extra=extra)
                 self._count(partition, proposal)
                 continue
-            log.info("in-sync replicas stay as they are", extra={**extra, "error": code.name})
+            log.info("ISR update was not applied", extra={**extra, "error": code.name})
             if partition.followers is None or code in _OUTDATED:
                 continue
             if code is ErrorCode.NOT_CONTROLLER:

@@ -33,7 +33,7 @@ async def reset_to_leader(partition: Partition, leader: int, brokers: BrokerPeer
     try:
         # Kafka restarts a log that starts past the leader's end at that end, and so skips records that the leader has acknowledged.
         if own.log_end_offset < leader_start or leader_end < own.log_start_offset or partition.starts_after(leader_start):
-            log.warning("log begins anew where the leader's does", extra={**extra, "begins": leader_start})
+            log.warning("log was reset to the leader's log start offset", extra={**extra, "begins": leader_start})
             own.truncate_fully_and_start_at(leader_start)
         elif leader_end < own.log_end_offset:
             log.warning("log truncated to the leader's log end offset", extra={**extra, "ends": leader_end})
@@ -41,7 +41,7 @@ async def reset_to_leader(partition: Partition, leader: int, brokers: BrokerPeer
         else:
             return False
     except StorageFailure as error:
-        log.error("copy of a partition failed", extra={"partition": str(partition.topic_partition), "reason": str(error)})
+        log.error("replication of a partition failed", extra={"partition": str(partition.topic_partition), "reason": str(error)})
         return False
     return True
 

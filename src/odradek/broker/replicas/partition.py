@@ -161,7 +161,7 @@ class Partition:
         Raises:
             StorageFailure: truncating at a gap, or finishing an earlier truncation, failed; the partition cannot be used.
         """
-        assert registration.leader_epoch >= self.leader_epoch, "the leader epoch of a partition never goes back"
+        assert registration.leader_epoch >= self.leader_epoch, "the leader epoch of a partition never decreases"
         self.log.finish_cut()
         is_new_epoch = registration.leader_epoch > self.leader_epoch
         # Until the controller learns of a restart, this node may still be the leader from its previous incarnation.

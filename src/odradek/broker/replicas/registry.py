@@ -178,7 +178,7 @@ class PartitionRegistry:
             configuration = self._configuration_of(topic_name, self._image)
             partition = self._open(topic.name, topic.id, index, configuration, registration.directory_of(self._node_id))
             if partition is not None:
-                log.info("partition has found room", extra={"partition": str(partition.topic_partition)})
+                log.info("partition has disk space again", extra={"partition": str(partition.topic_partition)})
                 self._apply(partition, registration)
 
     def drop_failed(self) -> None:
@@ -223,7 +223,7 @@ class PartitionRegistry:
                 self._set_stray_aside(TopicPartition(topic.name, index))
                 if self._logs.holds(TopicPartition(topic.name, index)):
                     self._maybe_stale.add((topic.name, index))
-                    self._note_offline(topic.name, index, "its log may be left from an earlier assignment and could not be set aside")
+                    self._note_offline(topic.name, index, "its log may be left from an earlier assignment and could not be renamed")
                     continue
             partition = self.get(topic.name, index)
             if partition is None:
@@ -286,7 +286,7 @@ class PartitionRegistry:
                 if directory_id is not None and directory_id not in NO_DIRECTORIES and not self._logs.is_online(directory_id):
                     # As in Apache Kafka, removing a directory from log.dirs discards its contents.
                     log.warning(
-                        "partition begins anew: its log lies in a directory that is not among log.dirs",
+                        "partition starts empty: its log is in a directory that is not in log.dirs",
                         extra={"partition": str(name), "directory_id": uuid_to_text(directory_id)},
                     )
             else:
@@ -358,7 +358,7 @@ class PartitionRegistry:
                 return
             self._logs.set_aside(name)
         except StorageFailure as error:
-            log.error("stray log could not be set aside", extra={"partition": str(name), "reason": str(error)})
+            log.error("stray log could not be renamed", extra={"partition": str(name), "reason": str(error)})
             return
         log.warning("replica was reassigned while this node was down; its log is renamed to -stray", extra={"partition": str(name)})
 

@@ -126,7 +126,7 @@ class ReplicaCopier:
         if error_code != 0:
             self._session.refused(error_code)
             if error_code not in SESSION_ERRORS:
-                raise ProtocolViolation(f"the leader refuses to be followed, with error code {error_code}")
+                raise ProtocolViolation(f"the leader rejected the fetch with error code {error_code}")
             return
         self._session.accepted(session_id)
         topics = cursor.unsigned_varint()
@@ -228,14 +228,14 @@ class ReplicaCopier:
     def _refused(self, followed: FollowedPartition, partition: Partition, error: Exception, now_ms: i64) -> None:
         self._session.delay(followed, now_ms)
         if not isinstance(error, NoRoom):
-            log.error("copy of a partition failed", extra={"partition": str(partition.topic_partition), "reason": str(error)})
+            log.error("replication of a partition failed", extra={"partition": str(partition.topic_partition), "reason": str(error)})
 
     def _cut(self, partition: Partition, fetched: FetchedPartition) -> None:
         """Truncate the log to the offset at which it diverges from the leader's."""
         _, own_end = partition.end_of_epoch(int(fetched.diverging_epoch))
         end_offset = int(fetched.diverging_end_offset) if own_end < 0 else min(own_end, int(fetched.diverging_end_offset))
         log.info(
-            "log cut to the leader's",
+            "truncated the log to match the leader",
             extra={"partition": str(partition.topic_partition), "from": partition.log.log_end_offset, "to": end_offset},
         )
         partition.log.truncate_to(end_offset)

@@ -101,7 +101,7 @@ class TieredStart:
             state = await asyncio.get_running_loop().run_in_executor(self._pool, _state_at_end, self._store, segment)
         except (OSError, OdradekError) as error:
             log.warning(
-                "replica cannot begin behind the remote part of its log yet",
+                "replica cannot start after the remote part of its log yet",
                 extra={"partition": str(partition.topic_partition), "reason": str(error)},
             )
             return False
@@ -113,7 +113,7 @@ class TieredStart:
         begins = segment.end_offset + 1
         partition.log.begin_behind_remote(begins, leader_log_start_offset, state.leader_epochs, state.producers)
         log.info(
-            "replica begins behind the remote part of its log",
+            "replica starts after the remote part of its log",
             extra={
                 "partition": str(partition.topic_partition),
                 "log_start_offset": leader_log_start_offset,
@@ -138,7 +138,7 @@ class TieredStart:
             epoch = earlier_epoch if end_offset > offset else epoch
         remote_log = self._logs.remote_log(partition.topic_id, partition.index)
         if remote_log is None:
-            raise StoreUnavailable("this node does not know yet what the remote store has")
+            raise StoreUnavailable("this node has not loaded the remote log metadata yet")
         segment = remote_log.segment_at(epoch, offset)
         if segment is None:
             raise StoreUnavailable(f"no segment with offset {offset} of leader epoch {epoch} is known in the remote store")
@@ -176,7 +176,7 @@ class TieredStart:
 
 def _check(error_code: int) -> None:
     if error_code != ErrorCode.NONE:
-        raise LeaderRefused(f"its leader responds with error code {error_code}")
+        raise LeaderRefused(f"its leader responded with error code {error_code}")
 
 
 def _state_at_end(store: SegmentStore, segment: RemoteSegment) -> StateAtEnd:

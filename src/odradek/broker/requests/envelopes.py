@@ -55,7 +55,7 @@ def opened(envelope: EnvelopeRequest, context: RequestContext) -> tuple[Message,
         if api is None or not api.is_forwarded:
             raise RequestRefused(ErrorCode.INVALID_REQUEST, f"API {header.api_key} is not eligible for forwarding")
         if not api.serves(header.api_version):
-            raise RequestRefused(ErrorCode.UNSUPPORTED_VERSION, f"{api.name} version {header.api_version} is not served")
+            raise RequestRefused(ErrorCode.UNSUPPORTED_VERSION, f"{api.name} version {header.api_version} is not supported")
         message, _ = apis.request_type(header.api_key).decode(data, position, header.api_version)
     except ProtocolViolation as violation:
         raise RequestRefused(ErrorCode.INVALID_REQUEST, f"The request in the envelope cannot be read: {violation}") from violation
@@ -106,7 +106,7 @@ def _packed(host: str) -> bytes:
 def _principal(data: bytes | None) -> tuple[str, bool]:
     try:
         if data is None:
-            raise ProtocolViolation("there is no principal")
+            raise ProtocolViolation("the principal is missing")
         principal, _ = DefaultPrincipalData.decode(data, 2, int.from_bytes(data[:2], "big"))
     except ProtocolViolation as violation:
         raise RequestRefused(

@@ -30,7 +30,7 @@ class Later(Generic[Given]):
 
     def give(self, given: Given) -> None:
         """Set the value, and resume the waiting coroutine before returning."""
-        assert not self._given, "a value is given once"
+        assert not self._given, "a value is set only once"
         self._given.append(given)
         if self._go_on is not None:
             self._go_on()

@@ -81,7 +81,7 @@ class KeeperProcess:
                 raise SettingError(f"{ICEBERG_WAREHOUSE.name} is not set")
             login = self._login()
         except SettingError as error:
-            log.error("tables are not kept", extra={"topics": ", ".join(self._wanted), "reason": str(error)})
+            log.error("Iceberg tables are disabled", extra={"topics": ", ".join(self._wanted), "reason": str(error)})
             return
         try:
             while True:
@@ -89,7 +89,7 @@ class KeeperProcess:
                     self._begin(login)
                 elif self._process.poll() is not None:
                     exit_code, self._process = self._process.returncode, None
-                    log.warning("tables are not kept current", extra={"exit_code": exit_code, "tried_again_in_s": RESTART_PAUSE_S})
+                    log.warning("Iceberg tables are not being updated", extra={"exit_code": exit_code, "tried_again_in_s": RESTART_PAUSE_S})
                     await asyncio.sleep(RESTART_PAUSE_S)
                     continue
                 self._tell()
@@ -110,7 +110,7 @@ class KeeperProcess:
         self._process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL)
         self._told = {}
         self._write(login)
-        log.info("began to keep tables current", extra={"process_id": self._process.pid, "warehouse": options["warehouse"]})
+        log.info("started updating Iceberg tables", extra={"process_id": self._process.pid, "warehouse": options["warehouse"]})
 
     def _tell(self) -> None:
         if self._wanted != self._told and self._write(self._wanted):

@@ -119,9 +119,9 @@ class SegmentCopier:
         if failures_count & (failures_count - 1) == 0:
             extra = {"segment": str(segment), "attempts": failures_count, "reason": str(error)}
             if isinstance(error, StoreUnavailable | OSError):
-                log.warning("segment could not be copied to the remote store and is tried again", extra=extra)
+                log.warning("failed to copy a segment to the remote store; retrying", extra=extra)
             else:
-                log.error("remote store refuses a segment, which stays on the local disk until somebody sees to it", extra=extra)
+                log.error("remote store rejected a segment, which stays on the local disk until the cause is fixed", extra=extra)
 
     async def _wait_for_quota(self, size: int) -> None:
         clock = self._parts.clock
@@ -144,5 +144,5 @@ class _Batches:
 
     def pread(self, size: int, position: int) -> bytes:
         if self.is_closed:
-            raise StoreUnavailable("the copy was given up")
+            raise StoreUnavailable("the copy was abandoned")
         return self._file.pread(size, position)

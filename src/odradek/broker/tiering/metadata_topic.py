@@ -147,7 +147,7 @@ class MetadataTopic:
         """
         topic = self.topic
         if topic is None:
-            raise MetadataUnavailable(f"the topic {REMOTE_LOG_METADATA_TOPIC} is not there yet")
+            raise MetadataUnavailable(f"the topic {REMOTE_LOG_METADATA_TOPIC} does not exist yet")
         index = self._partition_for(record, len(topic.partitions))
         batch = encode_batch([Record(0, self._clock.now_ms(), None, encode_remote_record(record))])
         offset = await self._produce(topic, index, batch)
@@ -181,7 +181,7 @@ class MetadataTopic:
             raise MetadataUnavailable(f"broker {leader}, which leads {name}, did not respond: {error}") from error
         result = response.responses[0].partition_responses[0]
         if result.error_code != ErrorCode.NONE:
-            raise MetadataUnavailable(f"{name} did not take a record: {ErrorCode(result.error_code).name}")
+            raise MetadataUnavailable(f"{name} rejected a record: {ErrorCode(result.error_code).name}")
         return result.base_offset
 
     async def _read_from(self, leader: int) -> None:
@@ -250,7 +250,7 @@ class MetadataTopic:
         if fetched.error_code == ErrorCode.OFFSET_OUT_OF_RANGE:
             # An unclean election has truncated the partition, or the topic was recreated.
             if reading.has_start:
-                log.warning("remote log metadata is read again from the beginning", extra={"partition": reading.index})
+                log.warning("reloading the remote log metadata from the beginning", extra={"partition": reading.index})
             reading.reset()
             return False
         if fetched.error_code != ErrorCode.NONE:
@@ -284,7 +284,7 @@ class MetadataTopic:
             remote = reading.logs.setdefault(identity_of(decoded), RemoteLog())
             if remote.replay(decoded):
                 return
-            reason = "it cannot follow what is known of its segment"
+            reason = "it is not a valid state transition for its segment"
         except (CorruptRecords, ValueError) as error:
             reason = str(error)
-        log.debug("remote log metadata is left out", extra={"partition": reading.index, "offset": record.offset, "reason": reason})
+        log.debug("skipped a remote log metadata record", extra={"partition": reading.index, "offset": record.offset, "reason": reason})

@@ -63,4 +63,6 @@ class MetadataTopicCreation:
         """Log each reason only once, because the creation is retried continuously."""
         if reason != self._told:
             self._told = reason
-            log.warning("nothing is copied to the remote store: the topic __remote_log_metadata cannot be made", extra={"reason": reason})
+            log.warning(
+                "nothing is copied to the remote store: the topic __remote_log_metadata cannot be created", extra={"reason": reason}
+            )

@@ -63,7 +63,9 @@ class TransactionEffects:
         try:
             producer_id = await self._producer_ids.next_id()
         except RequestRefused as refused:
-            log.warning("transaction is late and not aborted yet", extra={"transactional_id": transactional_id, "reason": str(refused)})
+            log.warning(
+                "transaction has timed out and is not aborted yet", extra={"transactional_id": transactional_id, "reason": str(refused)}
+            )
             return
         runner.act(lambda shard, now: shard.abort_timed_out(transactional_id, producer_id, now))
 

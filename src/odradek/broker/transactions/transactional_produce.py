@@ -42,7 +42,7 @@ CLIENT_VERSION: Final = 2
 # Messages for errors whose code alone is not clear enough.
 SENTENCES: Final = {
     ErrorCode.INVALID_TXN_STATE: "The partition was not added to the transaction.",
-    ErrorCode.NOT_ENOUGH_REPLICAS: "Whether the partition was added to the transaction cannot be found out now.",
+    ErrorCode.NOT_ENOUGH_REPLICAS: "The partition's membership in the transaction cannot be verified now.",
 }
 
 Missing = list[tuple[Partition, tuple[int, int]]]
@@ -121,7 +121,7 @@ class TransactionalProduce(TransactionGate):
         try:
             code = await ask()
         except Exception as error:  # a bug: close only this connection
-            connection.close(f"a transactional produce request could not be decided: {error!r}")
+            connection.close(f"a transactional produce request could not be processed: {error!r}")
             connection.unblock()
         else:
             _decide(connection, frame, data, produce, code)
@@ -173,7 +173,7 @@ def _decide(connection: FrameConnection, frame: ProduceFrame, data: bytes, produ
             frame.refusal_code = as_produce_says(code, frame)
         produce.decide(connection, frame, data)
     except Exception as error:  # as above
-        connection.close(f"a transactional produce request could not be decided: {error!r}")
+        connection.close(f"a transactional produce request could not be processed: {error!r}")
     finally:
         connection.unblock()
 

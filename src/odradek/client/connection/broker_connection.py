@@ -152,7 +152,7 @@ class Connection:
                 await self._writer.drain()
         except (OSError, TimeoutError) as error:
             is_late = isinstance(error, TimeoutError) and error.errno is None
-            self._lose(f"nothing was taken for {timeout_s:.3g} s" if is_late else reason_of(error))
+            self._lose(f"the broker read nothing for {timeout_s:.3g} s" if is_late else reason_of(error))
             raise ConnectionLost(f"{self.address}: {self._lost_because}") from error
 
     def level_of(self, feature: str) -> int:
@@ -173,7 +173,7 @@ class Connection:
         version = self._versions.greatest_common(type(request), version_min=version_min, version_max=version_max)
         if version is None:
             name, release = request.NAME.removesuffix("Request"), first_release_with(type(request))
-            what = f"{name}, which came with Kafka {release}" if release is not None else f"{name} in a version that this client can use"
+            what = f"{name}, which was added in Kafka {release}" if release is not None else f"{name} in a version that this client can use"
             raise UnsupportedByBroker(f"the broker at {self.address} does not offer {what}")
         return version
 
@@ -253,7 +253,7 @@ class Connection:
         head = frame if isinstance(frame, bytes) else bytes(frame[:_HEADER_BYTES_MAX])
         correlation_id, position = decode_response_header(head, 0, first.header_version)
         if correlation_id != first.correlation_id:
-            raise ProtocolViolation(f"the broker sent response {correlation_id} where {first.correlation_id} is due")
+            raise ProtocolViolation(f"the broker sent response {correlation_id}, but {first.correlation_id} was expected")
         self._waiting.popleft()
         if not first.response.done():
             first.response.set_result((cast("bytes", frame) if first.is_fetch else bytes(frame), position))

@@ -80,7 +80,7 @@ class FrameReceiver(asyncio.BufferedProtocol):
         while self._filled - position >= SIZE_BYTES:
             size = int.from_bytes(small[position : position + SIZE_BYTES], "big", signed=True)
             if not 0 <= size <= FRAME_BYTES_MAX:
-                raise ProtocolViolation(f"a frame of {size} bytes is no response of Kafka")
+                raise ProtocolViolation(f"a frame of {size} bytes is not a Kafka response")
             begin = position + SIZE_BYTES
             if begin + size > self._filled:
                 if SIZE_BYTES + size > SMALL_BYTES:

@@ -48,7 +48,7 @@ class NodePool:
         rng: random.Random | None = None,
         connect_timeout_s: float = CONNECT_TIMEOUT_S,
     ) -> None:
-        assert bootstrap, "a client needs an address to begin at"
+        assert bootstrap, "a client needs a bootstrap address"
         self._bootstrap = list(bootstrap)
         self._identity = identity
         self._connector = connector

@@ -254,6 +254,6 @@ class Requester:
             raise NoBrokersAvailable(dict.fromkeys(self.pool.bootstrap, heard.rpartition(": ")[2]))
         pause_s = retry_backoff_ms(attempt, self.pool.rng) / 1000
         if pause_s >= deadline.remaining_s():
-            raise OperationTimedOut(f"not done within {deadline.timeout_s:.3g} s" + (f"; {heard}" if heard else ""))
+            raise OperationTimedOut(f"not completed within {deadline.timeout_s:.3g} s" + (f"; {heard}" if heard else ""))
         await asyncio.sleep(pause_s)
         self.pool.ask_another()

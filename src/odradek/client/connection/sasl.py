@@ -31,7 +31,7 @@ def bearer(token: str) -> Dialogue:
     if refused:
         # The broker sends the reason, and waits for one more byte before it closes the connection.
         yield b"\x01"
-        raise AuthenticationFailed(f"the token was refused: {refused.decode('utf-8', 'replace')}")
+        raise AuthenticationFailed(f"the token was rejected: {refused.decode('utf-8', 'replace')}")
 
 
 def kerberos(host: str, service: str | None = None, login_module: str = "") -> Dialogue:
@@ -49,4 +49,4 @@ def kerberos(host: str, service: str | None = None, login_module: str = "") -> D
     try:
         yield from tickets(ask_in(service, host, keytab))
     except ProtocolViolation as violation:
-        raise AuthenticationFailed(f"Kerberos gives no way into {service}/{host}: {violation}") from violation
+        raise AuthenticationFailed(f"Kerberos authentication to {service}/{host} failed: {violation}") from violation

@@ -48,7 +48,7 @@ def secure_connector_for(settings: Settings, token: TokenSource | None) -> Conne
         return partial(_connect, context, None)
     mechanism = settings[setting.SASL_MECHANISM].upper()
     if mechanism not in _MECHANISMS:
-        raise Misuse(f"sasl.mechanism={mechanism} is not supported; there are {', '.join(_MECHANISMS)}")
+        raise Misuse(f"sasl.mechanism={mechanism} is not supported; choose from {', '.join(_MECHANISMS)}")
     return partial(_connect, context, _Sasl(mechanism, settings, token))
 
 
@@ -112,8 +112,8 @@ def _check_pem(path: str, name: str) -> None:
         raise Misuse(f"{name}={path} cannot be read: {(error.strerror or str(error)).lower()}") from error
     if not is_pem:
         raise Misuse(
-            f"{name}={path} is no PEM file; `keytool -importkeystore -srckeystore {path} -destkeystore store.p12 -deststoretype PKCS12` "
-            "and then `openssl pkcs12 -in store.p12 -nodes -out store.pem` make one of a Java keystore"
+            f"{name}={path} is not a PEM file; convert a Java keystore with `keytool -importkeystore -srckeystore {path} -destkeystore "
+            "store.p12 -deststoretype PKCS12` and then `openssl pkcs12 -in store.p12 -nodes -out store.pem`"
         )
 
 
@@ -141,7 +141,9 @@ async def _connect(
         )
     except ssl.SSLCertVerificationError as error:
         help_line = (
-            "; ssl.endpoint.identification.algorithm= switches the check off" if "Hostname" in error.verify_message else clock_hint(error)
+            "; an empty ssl.endpoint.identification.algorithm disables the check"
+            if "Hostname" in error.verify_message
+            else clock_hint(error)
         )
         raise AuthenticationFailed(f"{address}: the broker's certificate is not accepted: {error.verify_message}{help_line}") from error
     writer = asyncio.StreamWriter(transport, protocol, reader, loop)
@@ -151,7 +153,7 @@ async def _connect(
             await reader.authenticate(partial(_exchange, reader, writer))
         except asyncio.IncompleteReadError:
             writer.close()
-            raise AuthenticationFailed(f"{address}: the broker ended the connection during SASL; does this port speak it?") from None
+            raise AuthenticationFailed(f"{address}: the broker closed the connection during SASL; is this a SASL listener?") from None
         except BaseException:
             writer.close()
             raise
@@ -177,7 +179,9 @@ class _Sasl:
         body = await exchange(SaslHandshakeRequest(mechanism=self._mechanism), HANDSHAKE_VERSION)
         handshake, _ = SaslHandshakeResponse.decode(*body, HANDSHAKE_VERSION)
         if handshake.error_code != ErrorCode.NONE:
-            raise AuthenticationFailed(f"the broker does not offer {self._mechanism}, but {', '.join(handshake.mechanisms) or 'nothing'}")
+            raise AuthenticationFailed(
+                f"the broker does not support {self._mechanism}; it offers {', '.join(handshake.mechanisms) or 'nothing'}"
+            )
         dialogue = await self._dialogue(host)
         # Use a thread, because Kerberos may block while it requests a ticket from the KDC.
         message = await asyncio.to_thread(next, dialogue)
@@ -185,7 +189,7 @@ class _Sasl:
             body = await exchange(SaslAuthenticateRequest(auth_bytes=message), AUTHENTICATE_VERSION)
             response, _ = SaslAuthenticateResponse.decode(*body, AUTHENTICATE_VERSION)
             if response.error_code != ErrorCode.NONE:
-                raise AuthenticationFailed(response.error_message or f"the broker refuses this client ({self._mechanism})")
+                raise AuthenticationFailed(response.error_message or f"the broker rejected this client ({self._mechanism})")
             try:
                 message = dialogue.send(response.auth_bytes)
             except StopIteration:
@@ -256,5 +260,5 @@ async def _exchange(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, 
     await writer.drain()
     size = int.from_bytes(await reader.readexactly(4), "big")
     if not 4 <= size <= FRAME_BYTES_MAX:
-        raise ProtocolViolation(f"a frame of {size} bytes is no response of Kafka")
+        raise ProtocolViolation(f"a frame of {size} bytes is not a Kafka response")
     return await reader.readexactly(size), 4

@@ -315,7 +315,7 @@ class Consumer(RecordStream, ReadingPositions, PartitionSharing):
         if self._rebalancing.is_current_task:
             raise Misuse("a rebalance callback cannot poll for records: it runs inside a poll")
         if deadline_s is None and self._member is None and not self._positions:
-            raise Misuse("this consumer would wait for ever: `subscribe` to topics, or `assign` partitions to it")
+            raise Misuse("this consumer would wait forever: `subscribe` to topics, or `assign` partitions to it")
         try:
             await self._let_tasks_run()
             while True:

@@ -89,7 +89,7 @@ class PositionFinder:
     def on_out_of_range(self, partition: TopicPartition) -> None:
         """The position was deleted, or never existed."""
         state = self._positions[partition]
-        self._reset_position(state, f"{partition} does not have offset {state.position} any more")
+        self._reset_position(state, f"{partition} no longer has offset {state.position}")
 
     def on_recreated(self, partition: TopicPartition) -> None:
         """The topic was deleted, and another one has its name. A committed offset cannot be trusted: it may be that of the old topic."""

@@ -148,7 +148,9 @@ class ReadingPositions(ABC):
         cluster = await self._request(self._requester.cluster([topic], Deadline.after(self._timeout_s)))
         described = cluster.topics.get(topic)
         if described is None or described.error_code != ErrorCode.NONE:
-            raise Refused(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION if described is None else described.error_code, f"there is no topic {topic}")
+            raise Refused(
+                ErrorCode.UNKNOWN_TOPIC_OR_PARTITION if described is None else described.error_code, f"topic {topic} does not exist"
+            )
         return len(described.partitions)
 
     async def position(self, partition: TopicPartition) -> int:

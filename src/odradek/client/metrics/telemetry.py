@@ -65,7 +65,7 @@ class Telemetry:
                 await self._step()
         except Exception:  # a telemetry failure must not affect records
             self._schedule.subscription = None
-            log.exception("metrics are not pushed any more")
+            log.exception("stopped pushing client metrics")
 
     async def _step(self) -> None:
         schedule = self._schedule
@@ -92,7 +92,7 @@ class Telemetry:
                 # The client is closing, so there is no retry.
                 return
             except Exception:  # as above
-                log.exception("metrics are not pushed any more")
+                log.exception("stopped pushing client metrics")
 
     async def _push(self, connection: Connection, subscription: Subscription, timeout_s: float, *, is_last: bool) -> int:
         now = self._measure()

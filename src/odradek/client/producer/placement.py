@@ -53,7 +53,7 @@ def as_client_error(error: BaseException) -> ClientError:
 
 def _check_timestamp(timestamp_ms: int) -> None:
     if not -_TIMESTAMP_MAX <= timestamp_ms <= _TIMESTAMP_MAX:
-        raise Misuse(f"{timestamp_ms} is not a valid timestamp: give milliseconds since 1970")
+        raise Misuse(f"{timestamp_ms} is not a valid timestamp: pass milliseconds since 1970")
 
 
 # Thousands may wait, and the garbage collector need not track them: a closing producer releases them.
@@ -106,7 +106,7 @@ class TopicPlaces:
 
     def no_partition(self, topic: str, index: int) -> ClientError:
         """Return the error for a partition number that can never exist."""
-        return ClientError(f"topic {topic} has the partitions 0 to {self.count - 1}, and not {index}")
+        return ClientError(f"topic {topic} has partitions 0 to {self.count - 1}, not {index}")
 
 
 @final
@@ -469,7 +469,7 @@ class RecordPlacement:
 
     def _too_large(self, size: int, setting_name: str, size_max: int) -> Misuse:
         """As in the Java producer, an oversized record fails the transaction even if the caller catches the error."""
-        message = f"the record takes {size} bytes, and {setting_name} is {size_max}"
+        message = f"the record is {size} bytes, but {setting_name} is {size_max}"
         self._accumulator.fail_transaction(ClientError(f"the transaction has a record that was not sent: {message}"))
         return Misuse(message)
 

@@ -51,7 +51,7 @@ class RecordSending(ABC):
             delivery = self._send_watched(topic, key, value, partition, headers, timestamp_ms)
         if isinstance(delivery, Delivery):
             return delivery
-        error = BufferFull(f"{self._buffer_size} bytes wait to be sent ({BUFFER_MEMORY.name}): await wait_for_buffer_space()")
+        error = BufferFull(f"{self._buffer_size} bytes are waiting to be sent ({BUFFER_MEMORY.name}): await wait_for_buffer_space()")
         delivery.delivery.fail(error)
         raise error
 

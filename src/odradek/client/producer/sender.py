@@ -181,7 +181,7 @@ class Sender:
                     self._leaders.doubt([topic.name])
                 self._accumulator.refused(batch, part.error_code, part.error_message, now_ms, self._backoff_ms(batch))
         for batch in by_partition.values():
-            self._accumulator.again(batch, now_ms, self._backoff_ms(batch), ConnectionLost("the response does not name the partition"))
+            self._accumulator.again(batch, now_ms, self._backoff_ms(batch), ConnectionLost("the partition is missing from the response"))
 
     def _backoff_ms(self, batch: PendingBatch) -> int:
         return retry_backoff_ms(batch.attempts - 1, self._requester.pool.rng)

@@ -98,7 +98,7 @@ class ProducerIdentity:
                 except ClientError as error:
                     if isinstance(error, BrokerError) and error.code == ErrorCode.CLUSTER_AUTHORIZATION_FAILED:
                         # The broker's message does not explain the cause.
-                        self._accumulator.give_up_all(BrokerError(error.code, "this user may not write to any topic"))
+                        self._accumulator.give_up_all(BrokerError(error.code, "this user is not authorized to write to any topic"))
                     # The records that wait have a time limit of their own.
                     await asyncio.sleep(_CHECK_S * 10)
                     continue
@@ -328,8 +328,8 @@ class ProducerIdentity:
         late = f"the transaction took longer than {self._timeout_ms} ms (transaction.timeout.ms)"
         if is_late and not is_final:
             return TransactionAborted(f"{late}, and was aborted")
-        cause = f"another producer has transactional.id {self._transactional_id!r} now"
-        return Fenced(f"{cause}{', or ' + late if is_late else ''}: this one has to end")
+        cause = f"another producer now uses transactional.id {self._transactional_id!r}"
+        return Fenced(f"{cause}{', or ' + late if is_late else ''}: this producer is fenced and must be closed")
 
     def _raise_failure(self) -> None:
         if self._fenced is not None:

@@ -55,7 +55,7 @@ class ClientTasks:
         error = None if task.cancelled() else task.exception()
         if error is None or self.failure is not None:
             return
-        self.failure = ClientBroken(f"the client cannot go on: its task {task.get_name()!r} failed of {type(error).__name__}: {error}")
+        self.failure = ClientBroken(f"the client has failed: its task {task.get_name()!r} raised {type(error).__name__}: {error}")
         self.failure.__cause__ = error
-        log.error("the client cannot go on", exc_info=error, extra={"task": task.get_name()})
+        log.error("the client has failed", exc_info=error, extra={"task": task.get_name()})
         self._on_failure(self.failure)

@@ -70,10 +70,12 @@ class Predecessor:
         try:
             while (group := await self._group()).group_state == _STABLE or {one.member_id for one in group.members} <= set(member_ids):
                 await asyncio.sleep(_PAUSE_S)
-            members = [MemberIdentity(member_id=one, reason="it was started again") for one in member_ids]
+            members = [MemberIdentity(member_id=one, reason="it was restarted") for one in member_ids]
             await self._coordinator.leave(members)
         except ClientError as error:
-            log.warning("the session of the server that was here before has to end by itself", extra={"reason": str(error)})
+            log.warning(
+                "could not remove the previous instance from the group; waiting for its session to expire", extra={"reason": str(error)}
+            )
 
     async def _group(self) -> DescribedGroup:
         group_id = self._coordinator.group_id

@@ -62,7 +62,7 @@ async def prepared(admin: AdminClient, plan: TopicPlan, *, holds: str, log: logg
     """
     brokers = len((await admin.describe_cluster()).brokers)
     if plan.replicas > brokers:
-        log.info("a topic gets fewer replicas, as there are not enough brokers", extra={"topic": plan.name, "brokers": brokers})
+        log.info("lowered a topic's replication factor because there are too few brokers", extra={"topic": plan.name, "brokers": brokers})
     new = NewTopic(plan.partitions, min(plan.replicas, brokers), {**plan.settings, POLICY: COMPACT})
     try:
         (await admin.create_topics({plan.name: new})).single()
@@ -76,12 +76,12 @@ async def prepared(admin: AdminClient, plan: TopicPlan, *, holds: str, log: logg
 async def _checked(admin: AdminClient, plan: TopicPlan, holds: str) -> int:
     count = len((await admin.describe_topics([plan.name])).topics[plan.name].partitions)
     if plan.partitions == 1 and count != 1:
-        raise StartRefused(f"the topic {plan.name} has {count} partitions, and {holds} need exactly one, or their order is lost")
+        raise StartRefused(f"the topic {plan.name} has {count} partitions, but {holds} need exactly one to stay in order")
     policy = (await admin.topic_settings([plan.name], [POLICY])).single()[POLICY].value
     if policy != COMPACT:
         raise StartRefused(
-            f"the topic {plan.name} has {POLICY}={policy}, so that its {holds} would be deleted after a time; "
-            f"`odradek topic alter {plan.name} --set {POLICY}={COMPACT}` repairs it"
+            f"the topic {plan.name} has {POLICY}={policy}, so its {holds} would eventually be deleted; fix it with `odradek topic alter "
+            f"{plan.name} --set {POLICY}={COMPACT}`"
         )
     return count
 
@@ -152,7 +152,7 @@ class StateTopics:
             if all(positions.get(partition, 0) >= offset for partition, offset in offsets.items()):
                 return
             if self._reading.done():
-                raise ClientError("the server stops, and does not read its topics any more")
+                raise ClientError("the server is stopping and no longer reads its topics")
             with suppress(TimeoutError):
                 async with asyncio.timeout(_CHECK_S):
                     await self._has_read.wait()

@@ -56,7 +56,7 @@ def refuse_contradictions(settings: Settings) -> None:
 def _check_node_id(settings: Settings) -> None:
     node_id, broker_id = settings[node.NODE_ID], settings[node.BROKER_ID]
     if node_id != broker_id:
-        raise SettingError(f"node.id={node_id} and broker.id={broker_id} are two names of one number and have to be equal.")
+        raise SettingError(f"node.id={node_id} and broker.id={broker_id} are synonyms and must be equal.")
 
 
 def _check_early_listeners(settings: Settings) -> None:
@@ -76,8 +76,8 @@ def _check_advertised(settings: Settings) -> None:
     for endpoint in advertised:
         if endpoint.host == NON_ROUTABLE_HOST:
             raise SettingError(
-                f"Invalid value {endpoint} for configuration advertised.listeners: nobody can dial {NON_ROUTABLE_HOST}; "
-                "name an address that reaches this node, or leave the listener out to advertise the address that each client dialled"
+                f"Invalid value {endpoint} for configuration advertised.listeners: clients cannot connect to {NON_ROUTABLE_HOST}; use an "
+                "address that reaches this node, or omit the listener to advertise the address that each client connected to"
             )
         if endpoint.name not in names:
             raise SettingError(
@@ -86,8 +86,8 @@ def _check_advertised(settings: Settings) -> None:
             )
     if is_broker(settings) and settings.is_given(network.ADVERTISED_LISTENERS) and not advertised_names & broker_names:
         raise SettingError(
-            f"Invalid value {','.join(map(str, advertised))} for configuration advertised.listeners: "
-            f"no listener for clients is among them; there are {', '.join(sorted(broker_names))}"
+            f"Invalid value {','.join(map(str, advertised))} for configuration advertised.listeners: it includes no client listener; "
+            f"choose from {', '.join(sorted(broker_names))}"
         )
 
 
@@ -104,8 +104,7 @@ def _check_inter_broker(settings: Settings) -> None:
     )
     if naming is not None and inter_broker not in reachable:
         raise SettingError(
-            f"Invalid value {inter_broker} for configuration {naming.name}: "
-            f"it has to be one of the listeners {', '.join(sorted(reachable))}"
+            f"Invalid value {inter_broker} for configuration {naming.name}: it must be one of the listeners {', '.join(sorted(reachable))}"
         )
 
 
@@ -119,12 +118,12 @@ def _check_segment_jitter(settings: Settings) -> None:
 
 def _check_retention(settings: Settings) -> None:
     if retention_ms(settings) == 0:
-        raise SettingError("Invalid value 0 for configuration log.retention.ms: it is -1 for ever, or at least 1")
+        raise SettingError("Invalid value 0 for configuration log.retention.ms: it must be -1 (no limit) or at least 1")
 
 
 def _check_directories(settings: Settings) -> None:
     if not all(log_directories(settings)):
-        raise SettingError("Invalid value for configuration log.dirs: at least one log directory has to be named")
+        raise SettingError("Invalid value for configuration log.dirs: at least one log directory is required")
 
 
 def _check_compaction_lag(settings: Settings) -> None:
@@ -147,7 +146,9 @@ def _check_cordoned(settings: Settings) -> None:
     directories = log_directories(settings)
     if log.ALL_LOG_DIRS in cordoned:
         if len(cordoned) > 1:
-            raise SettingError(f"Invalid value {','.join(cordoned)} for configuration cordoned.log.dirs: * stands alone")
+            raise SettingError(
+                f"Invalid value {','.join(cordoned)} for configuration cordoned.log.dirs: * cannot be combined with other entries"
+            )
         return
     for directory in cordoned:
         if directory not in directories:
@@ -170,8 +171,8 @@ def _check_request_size(settings: Settings) -> None:
 def _check_connections(settings: Settings) -> None:
     if settings[network.MAX_CONNECTIONS_PER_IP] == 0 and not settings[network.MAX_CONNECTIONS_PER_IP_OVERRIDES]:
         raise SettingError(
-            "Invalid value 0 for configuration max.connections.per.ip: "
-            "nobody could connect; it can be 0 only together with max.connections.per.ip.overrides"
+            "Invalid value 0 for configuration max.connections.per.ip: no client could connect; it can be 0 only together with "
+            "max.connections.per.ip.overrides"
         )
     connections_per_address(settings[network.MAX_CONNECTIONS_PER_IP_OVERRIDES])
 
@@ -180,13 +181,13 @@ def _check_idle(settings: Settings) -> None:
     idle_ms = settings[network.CONNECTIONS_MAX_IDLE_MS]
     delay_ms = settings[network.CONNECTION_FAILED_AUTHENTICATION_DELAY_MS]
     if 0 <= idle_ms <= delay_ms:
-        raise SettingError(f"connection.failed.authentication.delay.ms={delay_ms} has to be below connections.max.idle.ms={idle_ms}.")
+        raise SettingError(f"connection.failed.authentication.delay.ms={delay_ms} must be below connections.max.idle.ms={idle_ms}.")
 
 
 def _check_group_protocols(settings: Settings) -> None:
     if "classic" not in settings[GROUP_COORDINATOR_REBALANCE_PROTOCOLS]:
         protocols = ",".join(settings[GROUP_COORDINATOR_REBALANCE_PROTOCOLS])
-        raise SettingError(f"Invalid value {protocols} for configuration group.coordinator.rebalance.protocols: classic cannot be left out")
+        raise SettingError(f"Invalid value {protocols} for configuration group.coordinator.rebalance.protocols: classic is required")
 
 
 # Each check finds one problem, so that all problems are reported together.
@@ -209,8 +210,7 @@ def _check_super_users(settings: Settings) -> None:
     for one in settings[SUPER_USERS].split(";"):
         if one.strip() and ":" not in one:
             raise SettingError(
-                f"Invalid value {one.strip()} for configuration {SUPER_USERS.name}: "
-                f"a type and a name are expected, such as User:{one.strip()}"
+                f"Invalid value {one.strip()} for configuration {SUPER_USERS.name}: expected TYPE:NAME, such as User:{one.strip()}"
             )
 
 
@@ -264,4 +264,4 @@ def _at_least(value: int, minimum: int, setting: Setting[int | None]) -> None:
 
 def _not_above(settings: Settings, lower: Setting[int], upper: Setting[int]) -> None:
     if settings[lower] > settings[upper]:
-        raise SettingError(f"{lower.name}={settings[lower]} has to be at most {upper.name}={settings[upper]}.")
+        raise SettingError(f"{lower.name}={settings[lower]} must be at most {upper.name}={settings[upper]}.")

@@ -193,7 +193,7 @@ def _protocol(text: str, setting: Setting[object], value: str) -> SecurityProtoc
         return SecurityProtocol[text.upper()]
     except KeyError:
         known = ", ".join(SecurityProtocol.__members__)
-        raise _refused(setting, value, f"{text!r} is no security protocol; there are {known}") from None
+        raise _refused(setting, value, f"{text!r} is not a security protocol; choose from {known}") from None
 
 
 def _uses_security(settings: Settings) -> bool:

@@ -98,7 +98,7 @@ def parse_initial_controllers(text: str) -> dict[NodeId, InitialController]:
             directory_id = ZERO_UUID
         if not identifier.isdecimal() or address is None or directory_id == ZERO_UUID:
             raise SettingError(
-                f"{entry!r} is not of the form id@host:port:directory, the last being what `odradek storage random-uuid` prints"
+                f"{entry!r} is not of the form id@host:port:directory, where directory is an id from `odradek storage random-uuid`"
             )
         if NodeId(int(identifier)) in controllers:
             raise SettingError(f"node id {identifier} was specified more than once")

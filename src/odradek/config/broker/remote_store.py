@@ -60,15 +60,18 @@ def store_address(settings: Settings) -> StoreAddress | None:
     address = StoreAddress(url, {name[len(prefix) :]: text for name, text in settings.given.items() if name.startswith(prefix)})
     if address.scheme not in SCHEMES or "://" not in url:
         shown = "[hidden]" if "@" in url else url
-        raise SettingError(f"Invalid value {shown} for configuration {REMOTE_STORE_URL.name}: it has the form {EXAMPLES}")
+        raise SettingError(f"Invalid value {shown} for configuration {REMOTE_STORE_URL.name}: it must have the form {EXAMPLES}")
     if "@" in address.path.partition("/")[0]:
         raise SettingError(
-            f"Invalid value [hidden] for configuration {REMOTE_STORE_URL.name}: credentials in it would be shown; give them as {prefix}NAME"
+            f"Invalid value [hidden] for configuration {REMOTE_STORE_URL.name}: credentials in it would be shown; set them with "
+            f"{prefix}NAME"
         )
     if address.scheme == "file" and not address.path.strip("/"):
-        raise SettingError(f"Invalid value {url} for configuration {REMOTE_STORE_URL.name}: name a directory, as in file:///mnt/archive")
+        raise SettingError(f"Invalid value {url} for configuration {REMOTE_STORE_URL.name}: specify a directory, as in file:///mnt/archive")
     if not address.path.partition("/")[0] and address.scheme != "file":
-        raise SettingError(f"Invalid value {url} for configuration {REMOTE_STORE_URL.name}: name a bucket, as in {address.scheme}://BUCKET")
+        raise SettingError(
+            f"Invalid value {url} for configuration {REMOTE_STORE_URL.name}: specify a bucket, as in {address.scheme}://BUCKET"
+        )
     return address
 
 
@@ -78,8 +81,8 @@ def _without_url(settings: Settings) -> str:
     if plugin is None:
         return needed
     return (
-        f"{needed}; {REMOTE_LOG_STORAGE_MANAGER_CLASS_NAME.name}={plugin} is a Java class, which this node does not load, "
-        "and what it has stored under its own names is not read here"
+        f"{needed}; {REMOTE_LOG_STORAGE_MANAGER_CLASS_NAME.name}={plugin} is a Java class, which this node does not load, and the "
+        "objects that it has stored cannot be read"
     )
 
 
@@ -105,7 +108,7 @@ def metadata_topic_settings(settings: Settings, brokers_count: int = 1) -> Metad
         full_name = f"{prefix}remote.log.metadata.topic.{name}"
         text = settings.given.get(full_name, str(default)).strip()
         if not text.lstrip("-").isdecimal() or int(text) < minimum:
-            raise SettingError(f"Invalid value {text} for configuration {full_name}: it is a number, at least {minimum}")
+            raise SettingError(f"Invalid value {text} for configuration {full_name}: it must be a number of at least {minimum}")
         return automatic.get(full_name, int(text))
 
     return MetadataTopicSettings(

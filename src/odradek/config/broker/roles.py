@@ -41,15 +41,15 @@ def check_quorum(settings: Settings) -> None:
     voters = parse_voters(settings[CONTROLLER_QUORUM_VOTERS])
     if not voters and not settings[CONTROLLER_QUORUM_BOOTSTRAP_SERVERS]:
         raise SettingError(
-            "Neither controller.quorum.bootstrap.servers nor controller.quorum.voters is set: one of them has to say where controllers are."
+            "Neither controller.quorum.bootstrap.servers nor controller.quorum.voters is set: one of them must list the controllers."
         )
     text = ",".join(settings[CONTROLLER_QUORUM_VOTERS])
     if is_controller(settings) and voters and node_id not in voters:
         raise SettingError(f"controller.quorum.voters={text} does not contain node.id={node_id}, which is a controller.")
     if not is_controller(settings) and node_id in voters:
         raise SettingError(
-            f"controller.quorum.voters={text} contains node.id={node_id}, which is a broker alone: "
-            "give it a number of its own, or let process.roles name controller too."
+            f"controller.quorum.voters={text} contains node.id={node_id}, which is only a broker: give it a different id, or add "
+            "controller to process.roles."
         )
 
 
@@ -69,8 +69,8 @@ def check_listeners(settings: Settings) -> None:
         )
     if not is_broker(settings) and others:
         raise SettingError(
-            f"Invalid value {','.join(settings[LISTENERS])} for configuration listeners: with process.roles=controller "
-            f"nobody serves {', '.join(others)}; only controller.listener.names={','.join(controller_names)} can be there"
+            f"Invalid value {','.join(settings[LISTENERS])} for configuration listeners: with process.roles=controller the node does not "
+            f"serve {', '.join(others)}; only controller.listener.names={','.join(controller_names)} is allowed"
         )
 
 
@@ -78,8 +78,8 @@ def _check_controller_listeners(names: list[str], controller_names: tuple[str, .
     for name in controller_names:
         if name not in names:
             raise SettingError(
-                f"Invalid value {','.join(controller_names)} for configuration controller.listener.names: "
-                f"a controller has to listen on {name}; listeners has {', '.join(names)}"
+                f"Invalid value {','.join(controller_names)} for configuration controller.listener.names: a controller must listen on "
+                f"{name}; listeners has {', '.join(names)}"
             )
 
 
@@ -87,11 +87,11 @@ def _check_names_to_dial(settings: Settings, names: list[str], controller_names:
     for name in controller_names:
         if name in names:
             raise SettingError(
-                f"Invalid value {','.join(controller_names)} for configuration controller.listener.names: with process.roles=broker "
-                f"the node only dials controllers there, so that {name} cannot be one of its listeners"
+                f"Invalid value {','.join(controller_names)} for configuration controller.listener.names: with process.roles=broker the "
+                f"node only connects to controllers on it, so {name} cannot be one of its listeners"
             )
         if name not in security_protocols(settings):
             raise SettingError(
-                f"Invalid value {settings[LISTENER_SECURITY_PROTOCOL_MAP]} for configuration listener.security.protocol.map: "
-                f"it has to say how {name} of controller.listener.names is dialled"
+                f"Invalid value {settings[LISTENER_SECURITY_PROTOCOL_MAP]} for configuration listener.security.protocol.map: it must "
+                f"include {name} of controller.listener.names"
             )

@@ -53,7 +53,7 @@ class SettingProblems(SettingError):
 
     def __init__(self, sentences: Sequence[str]) -> None:
         is_one = len(sentences) == 1
-        super().__init__(sentences[0] if is_one else "\n  ".join([f"{len(sentences)} settings are wrong", *sentences]))
+        super().__init__(sentences[0] if is_one else "\n  ".join([f"{len(sentences)} settings are invalid", *sentences]))
         self.sentences = tuple(sentences)
 
 
@@ -77,7 +77,7 @@ def load_broker_settings(properties: Mapping[str, str], file: PropertiesFile | N
     missing = [row for row in BROKER_SETTINGS.values() if row.is_required and row.name not in given and row.name not in complaints]
     problems += [f'Missing required configuration "{row.name}", which has no default: {row.doc}' for row in missing]
     if missing and _ZOOKEEPER in properties:
-        problems.append(f"{_ZOOKEEPER} says that this file is of a cluster with ZooKeeper; `odradek start --example` prints one of today")
+        problems.append(f"{_ZOOKEEPER} indicates a ZooKeeper-based configuration; `odradek start --example` prints one for KRaft")
     if not missing:
         for sentence in contradictions(settings):
             names = _WORD.findall(sentence)
@@ -177,7 +177,7 @@ def _located(sentence: str, names: Iterable[str], properties: Mapping[str, str],
 
 
 def _unsupported(setting: Setting[object], text: str) -> str:
-    allowed = f"only its default, {setting.default_text}, is" if setting.default_text else "leave it out"
+    allowed = f"only its default, {setting.default_text}, is" if setting.default_text else "remove it"
     return f"Invalid value {_shown(setting, text)} for configuration {setting.name}: not supported in this version; {allowed}"
 
 

@@ -43,7 +43,7 @@ def load_client_settings(table: Mapping[str, Setting[object]], given: Given) -> 
     for name in texts:
         if name not in table:
             meant = _OTHER_NAMES.get(name) or meant_by(name, table)
-            raise SettingError(f"there is no setting {name!r}" + (f"; did you mean {meant}?" if meant in table else ""))
+            raise SettingError(f"unknown setting {name!r}" + (f"; did you mean {meant}?" if meant in table else ""))
     settings = Settings.of(table, texts)
     for name in texts:
         setting = table[name]

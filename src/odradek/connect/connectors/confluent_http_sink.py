@@ -184,7 +184,7 @@ class ConfluentHttpSink(SinkConnector[ConfluentHttpSettings]):
         await self._reporter.report(batch, reason, is_error=True)
         behavior = self.settings.behavior_on_error.lower()
         if behavior == "log":
-            log.warning("a record was left out", extra={"topic": batch[0].topic, "offset": batch[0].offset, "reason": reason})
+            log.warning("a record was skipped", extra={"topic": batch[0].topic, "offset": batch[0].offset, "reason": reason})
         if behavior == "fail":
             for record in batch:
                 await self.context.report(record, RefusedRequest(reason))

@@ -108,7 +108,7 @@ class FileSource(SourceConnector[FileSourceSettings]):
         try:
             opened = FileIO(self.settings.file)
         except FileNotFoundError as error:
-            raise RetriableError(f"there is no file {self.settings.file} yet", retry_s=1) from error
+            raise RetriableError(f"the file {self.settings.file} does not exist yet", retry_s=1) from error
         if opened.read(2) in (BOM_UTF16_LE, BOM_UTF16_BE):
             raise ConnectError(f"{self.settings.file} is UTF-16; save it as UTF-8")
         opened.seek(self._position)

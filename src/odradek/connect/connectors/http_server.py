@@ -130,7 +130,7 @@ class HttpServer:
         if httpx is None:
             raise Misuse(f"the HTTP connectors need httpx: {install_command('connect')}")
         if not addresses:
-            raise Misuse("there is no address")
+            raise Misuse("no address is configured")
         for address in addresses:
             if not address.startswith(("http://", "https://")):
                 raise Misuse(f"{shown_url(address)!r} is not an HTTP URL, such as http://127.0.0.1:9200")

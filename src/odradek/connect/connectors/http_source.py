@@ -153,8 +153,8 @@ class HttpSource(SourceConnector[HttpSourceSettings]):
         if settings.has_to_be_exact and not (settings.http_response_record_offset_pointer and any(map(_OFFSET.search, request))):
             problems.setdefault(
                 "http.response.record.offset.pointer",
-                "exactly.once.support=required needs to know how far was read: say here where each record has that, "
-                "and ask for what is behind it with ${offset.NAME} in the request",
+                "exactly.once.support=required needs an offset: specify where each record has it, and request the records after it with "
+                "${offset.NAME}",
             )
         return problems
 
@@ -291,5 +291,5 @@ def pointed_at(content: Any, pointer: str) -> Any:
 def _named(name: str, texts: Sequence[str]) -> dict[str, str]:
     pairs = [[part.strip() for part in text.split("=", 1)] for text in texts]
     if any(len(pair) != 2 or not all(pair) for pair in pairs):
-        raise SettingError(f"{name}={','.join(texts)} is written as name=value,name=value")
+        raise SettingError(f"{name}={','.join(texts)} must have the form name=value,name=value")
     return dict(pairs)

@@ -31,7 +31,7 @@ class AvroConverter(RegistryConverter):
 
         def changed(value: Any) -> Any:
             if value is None and not schema.is_optional:
-                raise DataError(f"a value is missing where the schema wants {schema.name or schema.type}")
+                raise DataError(f"a value is missing where the schema requires {schema.name or schema.type}")
             return value if change is None else change(value)
 
         return changed

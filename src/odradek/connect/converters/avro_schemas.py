@@ -109,11 +109,11 @@ def _present_avro(schema: Schema, name: str) -> Any:
         case "struct":
             return _record(schema, name)
         case "array":
-            assert schema.items is not None, "an array's schema has one for its items"
+            assert schema.items is not None, "an array schema has an item schema"
             return {"type": "array", "items": _avro_of(schema.items, f"{name}Item")}
         case "map":
-            assert schema.keys is not None, "a map's schema has one for its keys"
-            assert schema.items is not None, "a map's schema has one for its values"
+            assert schema.keys is not None, "a map schema has a key schema"
+            assert schema.items is not None, "a map schema has a value schema"
             if schema.keys.type == "string" and not schema.keys.is_optional:
                 return {"type": "map", "values": _avro_of(schema.items, f"{name}Value")}
             entry = {"type": "record", "name": "MapEntry", "namespace": NAMESPACE, "connect.internal.type": "MapEntry"}
@@ -231,7 +231,7 @@ def value_changes(schema: Schema, *, is_reading: bool) -> Callable[[Any], Any] |
         return None if item is None else lambda value: value and [item(one) for one in value]
     if schema.type != "map":
         return None
-    assert schema.keys is not None, "a map's schema has one for its keys"
+    assert schema.keys is not None, "a map schema has a key schema"
     change_item = item or (lambda value: value)
     if schema.keys.type == "string" and not schema.keys.is_optional:
         return None if item is None else lambda value: value and {key: change_item(one) for key, one in value.items()}

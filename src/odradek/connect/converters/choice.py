@@ -131,7 +131,7 @@ def converter_class(name: str, setting: str = "value.converter") -> Callable[...
     if place is None:
         simple = {java.rpartition(".")[2]: java for java in CONVERTERS}
         near = get_close_matches(name.rpartition(".")[2], simple, n=1)
-        meant = f"; did you mean {simple[near[0]]}?" if near else f"; there are {', '.join(simple)}"
+        meant = f"; did you mean {simple[near[0]]}?" if near else f"; choose from {', '.join(simple)}"
         raise SettingError(f"Invalid value {name} for configuration {setting}: Class {name} could not be found{meant}")
     module, _, class_name = place.partition(":")
     try:

@@ -67,7 +67,7 @@ class _Envelopes:
         if content is None:
             return _PLAIN
         schema = schema_in(content)
-        assert schema is not None, "only null is no schema"
+        assert schema is not None, "only null means no schema"
         schema = with_defaults(schema, lambda of, default: reader_of(of, self._rules)(default))
         return _Known(schema, reader_of(schema, self._rules), _has_decimals(schema))
 

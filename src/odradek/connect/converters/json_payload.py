@@ -55,11 +55,11 @@ def _present_reader(schema: Schema, rules: PayloadRules) -> Change:
         case "struct":
             return _struct_reader(schema, rules)
         case "array":
-            assert schema.items is not None, "an array's schema has one for its items"
+            assert schema.items is not None, "an array schema has an item schema"
             return _array_reader(reader_of(schema.items, rules))
         case "map":
-            assert schema.keys is not None, "a map's schema has one for its keys"
-            assert schema.items is not None, "a map's schema has one for its values"
+            assert schema.keys is not None, "a map schema has a key schema"
+            assert schema.items is not None, "a map schema has a value schema"
             return _map_reader(reader_of(schema.keys, rules), reader_of(schema.items, rules))
         case "bytes":
             return _bytes_in
@@ -74,7 +74,7 @@ def _present_reader(schema: Schema, rules: PayloadRules) -> Change:
 
 def _integer_reader(bits: int) -> Change:
     limit = 1 << (bits - 1)
-    return lambda value: value if type(value) is int and -limit <= value < limit else _refuse(value, f"a whole number of {bits} bits")
+    return lambda value: value if type(value) is int and -limit <= value < limit else _refuse(value, f"an integer of {bits} bits")
 
 
 def _struct_reader(schema: Schema, rules: PayloadRules) -> Change:
@@ -121,7 +121,7 @@ def _logical_reader(schema: Schema) -> Change:
             return found
 
         return read_decimal
-    return lambda value: as_logical(schema, value) if type(value) is int else _refuse(value, f"the whole number of {schema.name}")
+    return lambda value: as_logical(schema, value) if type(value) is int else _refuse(value, f"the integer of {schema.name}")
 
 
 def _bytes_in(value: Any) -> bytes:
@@ -143,7 +143,7 @@ def _float_out(value: float) -> object:
 
 def _refuse(value: Any, wanted: str) -> NoReturn:
     shown = repr(value)
-    raise DataError(f"{shown[:60]}{'...' if len(shown) > 60 else ''} is not {wanted}, which the schema wants")
+    raise DataError(f"{shown[:60]}{'...' if len(shown) > 60 else ''} is not {wanted}, which the schema requires")
 
 
 def writer_of(schema: Schema, rules: PayloadRules) -> Change | None:
@@ -174,12 +174,12 @@ def _present_writer(schema: Schema, rules: PayloadRules) -> Change | None:
         case "struct":
             return _struct_writer({one.name: writer_of(one.schema, rules) for one in schema.fields})
         case "array":
-            assert schema.items is not None, "an array's schema has one for its items"
+            assert schema.items is not None, "an array schema has an item schema"
             write = writer_of(schema.items, rules)
             return None if write is None else lambda value: [write(one) for one in value]
         case "map":
-            assert schema.keys is not None, "a map's schema has one for its keys"
-            assert schema.items is not None, "a map's schema has one for its values"
+            assert schema.keys is not None, "a map schema has a key schema"
+            assert schema.items is not None, "a map schema has a value schema"
             return _map_writer(schema.keys, writer_of(schema.keys, rules), writer_of(schema.items, rules))
     return None
 

@@ -34,11 +34,11 @@ def json_schema_of(schema: Schema, index: int | None = None) -> dict[str, Any]:
     if schema.type == "struct":
         content["properties"] = {one.name: json_schema_of(one.schema, place) for place, one in enumerate(schema.fields)}
     elif schema.type == "array":
-        assert schema.items is not None, "an array's schema has one for its items"
+        assert schema.items is not None, "an array schema has an item schema"
         content["items"] = json_schema_of(schema.items)
     elif schema.type == "map":
-        assert schema.keys is not None, "a map's schema has one for its keys"
-        assert schema.items is not None, "a map's schema has one for its values"
+        assert schema.keys is not None, "a map schema has a key schema"
+        assert schema.items is not None, "a map schema has a value schema"
         if schema.keys.type == "string":
             content["additionalProperties"] = json_schema_of(schema.items)
         else:

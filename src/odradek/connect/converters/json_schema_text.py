@@ -22,11 +22,11 @@ def schema_in(content: Any) -> Schema | None:
     if content is None:
         return None
     if not isinstance(content, Mapping):
-        raise DataError(f"a schema is an object, not {content!r}")
+        raise DataError(f"a schema must be an object, not {content!r}")
     name = content.get("type")
     kind = _TYPES.get(name) if isinstance(name, str) else None
     if kind is None:
-        raise DataError(f"there is no type {name!r} of schemas")
+        raise DataError(f"unknown schema type {name!r}")
     fields = []
     for one in content.get("fields") or ():
         of_field = schema_in(one)
@@ -51,7 +51,7 @@ def schema_as_json(schema: Schema, default: Any) -> dict[str, object]:
     """Serialize a schema for an envelope, with its keys in Kafka's order. `default(schema, value)` converts a default value to JSON."""
     content: dict[str, object] = {"type": _TO_JSON.get(schema.type, schema.type)}
     if schema.type == "map":
-        assert schema.keys is not None, "a map's schema has one for its keys"
+        assert schema.keys is not None, "a map schema has a key schema"
         content["keys"] = schema_as_json(schema.keys, default)
     if schema.items is not None:
         content["items" if schema.type == "array" else "values"] = schema_as_json(schema.items, default)

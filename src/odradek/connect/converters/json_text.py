@@ -64,7 +64,7 @@ def _foreign(value: Any) -> object:
             return str(value)
         case set() | frozenset():
             return list(value)
-    raise TypeError(f"{type(value).__name__} is nothing that JSON can say")
+    raise TypeError(f"{type(value).__name__} cannot be represented in JSON")
 
 
 _ENCODER: Final = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=_foreign)
@@ -96,7 +96,7 @@ def json_bytes(value: object) -> bytes:
     try:
         return json_text(value).encode()
     except UnicodeEncodeError as error:
-        raise DataError("a text has half of a surrogate pair, which no UTF-8 can hold") from error
+        raise DataError("a string has an unpaired surrogate, which UTF-8 cannot encode") from error
 
 
 def document_bytes(value: object) -> bytes:
@@ -121,10 +121,13 @@ def parsed_json(data: bytes, *, has_decimals: bool = False) -> Any:
         return json.loads(data, parse_float=Decimal) if has_decimals else json.loads(data)
     except (ValueError, RecursionError) as error:
         shown = f"{data[:40]!r}{'...' if len(data) > 40 else ''}"
-        raise DataError(f"this is no JSON: {shown} ({error}){_hint(data)}") from error
+        raise DataError(f"this is not valid JSON: {shown} ({error}){_hint(data)}") from error
 
 
 def _hint(data: bytes) -> str:
     if data[:1] == b"\0" and len(data) > 5:
-        return "; a schema registry's serializer has written it: set value.converter to AvroConverter or its like, with schema.registry.url"
+        return (
+            "; it was written by a schema registry serializer: set value.converter to AvroConverter or another registry converter, with "
+            "schema.registry.url"
+        )
     return "; for text set value.converter=org.apache.kafka.connect.storage.StringConverter"

@@ -43,7 +43,7 @@ def proto_text_of(schema: Schema) -> tuple[str, str]:
         DataError: the schema is not a struct, or Protobuf cannot express it (nested arrays, for example).
     """
     if schema.type != "struct":
-        raise DataError(f"Protobuf writes structs, and this is {schema.type}; HoistField makes one of it")
+        raise DataError(f"Protobuf needs a struct, but this is {schema.type}; wrap it with HoistField")
     package, _, name = (schema.name or DEFAULT_NAME).rpartition(".")
     package = ".".join(part if part.isidentifier() and part.isascii() else _identifier(part) for part in package.split(".") if part)
     body = _message(schema, _identifier(name))
@@ -62,7 +62,7 @@ def _message(schema: Schema, name: str) -> str:
     lines = []
     for number, field in enumerate(schema.fields, 1):
         if _identifier(field.name) != field.name:
-            raise DataError(f"Protobuf has no field named {field.name!r}; ReplaceField gives it another name")
+            raise DataError(f"{field.name!r} is not a valid Protobuf field name; rename it with ReplaceField")
         kind = _type(field.schema, f"{_identifier(field.name)}_type".capitalize(), nested)
         label = "optional " if field.schema.is_optional and not kind.startswith(("repeated", "map", ".")) and kind[0].islower() else ""
         lines.append(f"  {label}{kind} {field.name} = {number};\n")
@@ -76,13 +76,13 @@ def _type(schema: Schema, name: str, nested: list[str]) -> str:
         nested.append(_message(schema, name))
         return name
     if schema.type in ("array", "map"):
-        assert schema.items is not None, "its schema has one for its items"
+        assert schema.items is not None, "an array schema has an item schema"
         item = _type(schema.items, name, nested)
         if item.startswith(("repeated", "map")):
             raise DataError("Protobuf has no lists of lists or maps; put the inner one into a struct")
         if schema.type == "array":
             return f"repeated {item}"
-        assert schema.keys is not None, "a map's schema has one for its keys"
+        assert schema.keys is not None, "a map schema has a key schema"
         return f"map<{_type(schema.keys, name, nested)}, {item}>"
     return _TO_PROTOBUF[schema.type]
 
@@ -108,7 +108,7 @@ def _fill_field(message: Any, field: Field, content: Any) -> None:
         place.SetInParent()
         fill_message(place, schema, content)
     elif schema.type == "array":
-        assert schema.items is not None, "an array's schema has one for its items"
+        assert schema.items is not None, "an array schema has an item schema"
         for one in content:
             if schema.items.type == "struct":
                 fill_message(place.add(), schema.items, one)
@@ -117,7 +117,7 @@ def _fill_field(message: Any, field: Field, content: Any) -> None:
             else:
                 place.append(_scalar(schema.items, one))
     elif schema.type == "map":
-        assert schema.items is not None, "a map's schema has one for its values"
+        assert schema.items is not None, "a map schema has a value schema"
         for key, one in content.items():
             if schema.items.type == "struct":
                 fill_message(place[key], schema.items, one)

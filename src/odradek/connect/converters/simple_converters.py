@@ -44,7 +44,7 @@ class StringConverter:
         try:
             self._encoding = codecs.lookup(settings.converter_encoding).name
         except LookupError:
-            raise DataError(f"converter.encoding={settings.converter_encoding} is no encoding") from None
+            raise DataError(f"converter.encoding={settings.converter_encoding} is not a known encoding") from None
 
     def read(self, topic: str, data: bytes | None, headers: Sequence[Header]) -> tuple[Any, Schema | None]:
         """See `Converter.read`. Invalid bytes become the replacement character, as in Java."""
@@ -89,7 +89,7 @@ class NumberConverter:
         if data is None:
             return None, self._schema
         if len(data) != self._form.size:
-            raise DataError(f"{self.type} has {self._form.size} bytes, and here are {len(data)}")
+            raise DataError(f"{self.type} needs {self._form.size} bytes, but the data has {len(data)}")
         return self._form.unpack(data)[0], self._schema
 
     def write(self, topic: str, value: Any, schema: Schema | None, headers: list[Header]) -> bytes | None:
@@ -98,10 +98,10 @@ class NumberConverter:
             return None
         try:
             if isinstance(value, bool) is not (self.type == "boolean"):
-                raise OverflowError("it is of another kind")
+                raise OverflowError("it has a different type")
             return self._form.pack(value)
         except (struct.error, OverflowError) as error:
-            raise DataError(f"{value!r} is no {self.type}: {error}") from error
+            raise DataError(f"{value!r} is not a valid {self.type}: {error}") from error
 
 
 class BooleanConverter(NumberConverter):

@@ -219,7 +219,7 @@ class Configs:
         try:
             self.targets[name] = TargetState(str(fields.get("state.v2") or fields.get("state")))
         except ValueError as error:
-            raise UnreadableConfig(f"the connector {name} has no such target state: {error}") from None
+            raise UnreadableConfig(f"the connector {name} has an unknown target state: {error}") from None
 
     def _replay_commit(self, name: str, count: int) -> None:
         if name not in self.connectors:
@@ -246,16 +246,16 @@ def _object(value: bytes | None) -> JsonObject | None:
     try:
         read = json.loads(value)
     except (ValueError, RecursionError) as error:
-        raise UnreadableConfig(f"the value is no JSON: {error}") from None
+        raise UnreadableConfig(f"the value is not valid JSON: {error}") from None
     if not isinstance(read, dict):
-        raise UnreadableConfig("the value is no JSON object")
+        raise UnreadableConfig("the value is not a JSON object")
     return read
 
 
 def _whole(fields: JsonObject | None, name: str) -> int:
     found = (fields or {}).get(name)
     if not isinstance(found, int) or isinstance(found, bool) or found < 0:
-        raise UnreadableConfig(f"the value has no whole number {name}")
+        raise UnreadableConfig(f"the value has no integer {name}")
     return found
 
 

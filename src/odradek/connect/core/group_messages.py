@@ -89,7 +89,7 @@ class Claim:
             (config_offset,) = _METADATA.unpack_from(data, position)
             (size,) = _INT.unpack_from(data, position + _METADATA.size)
         except (error, UnicodeDecodeError) as problem:
-            raise ProtocolViolation(f"what a member says of itself cannot be read: {problem}") from None
+            raise ProtocolViolation(f"a member's metadata cannot be read: {problem}") from None
         begin = position + _METADATA.size + _INT.size
         work = frozenset[TaskId]() if size == _NULL else Assignment.read(data[begin : begin + size]).work
         return cls(url=url, config_offset=config_offset, work=work)

@@ -53,5 +53,5 @@ def _common(values: Iterable[Any]) -> Schema:
     if len(found) > 1 and found <= {INT64.as_optional(), FLOAT64.as_optional()}:
         return FLOAT64.as_optional()
     if len(found) > 1:
-        raise DataError("a list holds values of several kinds, and no schema says so")
+        raise DataError("a list has values of different types, so no schema can be inferred")
     return found.pop() if found else OPTIONAL_STRING

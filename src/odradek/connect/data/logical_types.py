@@ -49,7 +49,7 @@ def scale_of(schema: Schema) -> int:
     try:
         return int(schema.parameters[SCALE])
     except (KeyError, ValueError):
-        raise DataError(f"the schema of a decimal needs the parameter {SCALE}, a whole number") from None
+        raise DataError(f"a decimal schema needs the integer parameter {SCALE}") from None
 
 
 def timestamp_of(milliseconds: int) -> datetime:
@@ -79,12 +79,12 @@ def as_logical(schema: Schema, value: Any) -> Any:
                 return value if value in INFINITE_DATES.values() else _FIRST_DAY + timedelta(days=value)
             case "org.apache.kafka.connect.data.Time":
                 if not 0 <= value < DAY_MS:
-                    raise DataError(f"{value} ms is no time of a day")
+                    raise DataError(f"{value} ms is not a valid time of day")
                 return (_EPOCH + value * _MILLISECOND).time()
             case "org.apache.kafka.connect.data.Timestamp":
                 return value if value in INFINITE_TIMESTAMPS.values() else timestamp_of(value)
     except (TypeError, OverflowError) as error:
-        raise DataError(f"{value!r} is no {schema.name}: {error}") from None
+        raise DataError(f"{value!r} is not a valid {schema.name}: {error}") from None
     return value
 
 
@@ -108,7 +108,7 @@ def as_base(schema: Schema, value: Any) -> Any:
         case "org.apache.kafka.connect.data.Date", int() if value in INFINITE_DATES.values():
             return value
     if schema.name in LOGICAL_NAMES:
-        raise DataError(f"{value!r} of type {type(value).__name__} is no {schema.name}")
+        raise DataError(f"{value!r} of type {type(value).__name__} is not a valid {schema.name}")
     return value
 
 
@@ -120,6 +120,6 @@ def unscaled_bytes(value: Decimal, scale: int) -> bytes:
     """
     scaled = value.scaleb(scale, _EXACT) if value.is_finite() else value
     if not value.is_finite() or scaled != scaled.to_integral_value():
-        raise DataError(f"{value} does not fit a decimal with {scale} digits behind the point")
+        raise DataError(f"{value} does not fit a decimal with scale {scale}")
     number = int(scaled)
     return number.to_bytes((number + (number < 0)).bit_length() // 8 + 1, "big", signed=True)

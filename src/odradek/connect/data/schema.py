@@ -46,9 +46,9 @@ class Schema:
     def __post_init__(self) -> None:
         """Raises DataError if an item or key schema is missing, or if two fields have the same name."""
         if self.type in ("array", "map") and self.items is None:
-            raise DataError(f"the schema of {_with_article(self.type)} needs one for its items")
+            raise DataError(f"the schema of {_with_article(self.type)} needs an item schema")
         if self.type == "map" and self.keys is None:
-            raise DataError("the schema of a map needs one for its keys")
+            raise DataError("the schema of a map needs a key schema")
         object.__setattr__(self, "by_name", {one.name: one.schema for one in self.fields})
         if len(self.by_name) != len(self.fields):
             raise DataError(f"two fields of {self.name or 'a struct'} have the same name")
@@ -114,7 +114,7 @@ def default_of(schema: Schema) -> Any:
     if schema.default is not None or schema.is_optional:
         return schema.default
     raise DataError(
-        f"a value is missing where the schema wants {_with_article(schema.name or schema.type)}; make it optional, or give a default"
+        f"a value is missing where the schema requires {_with_article(schema.name or schema.type)}; make it optional, or give a default"
     )
 
 

@@ -135,7 +135,7 @@ class Catalog:
             if isinstance(loaded, type) and issubclass(loaded, SinkConnector | SourceConnector):
                 self._connectors.setdefault(entry.name, loaded)
             else:
-                log.warning("an entry point is no connector", extra={"entry_point": entry.name, "place": entry.value})
+                log.warning("an entry point is not a connector", extra={"entry_point": entry.name, "place": entry.value})
 
     def _load(self, short: str) -> ConnectorClass | None:
         """Import a built-in connector. Returns None if a library that it needs is missing."""
@@ -172,5 +172,5 @@ class Catalog:
             raise UnknownConnector(f"More than one connector matches alias {name}. Please use full class name. Classes found: {places}")
         near = get_close_matches(name, sorted({one for known in names.values() for one in known}), n=3, cutoff=0.5) or sorted(names)
         raise UnknownConnector(
-            f"Failed to find any class that implements Connector and which name matches {name}; near it are {', '.join(near)}"
+            f"Failed to find any class that implements Connector and which name matches {name}; similar names: {', '.join(near)}"
         )

@@ -160,7 +160,7 @@ def definitions_of(settings_class: type) -> tuple[Definition, ...]:
         Misuse: a field has an unsupported type.
     """
     if not is_dataclass(settings_class):
-        raise Misuse(f"{settings_class.__name__} is no dataclass: write @dataclass(frozen=True, kw_only=True) above it")
+        raise Misuse(f"{settings_class.__name__} is not a dataclass: decorate it with @dataclass(frozen=True, kw_only=True)")
     hints = get_type_hints(settings_class)
     found = []
     for one in fields(settings_class):
@@ -188,7 +188,7 @@ def _type_of(hint: object, where: str) -> SettingType:
         (hint,) = (one for one in get_args(hint) if one is not type(None))
     found = _TYPES.get(hint)
     if found is None:
-        raise Misuse(f"{where} is {hint}, which no setting can be; there are str, int, float, bool, tuple[str, ...] and Password")
+        raise Misuse(f"{where} has the unsupported type {hint}; use str, int, float, bool, tuple[str, ...] or Password")
     return found
 
 

@@ -62,7 +62,7 @@ class ConnectorRoutes:
     async def create(self, request: Request) -> object:
         body = body_of(request)
         if unknown := body.keys() - {"name", "config", "initial_state"}:
-            raise HttpRefusal(400, f"the request has an unknown field {sorted(unknown)[0]}; there are name, config and initial_state")
+            raise HttpRefusal(400, f"the request has an unknown field {sorted(unknown)[0]}; the fields are name, config and initial_state")
         if "config" not in body:
             raise HttpRefusal(400, "the request has no config, the settings of the connector")
         config = texts_in(body["config"])
@@ -143,4 +143,4 @@ def _initial(value: object) -> TargetState | None:
     try:
         return TargetState.STARTED if wanted == "RUNNING" else TargetState(wanted)
     except ValueError:
-        raise HttpRefusal(400, f"initial_state is {value}, and has to be RUNNING, PAUSED or STOPPED") from None
+        raise HttpRefusal(400, f"initial_state is {value}, but must be RUNNING, PAUSED or STOPPED") from None

@@ -48,7 +48,7 @@ class OffsetRoutes:
         offsets = []
         for one in given:
             if not isinstance(one, dict) or not isinstance(one.get("partition"), dict) or not isinstance(one.get("offset"), dict | None):
-                raise HttpRefusal(400, 'each of the offsets has to be {"partition": {...}, "offset": {...}}, with null for no offset')
+                raise HttpRefusal(400, 'each of the offsets must be {"partition": {...}, "offset": {...}}, with null for no offset')
             offsets.append((_object(one, "partition") or {}, _object(one, "offset")))
         return {"message": await self._offsets.alter(request.path_params["connector"], offsets)}
 

@@ -56,7 +56,7 @@ async def forwarded(request: Request, url: str, *, timeout_s: float = TIMEOUT_S)
         )
     except (OSError, HTTPException) as error:
         raise HttpRefusal(
-            500, f"IO Error trying to forward REST request: the worker that leads says that it is at {url}, and that fails: {error}"
+            500, f"IO Error trying to forward REST request: cannot reach the leader at its advertised URL {url}: {error}"
         ) from error
 
 
@@ -71,11 +71,11 @@ def config_in(value: JsonValue, *, may_remove: bool = False) -> dict[str, str | 
         HttpRefusal: the value is not such a map.
     """
     if not isinstance(value, dict):
-        raise HttpRefusal(400, "the configuration has to be a JSON object of names and texts")
+        raise HttpRefusal(400, "the configuration must be a JSON object with string values")
     config: dict[str, str | None] = {}
     for name, given in value.items():
         if isinstance(given, dict | list):
-            raise HttpRefusal(400, f"the value of {name} is {'an object' if isinstance(given, dict) else 'a list'}, and has to be a text")
+            raise HttpRefusal(400, f"the value of {name} is {'an object' if isinstance(given, dict) else 'a list'}, but must be a string")
         if given is None and not may_remove:
             continue
         config[name] = str(given).lower() if isinstance(given, bool) else None if given is None else str(given)

@@ -165,7 +165,7 @@ class ServerRoutes:
         await self._connectors.lead()
         configs = parsed(body)
         if not isinstance(configs, list):
-            raise HttpRefusal(400, "the request has to be a list of configurations")
+            raise HttpRefusal(400, "the request must be a list of configurations")
         await self._connectors.publish(request.path_params["connector"], [texts_in(one) for one in configs])
         return Reply(status=200)
 

@@ -33,8 +33,8 @@ class MemoryStore:
                 state.offsets.replay(*state.offsets.record(connector, partition, offset))
         except (OSError, ValueError, TypeError, AttributeError) as error:
             raise StartRefused(
-                f"{offsets_file} has no offsets of this worker: {error}. Offsets of a Java worker are in a format of Java's; "
-                "name another file in offset.storage.file.filename"
+                f"{offsets_file} is not an offsets file of this worker: {error}. A Java worker's offsets file has a different format; "
+                "specify another file in offset.storage.file.filename"
             ) from error
 
     async def write(self, kind: Kind, records: Sequence[Written]) -> None:

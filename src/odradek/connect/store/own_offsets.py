@@ -94,4 +94,4 @@ class OwnOffsets:
                 for sent in [producer.send(self.topic, value, key=key) for key, value in records]:
                     await sent
         except (ClientError, TimeoutError) as error:
-            raise StoreFailed(f"the topic {self.topic} does not take offsets: {str(error) or 'it takes too long'}") from error
+            raise StoreFailed(f"cannot write offsets to the topic {self.topic}: {str(error) or 'it takes too long'}") from error

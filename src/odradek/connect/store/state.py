@@ -43,7 +43,7 @@ class State:
             try:
                 request = self.configs.replay(offset, key, value)
             except UnreadableConfig as error:
-                log.warning("a record of the connectors was passed over", extra={"offset": offset, "key": key, "reason": str(error)})
+                log.warning("skipped a record in Connect's internal topics", extra={"offset": offset, "key": key, "reason": str(error)})
                 return
             self.on_config(request)
 

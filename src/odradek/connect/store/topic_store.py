@@ -53,7 +53,7 @@ class TopicStore:
             Consumer(settings=self._client.consumer({**READING, "isolation.level": "read_committed"})),
             partitions,
             lambda record: self.state.replay(self._kinds[record.topic], record.offset, record.key, record.value),
-            on_unreadable=lambda error: log.warning("the topics of Connect cannot be read now", extra={"reason": str(error)}),
+            on_unreadable=lambda error: log.warning("cannot read Connect's internal topics", extra={"reason": str(error)}),
         )
         await self._shared.__aenter__()
         try:
@@ -75,9 +75,9 @@ class TopicStore:
             async with asyncio.timeout(self._timeout_s):
                 await self._shared.write(plan.name, records, partition=0 if kind is Kind.CONFIG else None)
         except TimeoutError:
-            raise StoreFailed(f"the topic {plan.name} did not take a record within {self._timeout_s:g} s") from None
+            raise StoreFailed(f"a write to the topic {plan.name} did not complete within {self._timeout_s:g} s") from None
         except ClientError as error:
-            raise StoreFailed(f"the topic {plan.name} does not take a record: {error}") from error
+            raise StoreFailed(f"cannot write to the topic {plan.name}: {error}") from error
 
     async def catch_up(self) -> None:
         """Wait until the state reflects all previously committed records. Raises StoreFailed."""
@@ -99,6 +99,6 @@ class TopicStore:
             async with asyncio.timeout(self._timeout_s):
                 await read()
         except TimeoutError:
-            raise StoreFailed(f"the topics of Connect were not read within {self._timeout_s:g} s") from None
+            raise StoreFailed(f"Connect's internal topics were not read within {self._timeout_s:g} s") from None
         except ClientError as error:
-            raise StoreFailed(f"the topics of Connect cannot be read: {error}") from error
+            raise StoreFailed(f"Connect's internal topics cannot be read: {error}") from error

@@ -52,7 +52,7 @@ class DeadLetters:
         async with Admin(settings=self._client.admin()) as admin:
             brokers = len((await admin.describe_cluster()).brokers)
             if self._replicas > brokers:
-                log.warning("dead letters have fewer replicas than they should", extra={"topic": self._topic, "brokers": brokers})
+                log.warning("the DLQ topic has fewer replicas than configured", extra={"topic": self._topic, "brokers": brokers})
             try:
                 (await admin.create_topics({self._topic: NewTopic(1, min(self._replicas, brokers))})).single()
             except Refused as error:

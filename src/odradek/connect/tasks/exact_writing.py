@@ -59,7 +59,9 @@ class ExactWriting:
             try:
                 await self._host.fence()
             except RetriableError as error:
-                log.info("a source waits until former tasks are fenced", extra={"task": str(self._plan.id), "reason": str(error)})
+                log.info(
+                    "a source is waiting for its previous tasks to be fenced", extra={"task": str(self._plan.id), "reason": str(error)}
+                )
                 await self._signals.pause_s(PAUSE_S)
                 continue
             await self._producer.start()

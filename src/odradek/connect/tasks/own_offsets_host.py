@@ -50,4 +50,4 @@ class OwnOffsetsHost:
             try:
                 await self._host.store_offsets(stored)
             except StoreFailed as error:
-                log.info("offsets are in the connector's own topic alone", extra={"task": str(self._plan.id), "reason": str(error)})
+                log.info("offsets are stored only in the connector's own topic", extra={"task": str(self._plan.id), "reason": str(error)})

@@ -159,7 +159,7 @@ class SinkTask:
             except RetriableError as error:
                 self._being_written = {}
                 pause_s = error.retry_s if error.retry_s is not None else min(RETRY_S * 2**attempt, RETRY_S_MAX)
-                log.warning("a connector tries again", extra={"task": str(self._plan.id), "reason": str(error), "pause_s": pause_s})
+                log.warning("a connector is retrying", extra={"task": str(self._plan.id), "reason": str(error), "pause_s": pause_s})
                 await self._busy(self._signals.pause_s(pause_s))
                 attempt += 1
                 # The next owner writes the records of revoked partitions. If one comes back, they are read again.
@@ -276,9 +276,7 @@ class SinkTask:
         try:
             await self._busy(self._flush())
         except RetriableError as error:
-            log.warning(
-                "a connector could not make its records safe; it is asked again", extra={"task": str(self._plan.id), "reason": str(error)}
-            )
+            log.warning("a sink failed to flush its records; retrying", extra={"task": str(self._plan.id), "reason": str(error)})
             return
         await self._commit_safe(self._written)
         self._apply_rewind()
@@ -292,9 +290,7 @@ class SinkTask:
         try:
             await self._consumer.commit(new)
         except ClientError as error:
-            log.warning(
-                "offsets could not be committed; they are with the next ones", extra={"task": str(self._plan.id), "reason": str(error)}
-            )
+            log.warning("offset commit failed; retrying with the next commit", extra={"task": str(self._plan.id), "reason": str(error)})
             return
         self._committed |= new
 
@@ -325,7 +321,7 @@ class SinkTask:
                 await self._flush()
                 await self._commit_safe(written)
             except Exception as error:  # any connector error; the next owner of the partitions writes the records again
-                log.warning("records were not made safe in time", extra={"task": str(self._plan.id), "reason": str(error)})
+                log.warning("a sink did not flush its records in time", extra={"task": str(self._plan.id), "reason": str(error)})
         for one in partitions:
             self._committed.pop(one, None)
             self._rewound.pop(one, None)

@@ -131,7 +131,7 @@ class SourceTask:
             await asyncio.wait(either, return_when=asyncio.FIRST_COMPLETED)
             return polling.result() if polling.done() else []
         except RetriableError as error:
-            log.info("a source has nothing now", extra={"task": str(self._plan.id), "reason": str(error)})
+            log.info("a source is temporarily unavailable", extra={"task": str(self._plan.id), "reason": str(error)})
             await self._signals.pause_s(error.retry_s or 0)
             return []
         finally:
@@ -148,7 +148,7 @@ class SourceTask:
 
     async def _send(self, record: ConnectRecord) -> None:
         if record.source_partition is None or record.source_offset is None:
-            raise ConnectError(f"{type(self._source).__qualname__} gave a record without source_partition or source_offset")
+            raise ConnectError(f"{type(self._source).__qualname__} returned a record without source_partition or source_offset")
         try:
             outgoing = self._outlet.write(record)
         except Exception as error:  # any converter or transformation error, including third-party ones

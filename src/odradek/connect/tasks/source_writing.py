@@ -218,7 +218,10 @@ class RepeatingWriting:
             async with asyncio.timeout(self._plan.worker.offset_flush_timeout_ms / 1_000):
                 await self._producer.flush()
         except TimeoutError:
-            log.warning("records take long to be written; offsets are stored up to the last that was", extra={"task": str(self._plan.id)})
+            log.warning(
+                "timed out waiting for records to be written; storing offsets up to the last written record",
+                extra={"task": str(self._plan.id)},
+            )
         await self._check_failed()
         moved = self._acknowledged.moved()
         if not moved:

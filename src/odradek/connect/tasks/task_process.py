@@ -58,7 +58,7 @@ async def run_in_process(plan: TaskPlan, host: Host, signals: Signals) -> None:
             exit_code = await asyncio.to_thread(_exit_code, process)
     if end is None:
         if not signals.stop.is_set():
-            raise ConnectError(f"the task has ended its process {_reason(exit_code)}")
+            raise ConnectError(f"the task's process exited {_reason(exit_code)}")
     elif end.trace is not None:
         raise FailedElsewhere(end.trace, is_worth_restarting=end.is_worth_restarting)
 
@@ -113,7 +113,7 @@ class _Conversation:
             self._end.set_result(end)
 
     async def _answer(self, call: Call) -> None:
-        assert call.number is not None, "somebody waits for it"
+        assert call.number is not None, "a caller waits for it"
         result, error = None, None
         try:
             result = await getattr(self._host, call.method)(*call.arguments)
@@ -141,7 +141,7 @@ class _Conversation:
         self._send(Told(is_stopping=True, is_paused=self._signals.is_paused))
         grace_s = self._plan.worker.task_shutdown_graceful_timeout_ms / 1_000 * STOP_SHARE
         await asyncio.sleep(grace_s)
-        log.error("a task did not stop in time, and its process was ended", extra={"task": str(self._plan.id), "grace_s": grace_s})
+        log.error("a task did not stop in time, and its process was killed", extra={"task": str(self._plan.id), "grace_s": grace_s})
         self._process.kill()
 
 
@@ -164,4 +164,4 @@ def _reason(exit_code: int | None) -> str:
     if exit_code is None or exit_code >= 0:
         return f"with exit code {exit_code}"
     name = signal.Signals(-exit_code).name
-    return f"by {name}" + (", as the system does when there is no memory left" if name == "SIGKILL" else "")
+    return f"by {name}" + (", which usually means that the system ran out of memory" if name == "SIGKILL" else "")

@@ -89,7 +89,7 @@ class TaskThread:
                 await self.ended.wait()
         except TimeoutError:
             self.is_abandoned = True
-            log.error("a task did not stop in time and is left behind", extra={"task": str(self.id), "grace_s": grace_s})
+            log.error("a task did not stop in time and was abandoned", extra={"task": str(self.id), "grace_s": grace_s})
 
     def _tell(self, change: Callable[[Signals], None]) -> None:
         signals, loop = self._signals, self._loop
@@ -141,7 +141,7 @@ class TaskThread:
     async def _asked(self, call: Callable[[], Coroutine[Any, Any, Result]]) -> Result:
         """Run a coroutine in the worker's event loop and return its result."""
         if self.is_abandoned:
-            raise StoreFailed("the task was left behind; another one may run by now")
+            raise StoreFailed("the task was abandoned; another instance may be running")
         return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(call(), self._worker))
 
     def _call(self, call: Callable[[], None]) -> None:

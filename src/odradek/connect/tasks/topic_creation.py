@@ -43,7 +43,7 @@ class TopicRules:
                 raise SettingError(f'Missing required configuration "{PREFIX}{DEFAULT}.{needed}" which has no default value.')
             if not re.fullmatch(r"-1|[1-9][0-9]*", text.strip()):
                 raise SettingError(
-                    f"Invalid value {text} for configuration {PREFIX}{DEFAULT}.{needed}: it is neither -1 nor a number from 1 on"
+                    f"Invalid value {text} for configuration {PREFIX}{DEFAULT}.{needed}: it must be -1 or a positive integer"
                 )
         return cls(groups)
 

@@ -110,7 +110,9 @@ class Cast(PartChange):
         for text in settings.spec:
             name, _, kind = text.rpartition(":")
             if kind.strip().lower() not in _CASTS or (not name and len(settings.spec) > 1):
-                raise SettingError(f"spec={','.join(settings.spec)} is one type, or field:type,field:type; types are {', '.join(_CASTS)}")
+                raise SettingError(
+                    f"spec={','.join(settings.spec)} must be one type, or field:type,field:type; the types are {', '.join(_CASTS)}"
+                )
             if name:
                 self._kinds[name.strip()] = cast(TypeName, kind.strip().lower())
             else:

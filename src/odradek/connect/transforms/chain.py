@@ -145,7 +145,7 @@ def chain_settings(config: Mapping[str, str]) -> tuple[str, ...]:
 def _names(config: Mapping[str, str], setting: str) -> list[str]:
     names = [one.strip() for one in config.get(setting, "").split(",") if one.strip()]
     if len(set(names)) < len(names):
-        raise SettingError(f"{setting}={config[setting]} has a name twice")
+        raise SettingError(f"{setting}={config[setting]} contains a duplicate name")
     return names
 
 
@@ -158,7 +158,7 @@ def _step(name: str, config: Mapping[str, str], predicates: Mapping[str, Predica
     if predicate and predicate not in predicates:
         raise SettingError(f"{prefix}predicate={predicate} is not one of predicates={config.get('predicates', '')}")
     if negated not in ("true", "false"):
-        raise SettingError(f"{prefix}negate={negated} is true or false")
+        raise SettingError(f"{prefix}negate={negated} must be true or false")
     return Step(transformation_of(kind, own, prefix), kind, predicates.get(predicate), is_negated=negated == "true")
 
 
@@ -167,7 +167,7 @@ def transformation_of(kind: str, own: Mapping[str, str], prefix: str) -> Transfo
     name, _, part = kind.rpartition(".")[2].partition("$")
     if change := OF_PARTS.get(name):
         if part.lower() not in ("key", "value"):
-            raise SettingError(f"{prefix}type={kind} changes keys or values: write {kind}$Key or {kind}$Value")
+            raise SettingError(f"{prefix}type={kind} must select keys or values: use {kind}$Key or {kind}$Value")
         made = _made(change, own, prefix)
         return OfKey(made) if part.lower() == "key" else OfValue(made)
     found = OF_RECORDS.get(name) or next((one.load() for one in entry_points(group=ENTRY_POINTS) if one.name == kind), None)
@@ -201,5 +201,5 @@ def _unknown(setting: str, kind: str, known: Any) -> str:
     if not kind:
         return f'Missing required configuration "{setting}" which has no default value.'
     near = get_close_matches(kind.rpartition(".")[2].partition("$")[0], known, n=1)
-    meant = f"did you mean {near[0]}?" if near else f"there are {', '.join(known)}"
+    meant = f"did you mean {near[0]}?" if near else f"choose from {', '.join(known)}"
     return f"Invalid value {kind} for configuration {setting}: Class {kind} could not be found; {meant}"

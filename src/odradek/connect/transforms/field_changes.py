@@ -77,7 +77,7 @@ class InsertField(PartChange):
         for name, _, source in self._insertions:
             found: Any = self._static_value if source == "static" else getattr(record, source)
             if source == "offset" and found is None:
-                raise DataError("offset.field: only records of sinks have an offset")
+                raise DataError("offset.field: only sink records have an offset")
             if found is None and part.schema is None:
                 continue
             changed[name] = timestamp_of(found) if source == "timestamp" and part.schema is not None and found is not None else found
@@ -127,7 +127,7 @@ def pairs_of(name: str, texts: tuple[str, ...]) -> dict[str, str]:
     """Parse `a:b,c:d` into a mapping. Raises SettingError."""
     pairs = [[one.strip() for one in text.split(":")] for text in texts]
     if any(len(pair) != 2 or not all(pair) for pair in pairs):
-        raise SettingError(f"{name}={','.join(texts)} is written as old:new,old:new")
+        raise SettingError(f"{name}={','.join(texts)} must have the form old:new,old:new")
     return dict(pairs)
 
 
@@ -187,7 +187,7 @@ class MaskField(PartChange):
         try:
             return kind(self._replacement)
         except (ValueError, InvalidOperation):
-            raise DataError(f"replacement={self._replacement} is no number, and field {name} is one") from None
+            raise DataError(f"replacement={self._replacement} is not a number, but field {name} is numeric") from None
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -269,5 +269,5 @@ class SetSchemaMetadata(PartChange):
         if part.schema is None:
             if part.value is None:
                 return part
-            raise DataError("SetSchemaMetadata needs a record with a schema, and this one is plain")
+            raise DataError("SetSchemaMetadata needs a record with a schema, but this one is schemaless")
         return Part(part.value, self._schemas[part.schema])

@@ -22,9 +22,9 @@ def path_of(text: str, syntax_version: str) -> tuple[str, ...]:
     while position < len(text):
         step = _STEP.match(text, position)
         if step is None or (step.end() < len(text) and text[step.end()] != "."):
-            raise SettingError(f"field={text} is no path: steps are separated by dots, and `names.with.dots` stand in backticks")
+            raise SettingError(f"field={text} is not a valid path: separate steps with dots, and put `names.with.dots` in backticks")
         found.append(step[1].replace("\\`", "`") if step[1] else step[2])
         position = step.end() + 1
     if not found or text.endswith("."):
-        raise SettingError(f"field={text} is no path: it ends with a dot")
+        raise SettingError(f"field={text} is not a valid path: it ends with a dot")
     return tuple(found)

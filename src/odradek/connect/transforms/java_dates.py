@@ -55,7 +55,7 @@ class JavaDateFormat:
         while position < len(pattern):
             found = _TOKEN.match(pattern, position)
             if found is None:
-                raise SettingError(f"{pattern} is no pattern of dates: a quotation has no end")
+                raise SettingError(f"{pattern} is not a valid date pattern: a quote is not closed")
             position = found.end()
             letter = found[2]
             if letter is None:
@@ -64,7 +64,9 @@ class JavaDateFormat:
             elif letter in _NUMERIC or letter in _TEXTUAL:
                 self._tokens.append((letter, len(found[0])))
             else:
-                raise SettingError(f"{pattern} is no pattern of dates: {letter} means nothing; text stands between apostrophes")
+                raise SettingError(
+                    f"{pattern} is not a valid date pattern: {letter} is not a pattern letter; put literal text in single quotes"
+                )
         self._parser, self._groups = _parser_of(self._tokens)
 
     def format(self, moment: datetime) -> str:

@@ -64,7 +64,7 @@ def fields_in(part: Part, purpose: str) -> Mapping[str, Any]:
 
 def _hint(part: Part) -> str:
     if part.value is None:
-        return "; a predicate RecordIsTombstone with negate=true lets tombstones pass"
+        return "; the RecordIsTombstone predicate with negate=true lets tombstones pass"
     return "; is a converter missing?" if isinstance(part.value, str | bytes) else ""
 
 

@@ -25,7 +25,7 @@ def java_pattern(name: str, text: str) -> re.Pattern[str]:
     try:
         return re.compile(re.sub(r"\(\?<(?![=!])", "(?P<", text))
     except re.error as error:
-        raise SettingError(f"{name}={text} is no regular expression: {error}") from None
+        raise SettingError(f"{name}={text} is not a valid regular expression: {error}") from None
 
 
 @dataclass(frozen=True, kw_only=True)

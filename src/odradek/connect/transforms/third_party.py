@@ -249,7 +249,7 @@ class TombstoneHandler:
         if self._behavior == "fail":
             raise DataError("the record is a tombstone, and TombstoneHandler has behavior=fail")
         if self._behavior == "warn":
-            log.warning("a record was left out", extra={"topic": record.topic, "offset": record.offset, "reason": "it is a tombstone"})
+            log.warning("a record was skipped", extra={"topic": record.topic, "offset": record.offset, "reason": "it is a tombstone"})
         return None
 
 

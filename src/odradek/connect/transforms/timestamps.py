@@ -102,4 +102,4 @@ class TimestampConverter(PartChange):
             case int() if not isinstance(value, bool):
                 whole, rest = divmod(value, self._units)
                 return timestamp_of(whole * 1_000).replace(microsecond=rest * 1_000_000 // self._units)
-        raise DataError(f"TimestampConverter does not support {type(value).__name__} as a moment")
+        raise DataError(f"TimestampConverter does not support {type(value).__name__} as a timestamp")

@@ -20,11 +20,11 @@ async def ask_leader(connectors: Connectors, method: str, connector: str, what: 
     place = connectors.membership.place
     key = connectors.store.state.configs.session_key
     if not place.leader_url or key is None:
-        raise RetriableError(f"no worker leads now, who could be asked for the {what} of the connector")
+        raise RetriableError(f"there is currently no leader to handle the {what} of the connector")
     headers = {"Content-Type": "application/json", **signing.signed(key, body)}
     try:
         reply = await exchanged(place.leader_url, method, f"/connectors/{quoted_segment(connector)}/{what}", body, headers)
     except (OSError, HTTPException) as error:
-        raise RetriableError(f"the worker that leads cannot be reached at {place.leader_url}: {error}") from error
+        raise RetriableError(f"cannot reach the leader at {place.leader_url}: {error}") from error
     if reply.status >= 300:
-        raise RetriableError(f"the worker that leads has refused the {what}: {reply.body.decode(errors='replace')}")
+        raise RetriableError(f"the leader rejected the {what}: {reply.body.decode(errors='replace')}")

@@ -86,7 +86,8 @@ class ConnectorRun:
                 end_if_cancelled(error)
                 pause_s = min(FIRST_PAUSE_S * 2**attempt, PAUSE_S_MAX)
                 log.warning(
-                    "a connector cannot divide its work", extra={"connector": self._id.connector, "reason": str(error), "pause_s": pause_s}
+                    "a connector failed to generate its task configurations",
+                    extra={"connector": self._id.connector, "reason": str(error), "pause_s": pause_s},
                 )
                 self._statuses.say(self._id, State.FAILED, error)
                 is_running = False

@@ -215,7 +215,7 @@ class Connectors:
         async with self._changing:
             configs = self.store.state.configs
             if configs.generations[name] != generation:
-                raise HttpRefusal(409, f"The tasks of connector {name} have changed while former ones were fenced")
+                raise HttpRefusal(409, f"The tasks of connector {name} changed while its previous tasks were being fenced")
             await self.write([fencing_record(name, configs.task_counts.get(name, 0))])
 
     async def restart(self, name: str, *, includes_tasks: bool, only_failed: bool) -> JsonObject | None:

@@ -85,7 +85,7 @@ class LetterTrial:
 
     async def _write(self, sink: SinkConnector[Any], intake: SinkIntake, letter: Letter) -> None:
         if letter.origin is None:
-            raise SettingError("the letter does not say which topic it comes from, and the connector reads several")
+            raise SettingError("the DLQ record has no header with its original topic, and the connector reads several topics")
         topic, partition = letter.origin
         original = ConsumerRecord(topic, partition, letter.origin_offset, letter.timestamp_ms, letter.key, letter.value, letter.headers)
         record = intake.read(original)

@@ -181,9 +181,9 @@ class LetterBox:
                     raise HttpRefusal(
                         500,
                         f"The connector failed while it retried DLQ records: {type(error).__name__}: {error}. {len(unclear)} of them are "
-                        "marked as being tried: look whether they have arrived, then discard or retry them",
+                        "marked as being tried: check whether they were delivered, then discard or retry them",
                     ) from error
-                raise HttpRefusal(500, f"The connector could not begin: {type(error).__name__}: {error}") from error
+                raise HttpRefusal(500, f"The connector failed to start: {type(error).__name__}: {error}") from error
             left = {*trial.failed, *trial.untried}
             written = [one for one in chosen if one.id not in left]
             await self._end(box, chosen, written)
@@ -195,7 +195,7 @@ class LetterBox:
         missing = [one for one in ids if one not in waiting]
         if missing:
             raise HttpRefusal(
-                404, f"{missing[0]} is no letter of {box.connector} that waits; it may have been retried or discarded meanwhile"
+                404, f"{missing[0]} is not a pending DLQ record of {box.connector}; it may already have been retried or discarded"
             )
         return [waiting[one] for one in dict.fromkeys(ids)]
 

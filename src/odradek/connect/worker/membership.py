@@ -140,7 +140,7 @@ class GroupMember:
                 except (ClientError, StoreFailed) as error:
                     if isinstance(error, Refused):
                         self._heed(error)
-                    log.warning("the group of the workers cannot be asked now", extra={"reason": str(error)})
+                    log.warning("cannot reach the coordinator of the Connect group", extra={"reason": str(error)})
                     if not self._membership.is_in_session:
                         self._lose()
                     await asyncio.sleep(_PAUSE_S)
@@ -150,7 +150,7 @@ class GroupMember:
     def _lose(self) -> None:
         """Drop the assignment, because other workers may now run this worker's tasks."""
         if self.place.work:
-            log.error("the group has lost this worker, which stops its work", extra={"own_address": self.url})
+            log.error("this worker was evicted from its group and is stopping its tasks", extra={"own_address": self.url})
         self.place = Place()
         self.on_change()
 
@@ -191,9 +191,11 @@ class GroupMember:
             work=assignment.work, leader_url=assignment.leader_url, is_leading=is_leading, generation=self._membership.generation
         )
         if not is_leading and assignment.leader_url == self.url:
-            log.error("another worker has the address of this one, so that neither finds the other", extra={"own_address": self.url})
+            log.error(
+                "another worker advertises the same URL, so requests cannot be forwarded between them", extra={"own_address": self.url}
+            )
         log.info(
-            "workers have shared their work out",
+            "the workers completed a rebalance",
             extra={
                 "generation": self._membership.generation,
                 "leader": assignment.leader_url,
@@ -221,6 +223,6 @@ class GroupMember:
             self._lose()
         elif refused.code == ErrorCode.INCONSISTENT_GROUP_PROTOCOL:
             raise StartRefused(
-                f"the group {self._settings.group_id} has workers of another kind, such as Apache Kafka's, and these cannot share work "
-                "with Odradek's; stop them first, or use another group.id with topics of its own"
+                f"the group {self._settings.group_id} has workers of another implementation, such as Apache Kafka's, which cannot share "
+                "work with Odradek's; stop them first, or use another group.id with separate topics"
             ) from refused

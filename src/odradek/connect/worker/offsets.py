@@ -150,8 +150,8 @@ def _group(name: str) -> str:
 def _failed(name: str, error: ClientError) -> HttpRefusal:
     return HttpRefusal(
         500,
-        f"Failed to alter consumer group offsets for connector {name}: {error}. If the group has members still, wait for them to leave, "
-        "and try again",
+        f"Failed to alter consumer group offsets for connector {name}: {error}. If the group still has members, wait for them to leave "
+        "and retry",
     )
 
 

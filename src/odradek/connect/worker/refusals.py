@@ -39,8 +39,8 @@ def no_leader() -> HttpRefusal:
 def one_address(url: str) -> HttpRefusal:
     return HttpRefusal(
         500,
-        f"The worker that leads says that it is at {url}, and so does this one: start workers on several machines with --host, or set "
-        "rest.advertised.host.name to the name of each",
+        f"The leader advertises {url}, and so does this worker: start workers on different machines with --host, or set "
+        "rest.advertised.host.name on each",
     )
 
 

@@ -91,7 +91,7 @@ class StatusWriter:
         try:
             await self._store.write(Kind.STATUS, list(taken.values()))
         except StoreFailed as error:
-            log.warning("statuses cannot be written now", extra={"reason": str(error)})
+            log.warning("cannot write connector statuses", extra={"reason": str(error)})
             self._waiting = taken | self._waiting
             self._has_more.set()
             await asyncio.sleep(_PAUSE_S)

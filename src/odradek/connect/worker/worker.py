@@ -249,7 +249,7 @@ class Worker:
         await self._store.catch_up_offsets()
         state = self._store.state
         if self._tasks.get(thread.id) is not thread or state.configs.generations[thread.id.connector] != thread.plan.generation:
-            raise RetriableError("the connector has other tasks by now, or other workers for them")
+            raise RetriableError("the connector's tasks have been reconfigured or reassigned")
         return dict(state.offsets.by_connector.get(thread.id.connector, {}))
 
 

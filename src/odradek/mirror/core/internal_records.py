@@ -45,7 +45,7 @@ class _Reading:
         (length,) = self.numbers(_LENGTH)
         end = self._position + length
         if length < 0 or end > len(self._data):
-            raise CorruptRecords("a text of a mirror's record is longer than the record")
+            raise CorruptRecords("a string in an internal mirror record is longer than the record")
         value, self._position = self._data[self._position : end].decode(), end
         return value
 
@@ -53,7 +53,7 @@ class _Reading:
         try:
             values: tuple[int, ...] = form.unpack_from(self._data, self._position)
         except StructError as error:
-            raise CorruptRecords("a record of a mirror is too short") from error
+            raise CorruptRecords("an internal mirror record is too short") from error
         self._position += form.size
         return values
 

@@ -66,7 +66,7 @@ def read_plan(properties: Mapping[str, str], targets: Collection[str] = ()) -> M
         raise SettingError(f"a mirror needs at least two clusters, as in {CLUSTERS}=east,west")
     for alias in targets:
         if alias not in aliases:
-            raise SettingError(f"there is no cluster {alias}; {CLUSTERS} has {', '.join(aliases)}")
+            raise SettingError(f"unknown cluster {alias}; {CLUSTERS} has {', '.join(aliases)}")
     clusters = {alias: _cluster(alias, properties) for alias in aliases}
     found = [
         _flow(_Settings(properties, source, target), clusters[source], clusters[target])
@@ -75,12 +75,12 @@ def read_plan(properties: Mapping[str, str], targets: Collection[str] = ()) -> M
         if source != target and _Settings(properties, source, target).flag("enabled")
     ]
     if not found:
-        raise SettingError(f"no flow is on: {aliases[0]}{ARROW}{aliases[1]}.enabled=true copies from {aliases[0]} to {aliases[1]}")
+        raise SettingError(f"no flow is enabled: {aliases[0]}{ARROW}{aliases[1]}.enabled=true replicates from {aliases[0]} to {aliases[1]}")
     back = {(flow.target.alias, flow.source.alias): flow for flow in found if flow.naming.keeps_names}
     flows = [replace(flow, back=_topics_of(back.get((flow.source.alias, flow.target.alias)))) for flow in found]
     chosen = tuple(flow for flow in flows if not targets or flow.target.alias in targets)
     if not chosen:
-        raise SettingError(f"no flow into {', '.join(targets)} is on; on are {', '.join(map(str, flows))}")
+        raise SettingError(f"no flow into {', '.join(targets)} is enabled; enabled flows: {', '.join(map(str, flows))}")
     return MirrorPlan(chosen, tuple(name for name in properties if not _is_known(name, aliases)))
 
 
@@ -135,7 +135,7 @@ class _Settings:
     def number(self, name: str) -> int:
         written, value = self._named(name)
         if not value.isdecimal() or not 0 < int(value) < 1 << 31:
-            raise SettingError(f"{written}={value} is no number from 1 on")
+            raise SettingError(f"{written}={value} is not a positive integer")
         return int(value)
 
     def interval_ms(self, subject: str) -> int:
@@ -156,13 +156,13 @@ class _Settings:
         try:
             return expressions(value)
         except re.error as error:
-            raise SettingError(f"{written}={value} is no list of regular expressions: {error}") from error
+            raise SettingError(f"{written}={value} is not a list of regular expressions: {error}") from error
 
 
 def _flow(settings: _Settings, source: MirroredCluster, target: MirroredCluster) -> Flow:
     policy = settings.text("replication.policy.class").rpartition(".")[2]
     if policy not in _POLICIES:
-        raise SettingError(f"replication.policy.class={policy} is unknown here; there are {' and '.join(_POLICIES)}")
+        raise SettingError(f"replication.policy.class={policy} is not supported; the supported policies are {' and '.join(_POLICIES)}")
     return Flow(
         source=source,
         target=target,

@@ -34,7 +34,7 @@ class Follower(Role):
     )
 
     def __init__(self, *, leader: KnownLeader, voted: VoterKey | None, fetch_deadline_ms: int, voter_check_ms: int) -> None:
-        assert leader.endpoints, f"nobody knows where leader {leader.leader_id} is"
+        assert leader.endpoints, f"the address of leader {leader.leader_id} is unknown"
         super().__init__(leader)
         self._voted = voted
         self.fetch_deadline_ms = fetch_deadline_ms

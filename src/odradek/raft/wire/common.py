@@ -64,9 +64,9 @@ def requested(partition: Partition | None) -> Partition:
 def responded(partition: Partition | None, error_code: int) -> Partition:
     """Return `partition`. Raises ProtocolViolation on a top-level error, or if the response is not for the metadata log."""
     if error_code != ErrorCode.NONE:
-        raise ProtocolViolation(f"the controller refuses: {ErrorCode(error_code).name}")
+        raise ProtocolViolation(f"the controller returned an error: {ErrorCode(error_code).name}")
     if partition is None:
-        raise ProtocolViolation("the controller responds for something else than the metadata log")
+        raise ProtocolViolation("the controller's response is not for the metadata log")
     return partition
 
 

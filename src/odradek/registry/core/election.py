@@ -130,5 +130,5 @@ def elect(members: Mapping[str, Identity]) -> Assignment:
 def _object(data: bytes) -> JsonObject:
     value = json.loads(data)
     if not isinstance(value, dict):
-        raise ValueError("no JSON object")
+        raise ValueError("not a JSON object")
     return value

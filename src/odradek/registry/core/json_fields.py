@@ -9,7 +9,7 @@ from odradek.registry.core.refusal import Code, Refusal
 
 
 def wrong(name: str, wanted: str, value: JsonValue) -> Refusal:
-    return Refusal(Code.BAD_REQUEST, f"the field {name!r} has to be {wanted}, and is {type(value).__name__}")
+    return Refusal(Code.BAD_REQUEST, f"the field {name!r} must be {wanted}, not {type(value).__name__}")
 
 
 def text(data: JsonObject, name: str) -> str | None:
@@ -32,7 +32,7 @@ def whole(data: JsonObject, name: str) -> int | None:
         value = int(value)
     if value is None or (isinstance(value, int) and not isinstance(value, bool) and abs(value) < 2**31):
         return value
-    raise wrong(name, "a whole number of 32 bits", value)
+    raise wrong(name, "a 32-bit integer", value)
 
 
 def truth(data: JsonObject, name: str) -> bool | None:

@@ -59,7 +59,7 @@ def filled_in(state: State, subject: str, request: SchemaRequest, config: Subjec
     content = request.content
     if not content.schema.strip():
         if latest is None:
-            raise invalid_schema("the text is empty, and the subject has no version to take it from")
+            raise invalid_schema("the schema is empty, and the subject has no earlier version to reuse")
         content = replace(
             content, schema=latest.content.schema, schema_type=latest.content.schema_type, references=latest.content.references
         )
@@ -154,7 +154,7 @@ def check_mode(state: State, subject: str, request: SchemaRequest) -> Mode:
     if request.id is not None and mode not in (Mode.IMPORT, Mode.FORWARD):
         raise Refusal(Code.NOT_PERMITTED, f"Subject {subject} is not in import mode")
     if request.id is None and mode is Mode.IMPORT:
-        raise Refusal(Code.NOT_PERMITTED, f"Subject {subject} is in import mode, where every new schema comes with its id")
+        raise Refusal(Code.NOT_PERMITTED, f"Subject {subject} is in import mode, where every new schema needs an id")
     return mode
 
 

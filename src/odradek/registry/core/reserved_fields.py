@@ -39,7 +39,7 @@ def check_field_names(schema: ParsedSchema) -> None:
     if schema.schema_type is SchemaType.JSON:
         for name in schema.field_names:
             if name.startswith(_OF_SERIALIZERS):
-                raise invalid_schema(f'the property "{name}" begins with {_OF_SERIALIZERS}, which is kept for serializers')
+                raise invalid_schema(f'the property "{name}" starts with {_OF_SERIALIZERS}, which is reserved for serializers')
 
 
 def _reserved(metadata: Metadata | None) -> list[str]:

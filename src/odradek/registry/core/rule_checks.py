@@ -27,7 +27,7 @@ def check_rules(rule_set: RuleSet | None) -> None:
     names = [rule.name for rule in rule_set.rules]
     twice = next((name for index, name in enumerate(names) if name in names[:index]), None)
     if twice is not None:
-        raise _invalid(f"rule names must be unique, and {twice!r} comes twice")
+        raise _invalid(f"rule names must be unique, but {twice!r} appears twice")
 
 
 def _check(rules: Sequence[Rule], modes: Sequence[str], mode_default: str) -> None:
@@ -37,16 +37,16 @@ def _check(rules: Sequence[Rule], modes: Sequence[str], mode_default: str) -> No
         if len(rule.name) > NAME_LENGTH_MAX:
             raise _invalid(f"the rule name {rule.name[:20]}... has more than {NAME_LENGTH_MAX} characters")
         if _NAME.fullmatch(rule.name) is None:
-            raise _invalid(f"the rule name {rule.name!r} needs a letter or _ first, then letters, digits, _ and -")
+            raise _invalid(f"the rule name {rule.name!r} must start with a letter or _, followed by letters, digits, _ and -")
         if not rule.type:
             raise _invalid(f"the rule {rule.name} has no type")
         if rule.kind is not None and rule.kind not in KINDS:
-            raise _invalid(f"the rule {rule.name} has the kind {rule.kind}; there are {', '.join(KINDS)}")
+            raise _invalid(f"the rule {rule.name} has the unknown kind {rule.kind}; choose from {', '.join(KINDS)}")
         mode = rule.mode or mode_default
         if mode not in modes:
-            raise _invalid(f"the rule {rule.name} has the mode {mode}, and its list can have {', '.join(modes)}")
+            raise _invalid(f"the rule {rule.name} has the mode {mode}, but its list allows only {', '.join(modes)}")
         if mode not in _TWOFOLD and any("," in (action or "") for action in (rule.on_success, rule.on_failure)):
-            raise _invalid(f"the rule {rule.name} has two actions, and its mode {mode} only one occasion")
+            raise _invalid(f"the rule {rule.name} has two actions, but its mode {mode} allows only one")
 
 
 def _invalid(why: str) -> Refusal:

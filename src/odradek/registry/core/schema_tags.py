@@ -81,9 +81,7 @@ def tagged_content(before: Content, body: JsonObject) -> Content:
     metadata, rules = Metadata.read(inner(body, "metadata")), RuleSet.read(inner(body, "ruleSet"))
     merged, removed = RuleSet.read(inner(body, "rulesToMerge")), set(texts(body, "rulesToRemove"))
     if rules is not None and (merged is not None or removed):
-        raise Refusal(
-            Code.INVALID_RULES, "Invalid ruleset: ruleSet replaces all rules, and rulesToMerge or rulesToRemove change some: choose"
-        )
+        raise Refusal(Code.INVALID_RULES, "Invalid ruleset: ruleSet cannot be combined with rulesToMerge or rulesToRemove")
     if rules is None:
         kept = merged_rules(before.rule_set, merged)
         rules = None if kept is None else kept.without(removed)
@@ -115,7 +113,7 @@ def with_tags(schema_type: str, schema: str, added: Sequence[TagChange], removed
     if not added and not removed:
         return schema
     if schema_type == SchemaType.PROTOBUF:
-        raise invalid_schema("tags of Protobuf are options in the .proto file: register a version that has them")
+        raise invalid_schema("Protobuf tags are options in the .proto file: register a version that has them")
     content = json.loads(schema)
     parts = list(_parts_of(schema_type, content))
     for changes, is_added in ((removed, False), (added, True)):
@@ -124,7 +122,7 @@ def with_tags(schema_type: str, schema: str, added: Sequence[TagChange], removed
                 part for path, is_record, part in parts if is_record == change.is_record and _is_meant(change.path, path, schema_type)
             ]
             if not matching:
-                raise invalid_schema(f"there is no {'record' if change.is_record else 'field'} {change.path} that could have tags")
+                raise invalid_schema(f"there is no {'record' if change.is_record else 'field'} {change.path} to tag")
             _change(matching[0], change.tags, is_added=is_added)
     return compact_json(content).decode()
 

@@ -68,7 +68,7 @@ def decide_change_mode(state: State, scope: str | None, name: str | None, *, is_
         live = next((subject for subject in covered if state.versions(subject)), None)
         if live is not None:
             raise Refusal(
-                Code.NOT_PERMITTED, f"Cannot import since found existing subjects, such as {live}; force=true does it all the same"
+                Code.NOT_PERMITTED, f"Cannot import since found existing subjects, such as {live}; force=true overrides this check"
             )
         records = [TopicRecord(ClearSubjectKey(subject), {"subject": subject}) for subject in covered]
     return [*records, mode_record(scope, mode.value)]

@@ -160,10 +160,10 @@ class State:
         ids = self._ids.get(context) or self._ids.setdefault(context, ContextIds())
         if before is not None and not self._may_replace(before, version):
             self.overruled.add(key)
-            raise UnreadableRecord(f"version {key.version} of {key.subject} is another schema, with the id {before.id}")
+            raise UnreadableRecord(f"version {key.version} of {key.subject} is already a different schema, with the id {before.id}")
         if ids.is_other(version.id, version.digest) and (before is None or before.id != version.id or len(ids.versions_of(version.id)) > 1):
             self.overruled.add(key)
-            raise UnreadableRecord(f"version {key.version} of {key.subject} has the id {version.id}, which means another schema")
+            raise UnreadableRecord(f"version {key.version} of {key.subject} has the id {version.id}, which belongs to a different schema")
         if before is not None:
             self._remove(before)
         self._subjects.setdefault(key.subject, {})[key.version] = version

@@ -219,7 +219,7 @@ def _object(data: bytes | None) -> JsonObject:
     try:
         value = json.loads(data or b"")
     except (ValueError, RecursionError) as error:
-        raise UnreadableRecord(f"no JSON: {error}") from None
+        raise UnreadableRecord(f"invalid JSON: {error}") from None
     if not isinstance(value, dict):
-        raise UnreadableRecord("no JSON object")
+        raise UnreadableRecord("not a JSON object")
     return value

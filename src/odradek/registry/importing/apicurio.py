@@ -40,7 +40,7 @@ def schemas_in_zip(path: Path) -> SavedSchemas:
     except zipfile.BadZipFile as error:
         raise ValueError(str(error)) from error
     if not versions:
-        raise ValueError("the ZIP file is no export of Apicurio")
+        raise ValueError("the ZIP file is not an Apicurio export")
     group_by_name: dict[str, str] = {}
     found, skipped = [], []
     for version in sorted(versions, key=lambda one: (_key(one), _place(one))):
@@ -51,7 +51,7 @@ def schemas_in_zip(path: Path) -> SavedSchemas:
         _, content = contents[content_id]
         kind = version.get("artifactType") or artifacts.get((group, name), {}).get("artifactType") or content.get("artifactType")
         if kind not in TYPES:
-            skipped.append(f"{name} is {kind}, and no schema of records")
+            skipped.append(f"{name} is {kind}, which is not a record schema")
             continue
         body: JsonObject = {"schemaType": kind, "schema": texts[content_id]}
         references = _references(content)
@@ -147,18 +147,18 @@ def _place(version: JsonObject) -> int:
 def _number(row: JsonObject, name: str) -> int:
     value = row[name]
     if not isinstance(value, int):
-        raise TypeError(f"{name} is no number")
+        raise TypeError(f"{name} is not a number")
     return value
 
 
 def _json(archive: zipfile.ZipFile, name: str) -> JsonObject:
     value = json.loads(_read(archive, name))
     if not isinstance(value, dict):
-        raise TypeError(f"{name} is no JSON object")
+        raise TypeError(f"{name} is not a JSON object")
     return value
 
 
 def _read(archive: zipfile.ZipFile, name: str) -> bytes:
     if archive.getinfo(name).file_size > ENTRY_BYTES_MAX:
-        raise ValueError(f"{name} has more than {ENTRY_BYTES_MAX >> 20} MiB")
+        raise ValueError(f"{name} is larger than {ENTRY_BYTES_MAX >> 20} MiB")
     return archive.read(name)

@@ -37,7 +37,7 @@ def answers_of(versions: Iterable[SavedVersion]) -> tuple[str, list[str]]:
     lines, skipped = [], []
     for one in versions:
         if one.references:
-            skipped.append(f"version {one.version} of {one.subject} refers to others, which schemas in Glue cannot")
+            skipped.append(f"version {one.version} of {one.subject} has references, which Glue does not support")
             continue
         answer = {
             "SchemaVersionId": None if one.id is None else str(UUID(int=one.id)),

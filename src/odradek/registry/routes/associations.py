@@ -201,7 +201,7 @@ async def _each(request: Request, work: Callable[[JsonObject], Awaitable[object]
     if not requests:
         raise invalid("requests", "cannot be null or empty")
     if len(requests) > REQUESTS_MAX:
-        raise invalid("requests", f"may be {REQUESTS_MAX} at once, and are {len(requests)}")
+        raise invalid("requests", f"may be at most {REQUESTS_MAX} per request, but are {len(requests)}")
     results: list[dict[str, object]] = []
     for one in requests:
         try:

@@ -25,7 +25,7 @@ def permitted(request: Request, subject: str | None) -> str | None:
     """
     is_reading = getattr(request.state, "is_reading", True)
     if not _allows(request, subject, is_reading=is_reading):
-        what = "the settings of everything" if subject is None else subject
+        what = "the global settings" if subject is None else subject
         raise HttpRefusal(403, f"Forbidden: this user may not {'read' if is_reading else 'change'} {what}")
     return subject
 

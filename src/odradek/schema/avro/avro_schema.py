@@ -90,4 +90,4 @@ def _check_repeated(parsed: ParsedText) -> None:
     """Generated schemas often repeat a type's definition wherever it is used. The copies may differ only in docs and aliases."""
     for repeated in parsed.repeated:
         if definition_key(repeated, parsed.types) != definition_key(parsed.types[repeated.name], parsed.types):
-            raise InvalidSchema(f'"{repeated.name}" is defined twice, and not the same way. Give one of them another name or namespace.')
+            raise InvalidSchema(f'"{repeated.name}" has two different definitions. Give one of them another name or namespace.')

@@ -42,8 +42,7 @@ def canonical_text(root: Node, types: NamedTypes, known: Iterable[FullName]) -> 
 
 def _too_deep() -> InvalidSchema:
     return InvalidSchema(
-        f"Written in one text, the types of this schema are nested more than {NESTING_LEVELS_MAX} levels deep. "
-        "Define those that many others need first."
+        f"When inlined, the types of this schema are nested more than {NESTING_LEVELS_MAX} levels deep. Define widely used types first."
     )
 
 

@@ -43,8 +43,8 @@ def check_defaults(defined: Iterable[NamedType], types: NamedTypes) -> None:
             if field.has_default and not fitting.fits(field.default, field.type):
                 shown = write_json(field.default)[:DEFAULT_SHOWN_CHARACTERS_MAX]
                 raise InvalidSchema(
-                    f'The field "{field.name}" of the record "{record.name}" has the default {shown}, '
-                    f"which is no value of its type, {description(resolved(field.type, types))}."
+                    f'The field "{field.name}" of the record "{record.name}" has the default {shown}, which is not a value of its type, '
+                    f"{description(resolved(field.type, types))}."
                 )
 
 

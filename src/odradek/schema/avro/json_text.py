@@ -84,7 +84,7 @@ def _blank_comment(match: re.Match[str]) -> str:
 
 
 def _refuse_constant(name: str) -> NoReturn:
-    raise InvalidSchema(f'The schema is not JSON: {name} stands in it without quotes. Write "{name}".')
+    raise InvalidSchema(f'The schema is not JSON: {name} is not quoted. Write "{name}".')
 
 
 def _hint(text: str) -> str:
@@ -92,13 +92,13 @@ def _hint(text: str) -> str:
     if re.match(r"syntax\s*=|package\s|message\s|import\s|option\s", start):
         return " It looks like Protobuf, whose schemaType is PROTOBUF."
     if re.fullmatch(r"[A-Za-z_][\w.]*\s*", start):
-        return f' The name of a type is written with its quotes: "{start.strip()}".'
+        return f' A type name must be quoted: "{start.strip()}".'
     return ""
 
 
 def _too_deep() -> InvalidSchema:
     return InvalidSchema(
-        f"The schema is nested more than {NESTING_LEVELS_MAX} levels deep. Define inner types in schemas of their own, and refer to them."
+        f"The schema is nested more than {NESTING_LEVELS_MAX} levels deep. Define inner types in separate schemas, and refer to them."
     )
 
 
@@ -106,7 +106,7 @@ def _check(value: JsonValue, levels_left: int) -> None:
     """Checks the nesting, and rejects lone surrogates: JSON can express them, but files and records cannot store them."""
     if isinstance(value, str):
         if _SURROGATE.search(value):
-            raise InvalidSchema(f"The schema has half of a surrogate pair, which is no character, in the text {value[:100]!a}.")
+            raise InvalidSchema(f"The schema has an unpaired surrogate in the string {value[:100]!a}.")
     elif isinstance(value, dict | list):
         if not levels_left:
             raise _too_deep()

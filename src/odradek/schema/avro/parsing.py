@@ -103,13 +103,13 @@ def _undefined(mention: _Pending, types: Mapping[FullName, NamedType], reference
     if keyword in {"object", "integer", "number"}:
         return InvalidSchema(f'Avro has no type "{keyword}" (at {mention.path}). A JSON Schema is sent with the schemaType JSON.')
     if keyword in TYPE_NAMES:
-        return InvalidSchema(f'"{keyword}" alone is no type (at {mention.path}): write "type": {{"type": "{keyword}", ...}}.')
-    message = f'Nothing defines the type "{mention.name}" (at {mention.path}).'
+        return InvalidSchema(f'"{keyword}" alone is not a type (at {mention.path}): write "type": {{"type": "{keyword}", ...}}.')
+    message = f'The type "{mention.name}" is not defined (at {mention.path}).'
     alike = sorted(str(name) for name in types if name.simple == mention.name.simple)
     if alike:
-        return InvalidSchema(f"{message} There is {', '.join(alike)}: write the full name, or the same namespace.")
-    brought = f"The references bring {', '.join(references)}." if references else "There are no references."
-    return InvalidSchema(f"{message} It has to be in the schema, or in one that it refers to. {brought}")
+        return InvalidSchema(f"{message} Did you mean {', '.join(alike)}? Use the full name, or the same namespace.")
+    brought = f"The references define {', '.join(references)}." if references else "There are no references."
+    return InvalidSchema(f"{message} It must be defined in the schema or in one of its references. {brought}")
 
 
 @dataclass(slots=True)
@@ -139,7 +139,7 @@ class _Reader:
         if keyword is None:
             raise InvalidSchema(f'The type at {path} has no "type".')
         if not isinstance(keyword, str):
-            raise InvalidSchema(f'"type" has to be the name of a type (at {path}). If the type is {_shown(keyword)}, write that alone.')
+            raise InvalidSchema(f'"type" must be the name of a type (at {path}). If the type is {_shown(keyword)}, write that alone.')
         match keyword:
             case "record" | "error" | "enum" | "fixed":
                 return self._named(keyword, value, path, namespace)
@@ -153,7 +153,7 @@ class _Reader:
 
     def _inner(self, key: str, value: JsonObject, path: str, namespace: str) -> Node:
         if key not in value:
-            raise InvalidSchema(f'The {value["type"]} at {path} has no "{key}", the type of what is in it.')
+            raise InvalidSchema(f'The {value["type"]} at {path} has no "{key}", which specifies its element type.')
         return self._node(value[key], _below(path, key), namespace)
 
     def _mentioned(self, text: str, path: str, namespace: str) -> Node:
@@ -173,11 +173,11 @@ class _Reader:
         seen: set[str] = set()
         for index, branch in enumerate(branches):
             if isinstance(branch, list):
-                raise InvalidSchema(f"A union may not have a union in it (at {_below(path, index)}). Put all types into one list.")
+                raise InvalidSchema(f"A union cannot contain another union (at {_below(path, index)}). Put all types into one list.")
             node = self._node(branch, _below(path, index), namespace)
             kind = _kind_in_union(node)
             if kind in seen:
-                raise InvalidSchema(f'The union at {path} has "{kind}" twice, and a reader could not tell them apart.')
+                raise InvalidSchema(f'The union at {path} contains "{kind}" twice, which is ambiguous.')
             seen.add(kind)
             nodes.append(node)
         return UnionType(tuple(nodes))
@@ -216,10 +216,10 @@ class _Reader:
         if namespace is None:
             namespace = enclosing_namespace
         if not isinstance(namespace, str):
-            raise InvalidSchema(f'The namespace of "{text}" has to be a text, not {_shown(namespace)}.')
+            raise InvalidSchema(f'The namespace of "{text}" must be a string, not {_shown(namespace)}.')
         name = FullName.of(text, namespace)
         if str(name) in PRIMITIVE_NAMES:
-            raise InvalidSchema(f'A {keyword} cannot be called "{name}": that is a type of Avro. Another name or a namespace helps.')
+            raise InvalidSchema(f'A {keyword} cannot be named "{name}", which is an Avro type. Use another name or a namespace.')
         for part in (*(name.namespace.split(".") if name.namespace else ()), name.simple):
             self._check_name(part, f'The {keyword} "{name}"')
         return name
@@ -227,7 +227,7 @@ class _Reader:
     def _check_name(self, name: str, what: str) -> None:
         if self.is_new and not _NAME.fullmatch(name):
             raise InvalidSchema(
-                f'{what} is not allowed: "{name}" may have only letters A to Z, digits and _, and no digit at its beginning.'
+                f'{what} is not allowed: "{name}" may have only letters A to Z, digits and _, and must not start with a digit.'
             )
 
     def _symbols(self, name: FullName, value: JsonObject) -> tuple[tuple[str, ...], str | None]:
@@ -239,7 +239,9 @@ class _Reader:
         _refuse_doubles(symbols, f'The enum "{name}" has the symbol')
         default = value.get("default")
         if default is not None and self.is_new and default not in symbols:
-            raise InvalidSchema(f'The enum "{name}" has the default {_shown(default)}, which is none of its symbols: {", ".join(symbols)}.')
+            raise InvalidSchema(
+                f'The enum "{name}" has the default {_shown(default)}, which is not one of its symbols: {", ".join(symbols)}.'
+            )
         return symbols, default if isinstance(default, str) else None
 
     def _fields(self, record: FullName, value: JsonObject, path: str) -> tuple[Field, ...]:
@@ -266,7 +268,7 @@ def _field(name: str, node: Node, item: JsonObject, record: FullName) -> Field:
     what = f'field "{name}" of the record "{record}"'
     order = item.get("order", "ascending")
     if not isinstance(order, str) or order.lower() not in _ORDERS:
-        raise InvalidSchema(f"The {what} has the order {_shown(order)}; there are ascending, descending and ignore.")
+        raise InvalidSchema(f"The {what} has the order {_shown(order)}; use ascending, descending or ignore.")
     default = item.get("default")
     if isinstance(default, str) and isinstance(node, Primitive) and node.name in ("float", "double") and _DECIMAL_NUMBER.fullmatch(default):
         # JSON has no other way to write NaN and the infinities, and Java's Avro accepts any quoted number.
@@ -289,7 +291,7 @@ def _field(name: str, node: Node, item: JsonObject, record: FullName) -> Field:
 def _size(name: FullName, value: JsonObject) -> int:
     size = value.get("size")
     if not isinstance(size, int) or isinstance(size, bool) or not 0 <= size <= FIXED_SIZE_MAX:
-        raise InvalidSchema(f'The fixed "{name}" needs a "size" in bytes, a whole number from 0 to {FIXED_SIZE_MAX}, not {_shown(size)}.')
+        raise InvalidSchema(f'The fixed "{name}" needs a "size" in bytes, an integer from 0 to {FIXED_SIZE_MAX}, not {_shown(size)}.')
     return size
 
 
@@ -299,7 +301,7 @@ def _strings(key: str, value: JsonObject, what: str) -> tuple[str, ...]:
     if listed is None:
         return ()
     if not isinstance(listed, list) or not all(isinstance(item, str) for item in listed):
-        raise InvalidSchema(f'"{key}" of the {what} has to be a list of names, not {_shown(listed)}.')
+        raise InvalidSchema(f'"{key}" of the {what} must be a list of names, not {_shown(listed)}.')
     return tuple(cast(list[str], listed))
 
 

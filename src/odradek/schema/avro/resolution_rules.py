@@ -168,8 +168,8 @@ def _two_fields(reader: RecordType, field: Field, writer: RecordType, matches: l
     return Mismatch(
         "READER_FIELD_MATCHES_SEVERAL",
         step,
-        f"the field \"{field.name}\" of the reader's {reader.name} is both {names} of the writer's {writer.name}, by its name "
-        f"and its aliases; remove the aliases that are fields of their own ({field.name})",
+        f"the field \"{field.name}\" of the reader's {reader.name} is both {names} of the writer's {writer.name}, by its name and its "
+        f"aliases; remove the aliases that name other fields ({field.name})",
     )
 
 

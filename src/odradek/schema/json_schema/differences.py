@@ -29,45 +29,45 @@ class DifferenceKind:
 
 # This rule surprises Avro users, so its explanation is longer.
 _ADDED_TO_OPEN = (
-    "The reader's schema asks for {new} in the property {name}. The writer's does not describe that property and allows further ones, so"
-    " data may have anything under this name. Two ways out: the compatibility policy LENIENT for this subject, or schemas that say"
-    ' "additionalProperties": false from their first version on.'
+    "The reader's schema requires {new} in the property {name}. The writer's does not describe that property and allows additional ones, "
+    "so data may have anything under this name. Either use the compatibility policy LENIENT for this subject, or set "
+    '"additionalProperties": false from the first version on.'
 )
 _UNKNOWN_TO_OLD = (
-    "The reader's schema asks for {new} in the property {name}."
-    " The writer's does not describe that property itself, but allows {old} under its name."
+    "The reader's schema requires {new} in the property {name}. The writer's does not describe that property itself, but allows {old} "
+    "under its name."
 )
 _UNKNOWN_TO_NEW = (
-    "The writer's schema allows {old} in the property {name}."
-    " The reader's does not describe that property itself, but asks for {new} under its name."
+    "The writer's schema allows {old} in the property {name}. The reader's does not describe that property itself, but requires {new} "
+    "under its name."
 )
-_OTHER_ITEM = "The writer's schema allows {old} at this position of a list, the reader's asks for {new}."
+_OTHER_ITEM = "The writer's schema allows {old} at this position of a list, the reader's requires {new}."
 
 _STRICT: Mapping[str, str] = {
-    "SCHEMA_ADDED": "The writer's schema allows anything here, the reader's asks for {new}.",
+    "SCHEMA_ADDED": "The writer's schema allows anything here, the reader's requires {new}.",
     "TYPE_NARROWED": "The writer's schema allows {old}, the reader's only {new}.",
-    "TYPE_CHANGED": "The writer's schema allows {old}, the reader's asks for {new}.",
+    "TYPE_CHANGED": "The writer's schema allows {old}, the reader's requires {new}.",
     "PATTERN_ADDED": "The writer's schema allows any text, the reader's only what matches {new}.",
-    "PATTERN_CHANGED": "The writer's schema asks for text that matches {old}, the reader's for text that matches {new}.",
+    "PATTERN_CHANGED": "The writer's schema requires text that matches {old}, the reader's for text that matches {new}.",
     "MULTIPLE_OF_ADDED": "The writer's schema allows any number, the reader's only multiples of {new}.",
     "MULTIPLE_OF_EXPANDED": "The writer's schema allows all multiples of {old}, the reader's only those of {new}.",
-    "MULTIPLE_OF_CHANGED": "The writer's schema allows multiples of {old}, the reader's asks for multiples of {new}.",
+    "MULTIPLE_OF_CHANGED": "The writer's schema allows multiples of {old}, the reader's requires multiples of {new}.",
     "UNIQUE_ITEMS_ADDED": "The writer's schema allows equal items in a list, the reader's does not.",
     "REQUIRED_ATTRIBUTE_ADDED": "The property {name} is optional in the writer's schema, and the reader's requires it.",
-    "DEPENDENCY_ARRAY_ADDED": "The writer's schema asks for nothing beside this property, the reader's asks for {new}.",
-    "DEPENDENCY_ARRAY_EXTENDED": "Beside this property, the writer's schema asks for {old}, the reader's asks for {new}.",
-    "DEPENDENCY_ARRAY_CHANGED": "Beside this property, the writer's schema asks for {old}, the reader's asks for {new}.",
-    "DEPENDENCY_SCHEMA_ADDED": "The writer's schema has no condition for objects with this property, the reader's asks for {new}.",
-    "ADDITIONAL_ITEMS_REMOVED": "The writer's schema allows further items, the reader's allows none.",
-    "ADDITIONAL_ITEMS_NARROWED": "The writer's schema allows any further items, the reader's only {new}.",
+    "DEPENDENCY_ARRAY_ADDED": "The writer's schema has no dependencies for this property, the reader's requires {new}.",
+    "DEPENDENCY_ARRAY_EXTENDED": "With this property, the writer's schema requires {old}, the reader's requires {new}.",
+    "DEPENDENCY_ARRAY_CHANGED": "With this property, the writer's schema requires {old}, the reader's requires {new}.",
+    "DEPENDENCY_SCHEMA_ADDED": "The writer's schema has no condition for objects with this property, the reader's requires {new}.",
+    "ADDITIONAL_ITEMS_REMOVED": "The writer's schema allows additional items, the reader's allows none.",
+    "ADDITIONAL_ITEMS_NARROWED": "The writer's schema allows any additional items, the reader's only {new}.",
     "UNEVALUATED_ITEMS_REMOVED": "The writer's schema allows items that no keyword describes, the reader's allows none.",
-    "UNEVALUATED_ITEMS_NARROWED": "The writer's schema allows anything in further items, the reader's only {new}.",
+    "UNEVALUATED_ITEMS_NARROWED": "The writer's schema allows anything in additional items, the reader's only {new}.",
     "ENUM_ARRAY_NARROWED": "The writer's schema allows {old}, the reader's allows less: {new}.",
     "ENUM_ARRAY_CHANGED": "The writer's schema allows {old}, the reader's {new}.",
     "COMBINED_TYPE_CHANGED": "The writer's schema is {old}, the reader's is {new}, which is stricter.",
-    "COMBINED_TYPE_SUBSCHEMAS_CHANGED": "The writer's schema says {old} among others. Nothing in the reader's fits; the nearest is {new}.",
+    "COMBINED_TYPE_SUBSCHEMAS_CHANGED": "The writer's schema includes {old}. Nothing in the reader's matches it; the closest is {new}.",
     "SUM_TYPE_NARROWED": "The writer's schema allows {old}, the reader's has fewer alternatives: {new}.",
-    "PRODUCT_TYPE_EXTENDED": "The writer's schema asks for {old}, the reader's asks for more at once: {new}.",
+    "PRODUCT_TYPE_EXTENDED": "The writer's schema requires {old}, the reader's combines more constraints: {new}.",
     "NOT_TYPE_EXTENDED": "The reader's schema excludes {new}, which is more than {old}, which the writer's excludes.",
     "REQUIRED_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL": "The reader's schema requires the property {name}, which the writer's does not have.",
     "REQUIRED_PROPERTY_ADDED_TO_UNOPEN_CONTENT_MODEL": "The reader's schema requires the property {name}, which the writer's does not have."
@@ -76,15 +76,15 @@ _STRICT: Mapping[str, str] = {
     "ITEM_REMOVED_FROM_CLOSED_CONTENT_MODEL": _OTHER_ITEM,
     "ITEM_ADDED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL": _OTHER_ITEM,
     "ITEM_REMOVED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL": _OTHER_ITEM,
-    "COMPARISON_TOO_LARGE": "The schemas have too many combinations: after {new} steps it is still open whether they are compatible."
-    " Use fewer alternatives in anyOf and oneOf, or the compatibility level NONE.",
+    "COMPARISON_TOO_LARGE": "The schemas have too many combinations: compatibility is still undecided after {new} steps. "
+    "Use fewer alternatives in anyOf and oneOf, or the compatibility level NONE.",
 }
 
 _STRICT_UNLESS_LENIENT: Mapping[str, str] = {
     "ADDITIONAL_PROPERTIES_REMOVED": "The writer's schema allows properties that it does not describe, the reader's allows none.",
-    "ADDITIONAL_PROPERTIES_NARROWED": "The writer's schema allows anything in further properties, the reader's only {new}.",
+    "ADDITIONAL_PROPERTIES_NARROWED": "The writer's schema allows anything in additional properties, the reader's only {new}.",
     "UNEVALUATED_PROPERTIES_REMOVED": "The writer's schema allows properties that no keyword describes, the reader's allows none.",
-    "UNEVALUATED_PROPERTIES_NARROWED": "The writer's schema allows anything in further properties, the reader's only {new}.",
+    "UNEVALUATED_PROPERTIES_NARROWED": "The writer's schema allows anything in additional properties, the reader's only {new}.",
     "OPTIONAL_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL": _ADDED_TO_OPEN,
     "REQUIRED_PROPERTY_WITH_DEFAULT_ADDED_TO_OPEN_CONTENT_MODEL": _ADDED_TO_OPEN,
     "PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL": "The writer's schema has the property {name}, the reader's allows no such property.",
@@ -127,7 +127,7 @@ def _of_limits(limits: str, *, stricter: str, looser: str) -> dict[str, Differen
 KINDS: Mapping[str, DifferenceKind] = {
     **{name: DifferenceKind(Verdict.INCOMPATIBLE, sentence) for name, sentence in _STRICT.items()},
     **{name: DifferenceKind(Verdict.INCOMPATIBLE_IF_STRICT, sentence) for name, sentence in _STRICT_UNLESS_LENIENT.items()},
-    **{name: DifferenceKind(Verdict.COMPATIBLE, "Whatever was written can be read.") for name in _COMPATIBLE.split()},
+    **{name: DifferenceKind(Verdict.COMPATIBLE, "All written data can be read.") for name in _COMPATIBLE.split()},
     **_of_limits(_UPPER_LIMITS, stricter="DECREASED", looser="INCREASED"),
     **_of_limits(_LOWER_LIMITS, stricter="INCREASED", looser="DECREASED"),
 }

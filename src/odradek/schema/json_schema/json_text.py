@@ -29,7 +29,7 @@ class Number:
         try:
             return cls(Decimal(spelling), spelling)
         except InvalidOperation:
-            raise InvalidSchema(f"the number {spelling[:40]} is too large to be worked with") from None
+            raise InvalidSchema(f"the number {spelling[:40]} is too large") from None
 
 
 JsonValue: TypeAlias = "bool | str | Number | list[JsonValue] | dict[str, JsonValue] | None"
@@ -48,7 +48,7 @@ def read_json(text: str) -> JsonValue:
     try:
         value: JsonValue = json.loads(text, parse_int=Number.read, parse_float=Number.read, parse_constant=_refuse_constant)
     except json.JSONDecodeError as error:
-        raise InvalidSchema(f"the text is no JSON: {error}") from None
+        raise InvalidSchema(f"the schema is not valid JSON: {error}") from None
     except RecursionError:
         raise InvalidSchema(too_deep) from None
     if _is_nested_deeper(value, NESTING_MAX):
@@ -57,7 +57,7 @@ def read_json(text: str) -> JsonValue:
 
 
 def _refuse_constant(name: str) -> JsonValue:
-    raise InvalidSchema(f"the text is no JSON: it has no number {name}")
+    raise InvalidSchema(f"the schema is not valid JSON: {name} is not a JSON number")
 
 
 def _is_nested_deeper(value: JsonValue, levels: int) -> bool:

@@ -136,7 +136,7 @@ def complaint(form: Form, value: JsonValue) -> str | None:
         case Form.NAMES_BY_NAME:
             return None if _is_object_of(value, is_names) else "an object whose values are lists of names"
         case Form.NAMES:
-            return None if is_names(value) else "a list of names, beside `properties`"
+            return None if is_names(value) else "a list of names, next to `properties`"
         case Form.TYPES:
             types = value if isinstance(value, list) else [value]
             return None if types and all(name in TYPES for name in types) else f"one or several of {', '.join(TYPES)}"
@@ -156,7 +156,7 @@ def _scalar_complaint(form: Form, value: JsonValue) -> str | None:
             return None if isinstance(value, Number) and value.value > 0 else "a number above 0"
         case Form.COUNT:
             is_right = isinstance(value, Number) and value.value >= 0 and value.value.to_integral_value() == value.value
-            return None if is_right else "a whole number from 0 on"
+            return None if is_right else "a non-negative integer"
         case _:
             return None if isinstance(value, str) else "a text"
 

@@ -179,7 +179,7 @@ def check_keywords(schema: Subschema) -> None:
     forms = FORMS[schema.draft]
     for keyword, value in schema.keywords.items():
         if keyword in forms and (wanted := complaint(forms[keyword], value)) is not None:
-            raise InvalidSchema(f"{keyword!r} at {schema.place} has to be {wanted}")
+            raise InvalidSchema(f"{keyword!r} at {schema.place} must be {wanted}")
     for pattern in (schema.text("pattern") or "", *schema.named.get("patternProperties", ())):
         if (reason := syntax_error(pattern)) is not None:
             raise InvalidSchema(f"the pattern {pattern[:100]!r} at {schema.place} is not a regular expression: {reason}")
@@ -190,6 +190,6 @@ def _check_targets(schema: Subschema) -> None:
         reference = schema.text(keyword)
         if target is None and draft_of_metaschema(reference) is None:
             raise InvalidSchema(
-                f"{keyword} {reference!r} at {schema.place} leads to no schema: it is neither a place in this text nor a name in"
-                " `references` (nothing is fetched from the network)"
+                f"{keyword} {reference!r} at {schema.place} cannot be resolved: it is neither a location in this schema nor a name in "
+                "`references` (nothing is fetched from the network)"
             )

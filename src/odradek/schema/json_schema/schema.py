@@ -30,13 +30,13 @@ def parse(text: str, references: Mapping[str, str], *, is_new: bool = True) -> J
     """Parses a JSON Schema. See `SchemaFormat`."""
     if is_new and len(text) > TEXT_CHARACTERS_MAX:
         raise InvalidSchema(
-            f"the schema has {len(text)} characters, and at most {TEXT_CHARACTERS_MAX} are taken: move parts of it into references"
+            f"the schema has {len(text)} characters, and at most {TEXT_CHARACTERS_MAX} are allowed: move parts of it into references"
         )
     if is_new and len(references) > REFERENCES_MAX:
-        raise InvalidSchema(f"the schema needs {len(references)} others, and at most {REFERENCES_MAX} are taken")
+        raise InvalidSchema(f"the schema needs {len(references)} others, and at most {REFERENCES_MAX} are allowed")
     value = read_json(text)
     if not isinstance(value, (dict, bool)):
-        raise InvalidSchema("a JSON Schema is an object, true or false")
+        raise InvalidSchema("a JSON Schema must be an object, true or false")
     others = {name: _read_reference(name, other) for name, other in references.items()}
     return JsonSchema(write_json(value), all_documents(value, others, is_checked=is_new))
 

@@ -75,7 +75,7 @@ class _Checking:
         for element in elements:
             if element.name in seen:
                 where = place_in(self._text, seen[element.name].offset).removesuffix(": ")
-                raise self._fault(element.offset, f"{joined(scope, element.name)} is there already{f', at {where}' if where else ''}")
+                raise self._fault(element.offset, f"{joined(scope, element.name)} is already defined{f', at {where}' if where else ''}")
             seen[element.name] = element
 
     def _message(self, message: Message, outer: str) -> None:
@@ -106,7 +106,7 @@ class _Checking:
                 raise self._fault(oneof.offset, f"the oneof {oneof.name} of {scope} has no fields")
             for field in (*oneof.fields, *oneof.groups):
                 if field.label or field.map_key:
-                    raise self._fault(field.offset, f"{field.name} is in a oneof, where fields have no label and are no maps")
+                    raise self._fault(field.offset, f"{field.name} is in a oneof, whose fields cannot have labels or be maps")
         for inner in (*message.messages, *groups):
             self._message(inner, scope)
         for enum in message.enums:
@@ -115,17 +115,17 @@ class _Checking:
 
     def _field(self, field: Field, scope: str) -> None:
         if not 1 <= field.number <= FIELD_NUMBER_MAX:
-            raise self._fault(field.offset, f"{field.name} has the number {field.number}; numbers go from 1 to {FIELD_NUMBER_MAX}")
+            raise self._fault(field.offset, f"{field.name} has the number {field.number}; the range is 1 to {FIELD_NUMBER_MAX}")
         if IMPLEMENTATION_NUMBERS.first <= field.number <= IMPLEMENTATION_NUMBERS.last:
-            taken = f"{IMPLEMENTATION_NUMBERS.first} to {IMPLEMENTATION_NUMBERS.last} are taken by Protobuf itself"
+            taken = f"{IMPLEMENTATION_NUMBERS.first} to {IMPLEMENTATION_NUMBERS.last} are reserved by Protobuf"
             raise self._fault(field.offset, f"{field.name} has the number {field.number}, but {taken}")
         if field.map_key and (field.label or field.map_key not in MAP_KEYS):
-            problem = f"maps are never {field.label}" if field.label else f"{field.map_key} cannot be the key of a map"
-            raise self._fault(field.offset, f"{field.name} is wrong: {problem}")
+            problem = f"a map cannot be {field.label}" if field.label else f"{field.map_key} cannot be the key of a map"
+            raise self._fault(field.offset, f"{field.name} is invalid: {problem}")
         default = next((option.value for option in field.options if option.name == "default"), None)
         if self._file.syntax == _PROTO3 and (field.label == "required" or field.body or default):
             what = "has a default" if default else "is a group" if field.body else "is required"
-            raise self._fault(field.offset, f"{field.name} {what}, which proto3 does not know")
+            raise self._fault(field.offset, f"{field.name} {what}, which proto3 does not support")
         if default and field.type in SCALARS:
             try:
                 default_text(default, field.type)
@@ -154,14 +154,14 @@ class _Checking:
         if not enum.constants:
             raise self._fault(enum.offset, f"the enum {enum.name} has no constants")
         if self._file.syntax == _PROTO3 and enum.constants[0].number:
-            raise self._fault(enum.constants[0].offset, f"the first constant of the enum {enum.name} has to be 0 in proto3")
+            raise self._fault(enum.constants[0].offset, f"the first constant of the enum {enum.name} must be 0 in proto3")
         may_repeat = any(option.name == "allow_alias" and option.value == Word("true") for option in enum.options)
         uses = Counter(constant.number for constant in enum.constants)
         for constant in enum.constants:
             if abs(constant.number) > CONSTANT_NUMBER_MAX + (constant.number < 0):
-                raise self._fault(constant.offset, f"{constant.name} = {constant.number} has more than 32 bits")
+                raise self._fault(constant.offset, f"{constant.name} = {constant.number} does not fit 32 bits")
             if uses[constant.number] > 1 and not may_repeat:
-                raise self._fault(constant.offset, f"several constants of {enum.name} are {constant.number}; with allow_alias they may be")
+                raise self._fault(constant.offset, f"several constants of {enum.name} are {constant.number}, which requires allow_alias")
         self._none_reserved(enum.constants, enum.reserved, enum.name)
 
     def _none_reserved(self, elements: Iterable[Field | Constant], reserved: Iterable[Reserved], scope: str) -> None:

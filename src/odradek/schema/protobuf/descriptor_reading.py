@@ -57,7 +57,7 @@ def read_descriptor(data: bytes, library: Library, path: str) -> File:
         file = _DescriptorFile(_Record(descriptor)).file()
     # Names in a descriptor are arbitrary bytes, so check that they do not change the meaning of the printed text.
     if parse_file(print_file(file)) != file:
-        raise InvalidSchema("the descriptor has names that no .proto file can have")
+        raise InvalidSchema("the descriptor has names that are invalid in a .proto file")
     return file
 
 

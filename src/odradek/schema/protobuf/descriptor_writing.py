@@ -236,13 +236,13 @@ def default_text(default: Value, type_name: str) -> str:
     if isinstance(default, Text):
         return quoted(default.value)[1:-1] if type_name == "bytes" else default.value
     if not isinstance(default, Word):
-        raise InvalidSchema("the default of a field is a single value")
+        raise InvalidSchema("the default of a field must be a single value")
     if type_name in ("enum", "bool"):
         return default.value
     try:
         number = number_of(default.value, type_name)
     except ValueError:
-        raise InvalidSchema(f"the default {default.value} is no {type_name}") from None
+        raise InvalidSchema(f"the default {default.value} is not a valid {type_name}") from None
     if isinstance(number, int):
         return str(number)
     short = f"{number:.15g}"

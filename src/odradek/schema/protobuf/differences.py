@@ -183,10 +183,10 @@ class _Comparison:
             self._add("FIELD_KIND_CHANGED", path, explanation)
         elif old.kind is Kind.SCALAR:
             if not read_each_other(old.name, new.name):
-                self._add("FIELD_SCALAR_KIND_CHANGED", path, f"{explanation}, which have different bytes")
+                self._add("FIELD_SCALAR_KIND_CHANGED", path, f"{explanation}, which are encoded differently")
         elif old.map_value and new.map_value:
             if not read_each_other(old.map_key, new.map_key):
-                self._add("FIELD_SCALAR_KIND_CHANGED", path, f"{explanation}, whose keys have different bytes")
+                self._add("FIELD_SCALAR_KIND_CHANGED", path, f"{explanation}, whose keys are encoded differently")
             self._type(old.map_value, new.map_value, old_message, new_message, path, f"the value of {subject}")
         elif old.kind is Kind.GROUP:
             assert old.message is not None
@@ -200,7 +200,7 @@ class _Comparison:
             self._add("FIELD_NAMED_TYPE_CHANGED", path, explanation)
         elif old.message and new.message and (old.message.path, new.message.path) != (OWN_PATH, OWN_PATH):
             self._use(
-                old.message, new.message, Difference("FIELD_NAMED_TYPE_CHANGED", path, f"{explanation}, whose fields do not fit each other")
+                old.message, new.message, Difference("FIELD_NAMED_TYPE_CHANGED", path, f"{explanation}, whose fields are incompatible")
             )
 
     def _use(self, old: Declaration, new: Declaration, difference: Difference) -> None:

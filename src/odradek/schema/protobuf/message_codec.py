@@ -72,7 +72,7 @@ class MessageCodec:
         if isinstance(value, Text) and type_name in ("string", "bytes"):
             return write_sized(number, value.value.encode("utf-8", "surrogateescape"))
         if not isinstance(value, Word):
-            raise ValueError(f"{member.name} is no {type_name}")
+            raise ValueError(f"{member.name} is not a valid {type_name}")
         if member.type is not None and isinstance(member.type.element, Enum):
             return write_scalar(number, "enum", _constant_number(member.type.element, value.value))
         if type_name not in INTEGER_RANGES and type_name not in PACKED_AS:
@@ -86,7 +86,7 @@ class MessageCodec:
             InvalidSchema: the bytes are not a valid message of this type.
         """
         if depth > MESSAGE_DEPTH_MAX:
-            raise InvalidSchema(f"messages in the descriptor may be nested {MESSAGE_DEPTH_MAX} deep")
+            raise InvalidSchema(f"messages in the descriptor may be nested at most {MESSAGE_DEPTH_MAX} deep")
         members = self._members_of(message)
         fields: dict[str, list[Value]] = {}
         for number, shape, content in read_fields(data):
@@ -162,7 +162,7 @@ def number_of(word: str, type_name: str) -> int | float:
         return float(integer_of(word) if is_integer(word) else word.rstrip("fF") if word[-3:].lower() != "inf" else word)
     unsigned = word.removeprefix("-")
     if not is_integer(unsigned):
-        raise ValueError(f"{word} is no {type_name}")
+        raise ValueError(f"{word} is not a valid {type_name}")
     return -integer_of(unsigned) if word[0] == "-" else integer_of(unsigned)
 
 
@@ -177,7 +177,7 @@ def _word(member: _Member, content: int | bytes) -> Word:
     type_name = member.field.type
     if isinstance(content, bytes):
         if type_name not in PACKED_AS or struct.calcsize(PACKED_AS[type_name][1]) != len(content):
-            raise InvalidSchema(f"{member.name} in the descriptor is no {type_name}")
+            raise InvalidSchema(f"{member.name} in the descriptor is not a valid {type_name}")
         return Word(str(struct.unpack(PACKED_AS[type_name][1], content)[0]))
     if type_name == "bool":
         return Word("true" if content else "false")

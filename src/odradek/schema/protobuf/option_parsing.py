@@ -42,7 +42,7 @@ def _option(tokens: Tokens) -> Option:
 
 def _value(tokens: Tokens, depth: int) -> Value:
     if depth > VALUE_NESTING_MAX:
-        raise tokens.fault(f"values of options may be nested {VALUE_NESTING_MAX} deep")
+        raise tokens.fault(f"values of options may be nested at most {VALUE_NESTING_MAX} deep")
     if tokens.next.kind == "string":
         return Text(tokens.string("a value"))
     if tokens.next.text in ("{", "<"):

@@ -80,7 +80,7 @@ def parse_file(text: str) -> File:
             case "package":
                 raise tokens.fault("there is a second package", offset)
             case "syntax" | "edition":
-                raise tokens.fault("syntax or edition stand once, in the first statement", offset)
+                raise tokens.fault("syntax or edition may appear only once, as the first statement", offset)
             case other:
                 raise tokens.fault(f"expected message, enum, import, option, package, extend or service, found {other}", offset)
     return File(syntax, package, ordered_imports(imports), tuple(options), tuple(messages), tuple(enums), tuple(extends), tuple(services))
@@ -110,7 +110,7 @@ def _message(tokens: Tokens, depth: int) -> Message:
 
 def _message_body(tokens: Tokens, name: str, offset: int, depth: int) -> Message:
     if depth > MESSAGE_NESTING_MAX:
-        raise tokens.fault(f"messages may be nested {MESSAGE_NESTING_MAX} deep", offset)
+        raise tokens.fault(f"messages may be nested at most {MESSAGE_NESTING_MAX} deep", offset)
     reserved: list[Reserved] = []
     options: list[Option] = []
     fields: list[Field] = []
@@ -181,7 +181,7 @@ def _field(tokens: Tokens, depth: int) -> Field:
         tokens.expect(">")
     else:
         type_name = tokens.name("a field")
-    name = tokens.identifier(f"the name of the field behind its type {type_name}")
+    name = tokens.identifier(f"the name of the field after its type {type_name}")
     tokens.expect("=")
     number = tokens.integer("the number of the field")
     options = ordered_field_options(parse_bracketed_options(tokens))

@@ -96,7 +96,7 @@ class ProtobufSchema:
 def parse(text: str, references: Mapping[str, str], *, is_new: bool = True) -> ProtobufSchema:
     """See `odradek.schema.parsed_schema.SchemaFormat`. `text` is that of a `.proto` file, or the base64 of a FileDescriptorProto."""
     if len(references) > REFERENCES_MAX:
-        raise InvalidSchema(f"a schema may need {REFERENCES_MAX} others, this one has {len(references)} references")
+        raise InvalidSchema(f"a schema may have at most {REFERENCES_MAX} references, but this one has {len(references)}")
 
     def read(path: str) -> File | None:
         text = references.get(path, WELL_KNOWN_FILES.get(path))
@@ -118,7 +118,7 @@ def _file_of(text: str, library: Library, path: str) -> File:
     characters_max = DESCRIPTOR_CHARACTERS_MAX if is_descriptor else SCHEMA_CHARACTERS_MAX
     if len(text) > characters_max:
         raise InvalidSchema(
-            f"a {'descriptor' if is_descriptor else 'schema'} may have {characters_max} characters, this one has {len(text)}"
+            f"a {'descriptor' if is_descriptor else 'schema'} may have at most {characters_max} characters, but this one has {len(text)}"
         )
     if is_descriptor:
         return read_descriptor(_bytes_of(text), library, path)

@@ -66,10 +66,10 @@ class Tokens:
 
     def _unreadable(self, position: int) -> InvalidSchema:
         if self._text.startswith("/*", position):
-            return self.fault("the comment that begins here has no end", position)
+            return self.fault("unterminated comment", position)
         if self._text[position] in "\"'":
-            return self.fault("the string that begins here has no end in its line", position)
-        return self.fault(f"{self._text[position]!r} means nothing here", position)
+            return self.fault("unterminated string", position)
+        return self.fault(f"unexpected character {self._text[position]!r}", position)
 
     def fault(self, message: str, offset: int | None = None) -> InvalidSchema:
         """Builds an error with a position, which defaults to that of the next token."""
@@ -141,7 +141,7 @@ class Tokens:
             if short or long:
                 code = int(short or long, 16)
                 if code > 0x10FFFF or 0xD800 <= code < 0xE000:
-                    raise self.fault(f"{escape.group().decode()} is no character", token.offset)
+                    raise self.fault(f"{escape.group().decode()} is not a valid character", token.offset)
                 return chr(code).encode()
             if letter[0] not in _ESCAPED:
                 raise self.fault(f"{token.text} has an unknown escape \\{letter.decode('utf-8', 'replace')}", token.offset)

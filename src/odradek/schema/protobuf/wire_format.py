@@ -61,7 +61,7 @@ def _read_group(data: bytes, start: int, number: int) -> tuple[bytes, int]:
             open_groups.append(tag >> 3)
         elif tag & 7 == GROUP_END:
             if open_groups.pop() != tag >> 3:
-                raise InvalidSchema(f"the descriptor has a group without beginning that ends at byte {end}")
+                raise InvalidSchema(f"the descriptor has an unmatched end of group at byte {end}")
         else:
             _, position = _read_value(data, position, tag >> 3, tag & 7)
     return data[start:end], position
@@ -106,10 +106,10 @@ def write_scalar(number: int, type_name: str, value: int | float) -> bytes:
         try:
             return write_number(number << 3 | shape) + struct.pack(form, value)
         except (struct.error, OverflowError):
-            raise ValueError(f"{value} is no {type_name}") from None
+            raise ValueError(f"{value} is not a valid {type_name}") from None
     assert isinstance(value, int)
     if not INTEGER_RANGES[type_name][0] <= value <= INTEGER_RANGES[type_name][1]:
-        raise ValueError(f"{value} is no {type_name}")
+        raise ValueError(f"{value} is not a valid {type_name}")
     if type_name.startswith("sint"):
         value = value << 1 ^ value >> 63
     return write_number(number << 3 | VARINT) + write_number(value)

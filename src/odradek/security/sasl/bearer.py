@@ -52,13 +52,13 @@ class TokenRules:
         if not all(isinstance(one, int | float) and abs(one) < _SECONDS_MAX for one in (ends, 0 if begins is None else begins)):
             return "its exp, nbf or iat claim is not a valid time"
         if ends * 1000 + self.clock_skew_ms <= now_ms:
-            return f"it has expired {now_ms // 1000 - int(ends)} s ago by the clock of this node"
+            return f"it expired {now_ms // 1000 - int(ends)} s ago by this node's clock"
         if isinstance(begins, int | float) and begins * 1000 - self.clock_skew_ms > now_ms:
-            return f"it is not valid for another {int(begins) - now_ms // 1000} s by the clock of this node"
+            return f"it is not valid for another {int(begins) - now_ms // 1000} s by this node's clock"
         if self.issuer is not None and claims.get("iss") != self.issuer:
             return f"its issuer is not {self.issuer}"
         if self.audiences and not audiences & self.audiences:
-            return f"it is not meant for {', '.join(sorted(self.audiences))}"
+            return f"its audience does not include {', '.join(sorted(self.audiences))}"
         if self.checks_audience and not self.audiences and audience not in (None, []):
             return "it has an audience, and sasl.oauthbearer.expected.audience is not set on the broker"
         return None
@@ -72,10 +72,10 @@ def unsigned_claims(token: str) -> Claims:
     """
     parts = token.split(".")
     if len(parts) != 3 or parts[2]:
-        raise Misuse("it is signed, and sasl.oauthbearer.jwks.endpoint.url does not say whose signatures hold")
+        raise Misuse("it is signed, but sasl.oauthbearer.jwks.endpoint.url is not set to verify it")
     header, claims = _decoded(parts[0]), _decoded(parts[1])
     if header.get("alg") != "none":
-        raise Misuse("it says that it is signed, and is not")
+        raise Misuse("its header declares a signature, but it has none")
     return claims
 
 
@@ -129,7 +129,7 @@ def _decoded(part: str) -> Claims:
     try:
         value = json.loads(base64.urlsafe_b64decode(part + "=" * (-len(part) % 4)))
     except (binascii.Error, ValueError, RecursionError) as error:
-        raise Misuse("it cannot be read") from error
+        raise Misuse("it cannot be parsed") from error
     if not isinstance(value, dict):
-        raise Misuse("it cannot be read")
+        raise Misuse("it cannot be parsed")
     return value

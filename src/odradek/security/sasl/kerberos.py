@@ -79,12 +79,12 @@ class KerberosExchange:
             message = b""
         if self._stage is _Stage.OFFERING:
             if message:
-                raise ProtocolViolation("the client goes on after the tickets were exchanged")
+                raise ProtocolViolation("the client sent more data after the ticket exchange")
             self._stage = _Stage.CHOOSING
             return Challenge(context.wrap(_WITHOUT_PROTECTION))
         chosen = context.unwrap(message)
         if len(chosen) < len(_WITHOUT_PROTECTION) or chosen[0] != NO_LAYER:
-            raise ProtocolViolation("the client chooses a protection that was not offered")
+            raise ProtocolViolation("the client chose a quality of protection that was not offered")
         return self._accepted(context.peer)
 
     def _accepted(self, principal: str) -> Step:
@@ -95,7 +95,7 @@ class KerberosExchange:
         if user is None:
             return Rejected(
                 reason=f"Failed to set name for '{principal}' based on Kerberos authentication rules.",
-                detail="no rule of sasl.kerberos.principal.to.local.rules is about it",
+                detail="no rule of sasl.kerberos.principal.to.local.rules matches it",
             )
         return Accepted(user=user)
 
@@ -107,5 +107,5 @@ def tickets(context: TicketContext) -> Dialogue:
         message = context.step((yield message))
     offered = context.unwrap((yield message))
     if not offered or not offered[0] & NO_LAYER:
-        raise ProtocolViolation("it asks for a protection by Kerberos that Kafka's clients do not have")
+        raise ProtocolViolation("it requires a Kerberos quality of protection that Kafka clients do not support")
     yield context.wrap(_WITHOUT_PROTECTION)

@@ -106,22 +106,24 @@ class Login:
             elif header.api_key == api_keys.SASL_AUTHENTICATE:
                 return self._on_message(_decoded(SaslAuthenticateRequest, frame, position, header).auth_bytes, header, now_ms)
         except ProtocolViolation as violation:
-            return Failed(b"", f"a request during the login cannot be read: {violation}; does the client speak SASL?")
+            return Failed(b"", f"a request during authentication cannot be read: {violation}; does the client use SASL?")
         entry = apis.API_BY_KEY.get(header.api_key)
         name = f"API {header.api_key}" if entry is None else entry.name
-        return Failed(b"", f"{name} came before the login: this listener wants SASL (security.protocol=SASL_PLAINTEXT or SASL_SSL)")
+        return Failed(
+            b"", f"{name} was sent before authentication: this listener requires SASL (security.protocol=SASL_PLAINTEXT or SASL_SSL)"
+        )
 
     def _on_handshake(self, request: SaslHandshakeRequest, header: RequestHeader) -> Outcome:
         offered = list(self._mechanisms)
         name = request.mechanism
         if name not in self._mechanisms:
             response = SaslHandshakeResponse(error_code=ErrorCode.UNSUPPORTED_SASL_MECHANISM, mechanisms=offered)
-            reason = f"the client wants to log in by {name!r:.80}, and this listener offers {', '.join(offered)}"
+            reason = f"the client requested the SASL mechanism {name!r:.80}, but this listener offers {', '.join(offered)}"
             return Failed(_framed(response, header), reason)
         previous = self._previous
         if previous is not None and previous.mechanism != name:
             response = SaslHandshakeResponse(error_code=ErrorCode.ILLEGAL_SASL_STATE, mechanisms=offered)
-            return Failed(_framed(response, header), f"the client of {previous.principal} wants to change its mechanism to {name}")
+            return Failed(_framed(response, header), f"the client of {previous.principal} tried to change its mechanism to {name}")
         self._mechanism = name
         self._exchange = self._mechanisms[name]()
         self._stage = _Stage.BARE_MESSAGES if header.api_version == BARE_HANDSHAKE_VERSION else _Stage.MESSAGES
@@ -158,7 +160,7 @@ class Login:
 def _rejected(step: Rejected, mechanism: str, header: RequestHeader | None) -> Failed:
     who = f" of {step.user!r:.80}" if step.user else ""
     detail = f" ({step.detail})" if step.detail else ""
-    log_line = f"login{who} by {mechanism} failed: {step.reason}{detail}"
+    log_line = f"authentication{who} with {mechanism} failed: {step.reason}{detail}"
     if header is None:
         # Raw frames cannot carry an error, so the connection is just closed.
         return Failed(b"", log_line)

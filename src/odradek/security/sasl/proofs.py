@@ -38,10 +38,10 @@ def scram(mechanism: str, username: str, password: str, nonce: str | None = None
     challenge = (yield f"n,,{first}".encode()).decode()
     fields = dict(part.split("=", 1) for part in challenge.split(",") if "=" in part)
     if "e" in fields:
-        raise ProtocolViolation(f"the broker refuses {username}: {fields['e']}")
+        raise ProtocolViolation(f"the broker rejected {username}: {fields['e']}")
     iterations = int(fields.get("i", 0))
     if not fields.get("r", "").startswith(nonce) or not ITERATIONS_MIN <= iterations <= ITERATIONS_MAX:
-        raise ProtocolViolation(f"the broker's challenge for {mechanism} breaks the rules")
+        raise ProtocolViolation(f"the broker's challenge for {mechanism} is invalid")
     salted = hashlib.pbkdf2_hmac(digest, password.encode(), base64.b64decode(fields["s"]), iterations)
     client_key = hmac.digest(salted, b"Client Key", digest)
     last = f"c=biws,r={fields['r']}"
@@ -51,4 +51,4 @@ def scram(mechanism: str, username: str, password: str, nonce: str | None = None
     final = (yield f"{last},p={base64.b64encode(proof).decode()}".encode()).decode()
     expected = hmac.digest(hmac.digest(salted, b"Server Key", digest), signed, digest)
     if not hmac.compare_digest(final.encode(), b"v=" + base64.b64encode(expected)):
-        raise ProtocolViolation(f"the broker does not know the password of {username} itself: {final}")
+        raise ProtocolViolation(f"the broker failed to prove that it knows the password of {username}: {final}")

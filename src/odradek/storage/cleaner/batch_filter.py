@@ -161,7 +161,7 @@ class BatchFilter:
         if size == 0:
             return False
         if size < HEADER_SIZE or block[start + MAGIC_POSITION] != CURRENT_MAGIC:
-            raise CorruptRecords("there is no batch of magic 2 where one should begin")
+            raise CorruptRecords("expected a batch of magic 2")
         header = parse_header(block, start)
         rules = self._rules
         attributes = header.attributes

@@ -180,7 +180,7 @@ class Cleaning:
             position += taken
             announced = int(size_announced(block[taken : taken + HEADER_SIZE]))
             if announced > size - position or (not taken and announced <= len(block)):
-                raise CorruptRecords(f"{path} has no whole batch at {position}")
+                raise CorruptRecords(f"{path} has an incomplete batch at {position}")
             wanted = max(self._memory.block_bytes, announced)
 
     def _size_of(self, base_offset: int, suffix: str) -> int:

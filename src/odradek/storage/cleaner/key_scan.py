@@ -80,7 +80,7 @@ class KeyScan:
         if size == 0:
             return False
         if size < HEADER_SIZE or block[position + MAGIC_POSITION] != CURRENT_MAGIC:
-            raise CorruptRecords("there is no batch of magic 2 where one should begin")
+            raise CorruptRecords("expected a batch of magic 2")
         header = parse_header(block, position)
         self.position = position + size
         last_offset = header.last_offset()

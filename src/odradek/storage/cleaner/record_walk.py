@@ -61,7 +61,7 @@ class RecordWalk:
         begin = self.end
         if self.left <= 0:
             if begin != self._body_end:
-                raise CorruptRecords("a batch has more bytes than records")
+                raise CorruptRecords("a batch has trailing bytes after its records")
             return False
         self.left -= 1
         self.begin = begin
@@ -98,7 +98,7 @@ class RecordWalk:
         end = self._body_end
         while True:
             if position >= end:
-                raise CorruptRecords("a batch ends inside a number")
+                raise CorruptRecords("a batch ends inside a varint")
             byte: i64 = body[position]
             position += 1
             value |= (byte & 0x7F) << shift
@@ -106,7 +106,7 @@ class RecordWalk:
                 break
             shift += 7
             if shift > VARINT_SHIFT_MAX:
-                raise CorruptRecords("a number in a record is too long")
+                raise CorruptRecords("a varint in a record is too long")
         self._position = position
         value &= UINT32_MAX
         return (value >> 1) ^ -(value & 1)
@@ -126,7 +126,7 @@ class RecordWalk:
         # The lowest bit is the sign. The magnitude is assembled without it, so that no intermediate value exceeds 63 bits.
         position = self._position
         if position >= self._body_end:
-            raise CorruptRecords("a batch ends inside a number")
+            raise CorruptRecords("a batch ends inside a varint")
         byte: i64 = self.body[position]
         position += 1
         is_negative = byte & 1
@@ -134,7 +134,7 @@ class RecordWalk:
         shift: i64 = 6
         while byte >= 0x80:
             if position >= self._body_end or shift >= VARLONG_SHIFT_MAX:
-                raise CorruptRecords("a time in a record is too long")
+                raise CorruptRecords("a timestamp in a record is too long")
             byte = self.body[position]
             position += 1
             value |= ((byte & 0x7F) << shift) & INT64_MAX

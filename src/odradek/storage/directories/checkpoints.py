@@ -159,4 +159,4 @@ class Checkpoints:
             if partition in gone:
                 self.write(checkpoint)
                 if partition in gone:
-                    raise NoRoom(f"the checkpoints still name a former log of {partition}, and there is no room to write them anew")
+                    raise NoRoom(f"the checkpoints still list a former log of {partition}, and there is no disk space to rewrite them")

@@ -213,9 +213,7 @@ class LogDirectories:
                 self._unopened.add(directory, found)
                 log.error("log cannot be opened", extra={"directory": found.location.directory, "reason": str(found.obstacle)})
             elif found.is_foreign:
-                log.warning(
-                    "directory has the name of a log and holds none: it is left alone", extra={"directory": found.location.directory}
-                )
+                log.warning("ignoring a directory that is named like a log but holds none", extra={"directory": found.location.directory})
             else:
                 continue
             settled_count += 1
@@ -288,7 +286,7 @@ class LogDirectories:
             NameTaken: another topic's log has this name in every candidate directory.
             NoRoom: no directory has space for the log; the call can be retried.
         """
-        assert not self.holds(partition), f"there is a log of {partition} already"
+        assert not self.holds(partition), f"a log of {partition} already exists"
         self.take_into_use()
         self.checkpoints.forget_former(partition)
         refusal = StorageFailure("every log directory is offline")
@@ -313,7 +311,7 @@ class LogDirectories:
                 self.directories.note_shortage(directory, error)
                 raise shortage(partition, directory.path, error) from error
             self._fail(directory, error)
-            raise StorageFailure(f"the log of {partition} could not be made in {directory.path}: {error}") from error
+            raise StorageFailure(f"the log of {partition} could not be created in {directory.path}: {error}") from error
 
     def delete_async(self, partition: TopicPartition) -> None:
         """Delete a log. Its directory is renamed now and removed after `file.delete.delay.ms`.

@@ -105,7 +105,7 @@ class LogDirectory:
         if self._shortage is None:
             self._shortage = error
             log.error(
-                "log directory has no room: what does not fit is refused until there is",
+                "log directory is out of disk space: writes that do not fit are rejected",
                 extra={"directory": self.path, "reason": str(error)},
             )
 
@@ -117,7 +117,7 @@ class LogDirectory:
         """Whether no write has run out of disk space recently."""
         if self._shortage is not None and self._has_written_since and now_ms - self._shortage_ms >= SHORTAGE_OVER_AFTER_MS:
             self._shortage = None
-            log.info("log directory has room again", extra={"directory": self.path})
+            log.info("log directory has disk space again", extra={"directory": self.path})
         return self._shortage is None
 
     @property
@@ -201,5 +201,5 @@ class LogDirectory:
         try:
             return read_offset_checkpoint(self._filesystem, f"{self.path}/{name}")
         except CorruptCheckpoint as error:
-            log.warning("checkpoint is unreadable and counts as empty", extra={"directory": self.path, "reason": str(error)})
+            log.warning("checkpoint is unreadable and is treated as empty", extra={"directory": self.path, "reason": str(error)})
             return {}

@@ -43,7 +43,7 @@ def remove_deleted_log(filesystem: FileSystem, path: str) -> list[str]:
     Raises:
         OSError: the disk failed; the call can be retried.
     """
-    assert deleted_topic_in(path.rpartition("/")[2]) is not None, f"{path} does not bear the name of a deleted log"
+    assert deleted_topic_in(path.rpartition("/")[2]) is not None, f"{path} is not named like a deleted log"
     try:
         names, directories = filesystem.list_names(path), set(filesystem.list_directories(path))
     except FileNotFoundError:

@@ -44,7 +44,7 @@ def read_meta_properties(filesystem: FileSystem, directory: str) -> MetaProperti
     except KeyError as missing:
         raise StartRefused(f"{path} has no {missing.args[0]}") from None
     except ValueError as error:
-        raise StartRefused(f"{path} cannot be understood: {error}") from None
+        raise StartRefused(f"{path} cannot be parsed: {error}") from None
 
 
 def write_meta_properties(filesystem: FileSystem, directory: str, properties: MetaProperties, now_ms: int) -> None:

@@ -23,7 +23,7 @@ CHECKPOINTS = (RECOVERY_POINT_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT, REPLICATI
 _SNAPSHOT_SUFFIX = ".checkpoint"
 # The snapshot that formatting writes. It lists the voters but contains no cluster history.
 _SNAPSHOT_OF_FORMATTING = f"{0:020d}-{0:010d}{_SNAPSHOT_SUFFIX}"
-_ADVICE = "set metadata.log.dir to the directory that holds this node's metadata log, or name it first in log.dirs"
+_ADVICE = "set metadata.log.dir to the directory that holds this node's metadata log, or list it first in log.dirs"
 
 
 def check_metadata_location(filesystem: FileSystem, configured: str, directories: Sequence[str], unreadable: Sequence[str]) -> None:
@@ -41,8 +41,8 @@ def check_metadata_location(filesystem: FileSystem, configured: str, directories
         found = account_of(filesystem, f"{others[0]}/{METADATA_LOG}")
         here = account_of(filesystem, f"{configured}/{METADATA_LOG}") if is_begun else f"{configured}, which has none"
         raise StartRefused(
-            f"there is a metadata log in {found}, but the configured metadata directory is {here}: set metadata.log.dir={others[0]}, "
-            "or name that directory first in log.dirs"
+            f"there is a metadata log in {found}, but the configured metadata directory is {here}: set metadata.log.dir={others[0]}, or "
+            "list that directory first in log.dirs"
         )
     if is_begun:
         return

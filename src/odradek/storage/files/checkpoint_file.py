@@ -98,9 +98,9 @@ def _entries(data: bytes, path: str, *, fields_count: int) -> list[list[str]]:
         raise CorruptCheckpoint(f"{path} is not a checkpoint of version {CHECKPOINT_VERSION}")
     entries = [line.split() for line in lines[2:-1]]
     if len(entries) != _number(lines[1], path):
-        raise CorruptCheckpoint(f"{path} announces {lines[1]} entries and has {len(entries)}")
+        raise CorruptCheckpoint(f"{path} declares {lines[1]} entries but has {len(entries)}")
     if any(len(fields) != fields_count for fields in entries):
-        raise CorruptCheckpoint(f"{path} has an entry that is not of {fields_count} fields")
+        raise CorruptCheckpoint(f"{path} has an entry that does not have {fields_count} fields")
     return entries
 
 
@@ -112,4 +112,4 @@ def _number(text: str, path: str) -> int:
     try:
         return int(text)
     except ValueError:
-        raise CorruptCheckpoint(f"{path} has {text!r} where a number belongs") from None
+        raise CorruptCheckpoint(f"{path} has {text!r} where a number is expected") from None

@@ -30,7 +30,7 @@ class LargeFileCloser:
         try:
             threading.Thread(target=self._close_given, name="odradek-closing", daemon=True).start()
         except RuntimeError as error:
-            raise StartRefused(f"the system gives this node no thread to close files: {error}") from error
+            raise StartRefused(f"cannot start the thread that closes files: {error}") from error
 
     def close(self, descriptor: int) -> None:
         """Close a small file immediately and a large one in the background."""

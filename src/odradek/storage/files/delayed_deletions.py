@@ -31,12 +31,12 @@ class DelayedDeletions:
         return len(self._due)
 
     def add_file(self, path: str, due_ms: int) -> None:
-        assert path.endswith(DELETED_SUFFIX), f"{path} does not bear the name of a deleted file"
+        assert path.endswith(DELETED_SUFFIX), f"{path} is not named like a deleted file"
         heappush(self._due, (due_ms, path, False))
 
     def add_directory(self, path: str, due_ms: int) -> None:
         """Schedule the removal of a deleted log's directory, which must have a `-delete` name (`log_removal`)."""
-        assert deleted_topic_in(path.rpartition("/")[2]) is not None, f"{path} does not bear the name of a deleted log"
+        assert deleted_topic_in(path.rpartition("/")[2]) is not None, f"{path} is not named like a deleted log"
         heappush(self._due, (due_ms, path, True))
 
     def take_over(self, other: DelayedDeletions) -> None:
@@ -86,7 +86,7 @@ class DelayedDeletions:
         if is_directory:
             foreign = remove_deleted_log(self._filesystem, path)
             if foreign:
-                log.warning("files that are not of a log are kept", extra={"directory": path, "files": ", ".join(foreign)})
+                log.warning("keeping files that do not belong to a log", extra={"directory": path, "files": ", ".join(foreign)})
         else:
             self._filesystem.unlink(path)
 

@@ -80,8 +80,8 @@ class DescriptorShortage:
         """Record a failed open."""
         if self._noted_ms is None:
             log.error(
-                "too many files and connections are open: what needs another one is refused until some are closed. "
-                "Raise the limit (ulimit -n, LimitNOFILE=), or lower max.connections",
+                "too many files and connections are open: operations that need another fail until some are closed. Raise the limit "
+                "(ulimit -n, LimitNOFILE=), or lower max.connections",
                 extra={"limit": self.limit, "reason": str(error)},
             )
         self._noted_ms = now_ms

@@ -43,8 +43,8 @@ class FlushWork:
             self._sync()
         except OSError as error:
             if is_descriptor_shortage(error):
-                raise NoDescriptors(f"too many files are open to make a log durable: {error}") from error
-            raise StorageFailure(f"a log could not be made durable: {error}") from error
+                raise NoDescriptors(f"too many files are open to flush a log: {error}") from error
+            raise StorageFailure(f"a log could not be flushed: {error}") from error
 
     def _sync(self) -> None:
         for file in self.files:

@@ -131,7 +131,7 @@ class LogFlusher:
         if isinstance(failure, NoDescriptors):
             return
         cause = None if failure is None else failure.__cause__
-        self._writer.fail(cause if isinstance(cause, OSError) else OSError("the disk refused to make the log durable"))
+        self._writer.fail(cause if isinstance(cause, OSError) else OSError("the log could not be flushed to disk"))
 
     def sync_leftovers(self) -> None:
         """Wait for what lies beside batches that were durable when it was written, so that no flush has waited for it."""

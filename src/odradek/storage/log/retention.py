@@ -28,11 +28,11 @@ from odradek.storage.segment.segment import Segment
 class Reason(Enum):
     """Why segments go."""
 
-    LOG_START = "the log start has passed them"
+    LOG_START = "they are below the log start offset"
     SIZE = "the log is larger than retention.bytes"
     TIME = "their records are older than retention.ms"
-    LOCAL_SIZE = "the remote store has them, and more is here than local.retention.bytes"
-    LOCAL_TIME = "the remote store has them, and their records are older than local.retention.ms"
+    LOCAL_SIZE = "they are in the remote store, and the local log exceeds local.retention.bytes"
+    LOCAL_TIME = "they are in the remote store, and their records are older than local.retention.ms"
 
 
 class OldSegments(NamedTuple):

@@ -152,7 +152,7 @@ class BegunWrite:
             self.error = error.with_traceback(None)
         except Exception as error:
             # Whatever it was: nobody knows what is in the file.
-            self.error = OSError(f"a write ended with {error!r}")
+            self.error = OSError(f"a write failed with {error!r}")
         # Here, and not with the last who knows this: to close the file of a log that was deleted meanwhile takes long.
         file = self._file = None
         self._parts = []
@@ -370,7 +370,7 @@ class LogTail:
         Raises:
             StorageFailure: the file could not be opened; as `write_staged`.
         """
-        assert self._begun is None, "a log is written by one at a time"
+        assert self._begun is None, "a log has only one writer at a time"
         try:
             file = self.file_handle.file()
         except OSError as error:
@@ -416,7 +416,7 @@ class LogTail:
 
     def advance_high_watermark(self, offset: i64) -> bool:
         """Move the high watermark forward to `offset`, which the log has; says whether it moved."""
-        assert offset <= self.log_end_offset, "a high watermark behind the log end"
+        assert offset <= self.log_end_offset, "the high watermark is past the log end"
         if offset <= self.high_watermark:
             return False
         self.high_watermark = offset

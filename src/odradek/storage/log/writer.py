@@ -154,7 +154,7 @@ class LogWriter:
         try:
             while (size := batch_size_at(frame, position, end)) != 0:
                 if size < 0 or not is_crc_right(frame, position, size):
-                    damage = f"damaged at byte {position - start} of {end - start}"
+                    damage = f"corrupt at byte {position - start} of {end - start}"
                     raise CorruptRecords(f"a batch for {self._location.topic_partition} is {damage}")
                 self._stage_as_follower(frame, position, parse_header(frame, position))
                 position += int(size)
@@ -183,7 +183,7 @@ class LogWriter:
         offset = int(header.base_offset)
         if offset < self.tail.staged_end_offset:
             raise UnexpectedOffset(
-                f"a batch for {self._location.topic_partition} begins at {offset}, the log ends at {self.tail.staged_end_offset}"
+                f"a batch for {self._location.topic_partition} starts at {offset}, but the log ends at {self.tail.staged_end_offset}"
             )
         due = self.tail.end.is_roll_due(
             header.last_offset(),
@@ -243,9 +243,9 @@ class LogWriter:
 
     def prepare_tail(self) -> None:
         if self.is_offline:
-            raise StorageFailure(f"the log of {self._location.topic_partition} is offline after an error of its disk")
+            raise StorageFailure(f"the log of {self._location.topic_partition} is offline after a disk error")
         if self.is_refusing:
-            raise NoRoom(f"there was no room for the log of {self._location.topic_partition}")
+            raise NoRoom(f"there was no disk space for the log of {self._location.topic_partition}")
         try:
             self.cut_torn_tail()
             self._segments.active.prepare_appends(self._configuration)
@@ -456,5 +456,5 @@ def _paths_cut_at(segments: Segments, recovery_point: int) -> tuple[str, ...]:
 def _required_size(batches: bytes, position: int) -> int:
     size = int(batch_size_at(batches, position, len(batches)))
     if size <= 0:
-        raise CorruptRecords(f"no whole batch at byte {position} of {len(batches)}")
+        raise CorruptRecords(f"incomplete batch at byte {position} of {len(batches)}")
     return size

@@ -56,7 +56,7 @@ def decode_snapshot(data: bytes) -> list[ProducerEntry]:
         raise CorruptSnapshot("the checksum of the producer snapshot is wrong")
     entries = data[ENTRIES_POSITION + _COUNT.size :]
     if count < 0 or len(entries) != count * _ENTRY.size:
-        raise CorruptSnapshot(f"the producer snapshot announces {count} producers and has {len(entries)} bytes of them")
+        raise CorruptSnapshot(f"the producer snapshot declares {count} producers but has {len(entries)} bytes of entries")
     return [_producer(*fields) for fields in _ENTRY.iter_unpack(entries)]
 
 

@@ -64,7 +64,7 @@ def recover_segment(
     scan = SegmentScan(owner, segment.base_offset, end, producers.entries, leader_epochs.latest_epoch)
     _scan_file(segment.log.file(), scan, on_scanned)
     if is_legacy_batch_at(segment.log.file(), int(end.size)):
-        raise LegacyBatches(f"{segment.log.path} has batches of a format before magic 2 at {int(end.size)}: let Kafka write them anew")
+        raise LegacyBatches(f"{segment.log.path} has batches older than magic 2 at {int(end.size)}: have Apache Kafka rewrite them first")
     for epoch, start_offset in scan.epoch_starts:
         leader_epochs.assign(epoch, start_offset)
     # A full disk must not prevent reading. The index is then written by the first flush, and the recovery point stays until then.

@@ -55,7 +55,7 @@ class UnopenedLogs:
         """
         directory, found = self._waiting[partition]
         if not directory.is_online:
-            raise StorageFailure(f"the log of {partition} lies in {directory.path}, which has failed")
+            raise StorageFailure(f"the log of {partition} is in {directory.path}, which has failed")
         if not isinstance(found.obstacle, LegacyBatches):
             found.open_alone(OpeningControl())
         if isinstance(found.obstacle, LegacyBatches):

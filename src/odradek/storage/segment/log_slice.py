@@ -36,7 +36,7 @@ class EmptyFile:
         raise Misuse("nothing can be written to an empty slice")
 
     def truncate(self, size: int) -> None:
-        raise Misuse("an empty slice cannot be cut")
+        raise Misuse("an empty slice cannot be truncated")
 
     def fsync(self) -> None:
         return

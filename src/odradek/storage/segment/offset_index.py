@@ -74,7 +74,7 @@ class OffsetIndex:
         last_offset, position = self.last_entry()
         if last_offset < self._base_offset or position < 0:
             raise CorruptIndex(
-                f"{self.entries.handle.path} ends with offset {last_offset} at {position}, the segment begins at {self._base_offset}"
+                f"{self.entries.handle.path} ends with offset {last_offset} at {position}, but the segment starts at {self._base_offset}"
             )
 
     def _position_at(self, slot: int, never_waits: bool) -> int:

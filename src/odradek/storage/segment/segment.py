@@ -311,7 +311,7 @@ class Segment:
                 file.fsync()
             except OSError as error:
                 # A failed fsync is never a transient shortage, whatever its errno: earlier writes may be lost.
-                raise OSError(EIO, f"the cut of {self.log.path} is not on the disk: {error}") from error
+                raise OSError(EIO, f"the truncation of {self.log.path} could not be flushed: {error}") from error
             self.end.size = self.end.written_size = position
         if not self.size:
             self.end.created_ms = now_ms
@@ -464,7 +464,7 @@ class Segment:
             header = parse_header(block, 0)
             if header.magic == CURRENT_MAGIC and HEADER_SIZE <= header.size <= self.size - position:
                 return position + int(header.size), int(header.next_offset())
-        raise CorruptRecords(f"{self.log.path} has no whole batch at {position}")
+        raise CorruptRecords(f"{self.log.path} has an incomplete batch at {position}")
 
     def _remember(self, offset: int, position: int) -> None:
         remembered = self._remembered

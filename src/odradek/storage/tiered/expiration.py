@@ -27,7 +27,7 @@ ABANDONED_COPY_MS = 6 * 3_600_000
 class Expiry(Enum):
     """Why a remote segment goes."""
 
-    LOG_START = "the log start has passed it"
+    LOG_START = "it is below the log start offset"
     SIZE = "the log is larger than retention.bytes"
     TIME = "its records are older than retention.ms"
     NOT_FINISHED = "its copy was never finished"

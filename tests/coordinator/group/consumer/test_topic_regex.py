@@ -30,7 +30,7 @@ def test_expression_matches_what_it_matches_in_kafka(expression: str) -> None:
 def test_expression_that_would_take_long_is_refused() -> None:
     """Apache Kafka takes them, and its coordinator's time."""
     assert topic_regex.complaint_about("(a{1000}){1000}") == "it is too large"
-    assert topic_regex.complaint_about("(" * (DEPTH_MAX + 1) + "a" + ")" * (DEPTH_MAX + 1)) == "its groups are too deep in each other"
+    assert topic_regex.complaint_about("(" * (DEPTH_MAX + 1) + "a" + ")" * (DEPTH_MAX + 1)) == "its groups are nested too deeply"
 
 
 def test_topics_of_an_expression_are_followed_as_they_come_and_go() -> None:

@@ -64,9 +64,9 @@ class BucketStore:
                     self._pause(PAUSE_S * 2**look)
                 continue
             if found != size:
-                raise StoreUnavailable(f"the store has {found} bytes of {name}, which has {size}")
+                raise StoreUnavailable(f"the store has {found} bytes of {name} instead of {size}")
             return
-        raise StoreUnavailable(f"the store has taken {name} and does not have it")
+        raise StoreUnavailable(f"the store accepted {name} but does not have it")
 
 
 def _chunks(file: ReadableFile, size: int) -> Iterator[bytes]:
@@ -75,6 +75,6 @@ def _chunks(file: ReadableFile, size: int) -> Iterator[bytes]:
         chunk = file.pread(min(CHUNK_BYTES, size - position), position)
         if not chunk:
             # The log was truncated because this node now follows another leader.
-            raise StoreUnavailable(f"the segment has become shorter while it was copied: {position} bytes are left of {size}")
+            raise StoreUnavailable(f"the segment shrank while it was copied: {position} of {size} bytes are left")
         position += len(chunk)
         yield chunk

@@ -91,7 +91,7 @@ class DirectoryBucket:
 
     def _check(self) -> None:
         if not self._filesystem.is_directory(self._directory):
-            raise StoreRefused(f"the remote store {self._directory} is no directory: create it, or mount it again")
+            raise StoreRefused(f"the remote store {self._directory} is not a directory: create it, or mount it again")
 
     def _make_names_durable(self, name: str) -> None:
         """Sync all parent folders of an object, because they may be new."""
@@ -102,8 +102,8 @@ class DirectoryBucket:
 
     def _failure(self, error: OSError) -> StoreError:
         if isinstance(error, FileNotFoundError):
-            return NotInStore(f"the remote store does not have it: {error}")
+            return NotInStore(f"not found in the remote store: {error}")
         if isinstance(error, PermissionError):
             return StoreRefused(f"the remote store {self._directory} cannot be used: {error}")
-        reason = "there is no room in" if is_shortage(error) else "the disk failed under"
+        reason = "no space is left in" if is_shortage(error) else "disk error in"
         return StoreUnavailable(f"{reason} the remote store {self._directory}: {error}")

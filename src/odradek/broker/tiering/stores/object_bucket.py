@@ -86,7 +86,7 @@ class ObjectBucket:
                     max_concurrency=PARTS_MAX,
                 )
         except NotInStore as error:
-            raise StoreRefused(f"{self._url} takes no objects: there is no such bucket") from error
+            raise StoreRefused(f"cannot write to {self._url}: the bucket does not exist") from error
 
     def size(self, name: str) -> int:
         import obstore

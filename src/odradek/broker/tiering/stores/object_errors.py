@@ -38,9 +38,9 @@ def translated(url: str) -> Iterator[None]:
 def store_error(url: str, text: str, *, is_missing: bool = False, is_denied: bool = False) -> StoreError:
     """Classify obstore's error message `text`. `is_missing` and `is_denied` are set if the exception's type already indicates them."""
     if _NO_BUCKET.search(text):
-        return StoreRefused(f"{url} cannot be used: there is no such bucket: {reason(text)}")
+        return StoreRefused(f"{url} cannot be used: the bucket does not exist: {reason(text)}")
     if is_denied or _NO_RIGHT.search(text):
-        return StoreRefused(f"{url} refuses these credentials: {reason(text)}")
+        return StoreRefused(f"{url} rejected the credentials: {reason(text)}")
     if is_missing:
-        return NotInStore(f"{url} does not have it: {reason(text)}")
-    return StoreUnavailable(f"{url} did not do it: {reason(text)}")
+        return NotInStore(f"object not found in {url}: {reason(text)}")
+    return StoreUnavailable(f"request to {url} failed: {reason(text)}")

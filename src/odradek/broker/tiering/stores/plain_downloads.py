@@ -45,7 +45,7 @@ class PlainDownloads:
         try:
             address = urlsplit(self._sign(name))
             if address.scheme != "http" or address.hostname is None:
-                raise HTTPException(f"not for {address.scheme}")
+                raise HTTPException(f"unsupported scheme {address.scheme}")
             with closing(HTTPConnection(address.hostname, address.port, timeout=SILENCE_S_MAX)) as connection:
                 headers = {"Range": f"bytes={start}-{end - 1}", "Accept-Encoding": "identity"}
                 connection.request("GET", f"{address.path}?{address.query}", headers=headers)
@@ -58,7 +58,7 @@ class PlainDownloads:
                     start += received
                     yield chunk[:received]
                     if received < len(chunk):
-                        raise HTTPException("the response has ended early")
+                        raise HTTPException("the response was truncated")
         except Exception:  # obstore hits the same error and reports it
             self._paused_until_s = self._now_s() + PAUSE_S
 

@@ -147,7 +147,7 @@ def subscribed_topics(data: bytes) -> tuple[str, ...]:
 def _embedded_version(data: bytes) -> int:
     """The version prefix. A newer version can be read as ours, because versions only append fields."""
     if len(data) < _VERSION_PREFIX_BYTES:
-        raise ProtocolViolation("there is no version in front")
+        raise ProtocolViolation("the version prefix is missing")
     version = int.from_bytes(data[:_VERSION_PREFIX_BYTES], "big", signed=True)
     return min(version, ConsumerProtocolSubscription.VERSION_MAX)
 

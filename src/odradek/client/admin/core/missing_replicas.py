@@ -30,12 +30,12 @@ class Cause(StrEnum):
 
 
 WAITS_FOR: Final[Mapping[Cause, str]] = {
-    Cause.BROKER_GONE: "the broker to start again; it then copies what it lacks",
+    Cause.BROKER_GONE: "the broker to restart and catch up",
     Cause.DIRECTORY_FAILED: "the disk to be repaired and the broker to be restarted",
-    Cause.NO_LEADER: "a leader to copy from",
-    Cause.FIRST_COPY: "the first copy to be complete",
+    Cause.NO_LEADER: "a leader to replicate from",
+    Cause.FIRST_COPY: "the initial replication to complete",
     Cause.BEHIND: "the replica to reach the end of the leader's log",
-    Cause.CAUGHT_UP: "the leader to take it back into the set, which happens by itself",
+    Cause.CAUGHT_UP: "the leader to add it back to the ISR, which is automatic",
     Cause.SILENT: "the broker to respond; if it is dead, the controller notices within broker.session.timeout.ms",
 }
 

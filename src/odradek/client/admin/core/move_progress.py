@@ -91,7 +91,7 @@ class MovesUnderWay:
             else:
                 self._looks_unchanged[partition] += 1
                 if self._looks_unchanged[partition] >= LOOKS_UNTIL_TAKEN_BACK:
-                    self.refuse({partition: ClientError("somebody else has moved it, or has taken the move back")})
+                    self.refuse({partition: ClientError("another client has changed or cancelled its reassignment")})
 
     def stalled(
         self, cluster: Cluster, reassignments: Mapping[TopicPartition, Reassignment], elapsed_ms: int, limit_ms: int

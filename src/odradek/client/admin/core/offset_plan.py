@@ -118,7 +118,7 @@ def _new_offset(target: ResetTarget, partition: TopicPartition, committed: int |
             return ends.latest if committed is None else committed
         case ToTimestamp():
             if ends.at_time == UNKNOWN_OFFSET:
-                warnings.append(f"{partition} has no record that late; its end, {ends.latest}, is taken instead")
+                warnings.append(f"{partition} has no record at or after that time; using its end, {ends.latest}")
                 return ends.latest
             return ends.at_time
         case ToOffset(wanted):
@@ -127,15 +127,15 @@ def _new_offset(target: ResetTarget, partition: TopicPartition, committed: int |
             return _within(offsets[partition], partition, ends, warnings)
         case ShiftBy(count):
             if committed is None:
-                raise NothingToShift(f"nothing is committed for {partition}, so there is nothing to shift from")
+                raise NothingToShift(f"{partition} has no committed offset to shift from")
             return _within(committed + count, partition, ends, warnings)
 
 
 def _within(wanted: int, partition: TopicPartition, ends: PartitionEnds, warnings: list[str]) -> int:
     if wanted > ends.latest:
-        warnings.append(f"offset {wanted} lies behind the end of {partition}; {ends.latest} is taken instead")
+        warnings.append(f"offset {wanted} is past the end of {partition}; using {ends.latest}")
         return ends.latest
     if wanted < ends.earliest:
-        warnings.append(f"offset {wanted} lies before the beginning of {partition}; {ends.earliest} is taken instead")
+        warnings.append(f"offset {wanted} is before the start of {partition}; using {ends.earliest}")
         return ends.earliest
     return wanted

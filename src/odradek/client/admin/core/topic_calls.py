@@ -110,7 +110,7 @@ class CreateTopics:
 
 def _refuse_defaults() -> NoReturn:
     raise UnsupportedByBroker(
-        "the broker has no default for the partitions and replicas of a new topic, which came with Kafka 2.4: say how many of both"
+        "the broker is older than Kafka 2.4 and has no defaults for new topics: specify the partition count and replication factor"
     )
 
 

@@ -114,7 +114,7 @@ class UnknownStates(ClientError):
     """The coordinator does not recognize some states in the filter."""
 
     def __init__(self, states: Sequence[str]) -> None:
-        super().__init__(f"there is no state {', '.join(states)} of a transaction")
+        super().__init__(f"unknown transaction state {', '.join(states)}")
 
 
 @final
@@ -289,7 +289,7 @@ class AbortTransaction:
         elif len(codes) == 1:
             api_result.add_error(partition, codes[0], None, _MARKERS_RULE)
         else:
-            api_result.refused[partition] = ClientError(f"broker {node_id} did not say what became of the marker")
+            api_result.refused[partition] = ClientError(f"broker {node_id} returned no result for the marker")
         return api_result
 
 

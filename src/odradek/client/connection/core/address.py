@@ -32,7 +32,7 @@ def parse_addresses(text: str) -> list[Address]:
     """
     addresses = list(dict.fromkeys(_parse(part.strip()) for part in text.split(",") if part.strip()))
     if not addresses:
-        raise Misuse(f"{text!r} names no address")
+        raise Misuse(f"{text!r} contains no address")
     return addresses
 
 
@@ -42,7 +42,7 @@ def _parse(text: str) -> Address:
         # Accept the `advertised.listeners` form. Kafka's clients ignore any listener name, but one that names another protocol is rejected
         # here, because the prefix does not select that protocol.
         if listener.upper() in _OTHER_PROTOCOLS:
-            raise Misuse(f"{text!r}: give host:port alone, and the protocol as security.protocol")
+            raise Misuse(f"{text!r}: specify only host:port, and set the protocol with security.protocol")
         text = address
     if text.startswith("["):
         host, closing, rest = text[1:].partition("]")
@@ -52,7 +52,7 @@ def _parse(text: str) -> Address:
     elif text.count(":") > 1:
         host, _, last = text.rpartition(":")
         if last.isdecimal() and len(last) >= _PORT_DIGITS_LIKELY:
-            raise Misuse(f"{text!r}: an IPv6 address stands in brackets before its port: [{host}]:{last}")
+            raise Misuse(f"{text!r}: put an IPv6 address in brackets before its port: [{host}]:{last}")
         host, port = text, ""
     else:
         host, _, port = text.partition(":")

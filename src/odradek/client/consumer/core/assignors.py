@@ -73,7 +73,7 @@ def strategy_named(name: str) -> str:
     short = name.removeprefix("class ").rpartition(".")[2]
     found = _JAVA_CLASSES.get(short, short)
     if found not in _ASSIGN:
-        raise Misuse(f"partition.assignment.strategy: there is no {name!r}; there are {', '.join(_ASSIGN)}")
+        raise Misuse(f"partition.assignment.strategy: unknown assignor {name!r}; choose from {', '.join(_ASSIGN)}")
     return found
 
 

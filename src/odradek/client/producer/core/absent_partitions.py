@@ -21,4 +21,4 @@ def is_any_absent(wanted: Iterable[TopicPartition], topics: Mapping[str, TopicDe
 def why_absent(partition: TopicPartition, count: int, wait_s: float) -> str:
     """Return the error message for a `partition` that did not appear in a topic with `count` partitions."""
     has = f"topic {partition.topic} has {count} partition{'s' * (count != 1)}, numbered from 0"
-    return f"{has}, and no partition {partition.partition} has come within {wait_s:g} s (max.block.ms)"
+    return f"{has}, and partition {partition.partition} did not appear within {wait_s:g} s (max.block.ms)"

@@ -103,7 +103,7 @@ class PendingBatch:
             self.base_timestamp = timestamp_ms
         since_first = timestamp_ms - self.base_timestamp
         if not -_INT64_MAX <= since_first <= _INT64_MAX:
-            raise Misuse(f"{timestamp_ms} is no timestamp")
+            raise Misuse(f"{timestamp_ms} is not a valid timestamp")
         delta: i64 = since_first
         encoded_headers = encode_headers(headers) if headers else _NO_HEADERS
         # The first byte holds the attributes.

@@ -35,7 +35,7 @@ def as_bytes(data: Any) -> bytes | None:
         return data.encode()
     if isinstance(data, bytearray | memoryview):
         return bytes(data)
-    raise Misuse(f"{type(data).__name__} is neither bytes nor text: give a serializer, or encode it, as with json.dumps(...)")
+    raise Misuse(f"{type(data).__name__} is neither bytes nor str: pass a serializer, or encode it, as with json.dumps(...)")
 
 
 def headers_of(headers: Headers) -> Sequence[Header]:
@@ -49,7 +49,7 @@ def headers_of(headers: Headers) -> Sequence[Header]:
     found: list[Header] = []
     for name, content in pairs:
         if not isinstance(name, str):
-            raise Misuse(f"the name of a header is text, not {type(name).__name__}")
+            raise Misuse(f"a header name must be a str, not {type(name).__name__}")
         found.append(Header(name, as_bytes(content)))
     return tuple(found)
 

@@ -92,7 +92,7 @@ class BulkRequests:
             half = len(actions) // 2
             return [*await self._items(actions[:half]), *await self._items(actions[half:])]
         if response.status != 200:
-            raise ConnectError(f"the search cluster refuses documents: HTTP status {response.status} {response.shown}")
+            raise ConnectError(f"the search cluster rejected the documents: HTTP status {response.status} {response.shown}")
         if _ALL_WELL in response.content[:100]:
             return [{}] * len(actions)
         answer = json.loads(response.content)

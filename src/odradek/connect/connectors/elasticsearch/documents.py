@@ -87,7 +87,7 @@ class Documents:
         index = self.index_of(record.topic)
         document = record.value if record.value_schema is None else self._with_schema(record.value_schema, record.value)
         if not isinstance(document, dict):
-            raise DataError(f"a document is an object, and this value is {type(document).__name__}; {_hint(document)}")
+            raise DataError(f"a document must be an object, but this value is {type(document).__name__}; {_hint(document)}")
         if self._has_data_streams:
             document = self._with_timestamp(document, record)
             return Action(record, index, _lines("create", {"_index": index, "_id": _place(record)}, document), is_versioned=True)
@@ -124,7 +124,8 @@ class Documents:
             return str(key)
         told = "there is none" if key in (None, "") else f"this one is {type(key).__name__}"
         raise DataError(
-            f"a document's id is the record's key, text or a whole number, and {told}; key.ignore=true makes one of the record's place"
+            f"the document id is the record key, which must be a string or an integer, but {told}; key.ignore=true derives the id from "
+            "topic, partition and offset"
         )
 
     def _version(self, record: ConnectRecord) -> dict[str, object]:
@@ -133,7 +134,7 @@ class Documents:
             try:
                 return {"version": int(found), "version_type": "external"}  # type: ignore[arg-type]
             except (TypeError, ValueError):
-                raise DataError(f"the header {name} has to be the document's version, and is {found!r}") from None
+                raise DataError(f"the header {name} must hold the document version, but is {found!r}") from None
         # An ID made of topic, partition and offset always has the same value, so it needs no version.
         return {} if self._is_key_ignored(record) else {"version": record.offset, "version_type": "external"}
 
@@ -163,7 +164,7 @@ class Documents:
         if schema.type == "array":
             return None if item is None else lambda value: value and [change_item(one) for one in value]
         if schema.type == "map":
-            assert schema.keys is not None, "a map's schema has one for its keys"
+            assert schema.keys is not None, "a map schema has a key schema"
             if self._settings.compact_map_entries and schema.keys.type == "string":
                 return None if item is None else lambda value: value and {key: change_item(one) for key, one in value.items()}
             return lambda value: None if value is None else [{"key": key, "value": change_item(one)} for key, one in value.items()]
@@ -181,4 +182,4 @@ def _lines(action: str, target: dict[str, Any], document: dict[str, Any]) -> byt
 def _hint(document: object) -> str:
     if isinstance(document, str | bytes):
         return "set value.converter=org.apache.kafka.connect.json.JsonConverter and value.converter.schemas.enable=false if it is JSON"
-    return "the transformation HoistField puts it into one"
+    return "wrap it with the HoistField transformation"

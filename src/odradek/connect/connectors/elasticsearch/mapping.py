@@ -31,11 +31,11 @@ def mapping_of(schema: Schema, *, has_compact_maps: bool) -> dict[str, Any]:
         return {"properties": {one.name: mapping_of(one.schema, has_compact_maps=has_compact_maps) for one in schema.fields}}
     if schema.type == "array":
         # A field may always have several values.
-        assert schema.items is not None, "an array's schema has one for its items"
+        assert schema.items is not None, "an array schema has an item schema"
         return mapping_of(schema.items, has_compact_maps=has_compact_maps)
     if schema.type == "map":
-        assert schema.keys is not None, "a map's schema has one for its keys"
-        assert schema.items is not None, "a map's schema has one for its values"
+        assert schema.keys is not None, "a map schema has a key schema"
+        assert schema.items is not None, "a map schema has a value schema"
         if has_compact_maps and schema.keys.type == "string":
             return {"type": "object"}
         parts = {"key": schema.keys, "value": schema.items}

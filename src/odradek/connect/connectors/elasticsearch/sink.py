@@ -139,14 +139,14 @@ class ElasticsearchSink(SinkConnector[ElasticsearchSettings]):
         if rejected.is_malformed and behavior != "fail" and self.context.config.get("errors.tolerance", "none").strip().lower() != "all":
             if behavior == "warn":
                 place = {"topic": record.original_topic, "partition": record.original_partition, "offset": record.offset}
-                log.warning("a document was left out", extra={**place, "reason": str(error)})
+                log.warning("a document was skipped", extra={**place, "reason": str(error)})
             return
         await self.context.report(record, error)
 
     async def _give_up(self, record: ConnectRecord, error: DataError) -> None:
         if self.settings.drop_invalid_message:
             place = {"topic": record.original_topic, "partition": record.original_partition, "offset": record.offset}
-            log.warning("a record was left out", extra={**place, "reason": str(error)})
+            log.warning("a record was skipped", extra={**place, "reason": str(error)})
         else:
             await self.context.report(record, error)
 
@@ -164,9 +164,9 @@ class ElasticsearchSink(SinkConnector[ElasticsearchSettings]):
             if found.status == 404:
                 made = await self._server.ask("PUT", path, headers=_JSON)
                 if made.status >= 300 and _EXISTS not in made.shown:
-                    raise ConnectError(f"the index {action.target} was not made: HTTP status {made.status} {made.shown}")
+                    raise ConnectError(f"cannot create the index {action.target}: HTTP status {made.status} {made.shown}")
             elif found.status in (401, 403):
-                raise ConnectError(f"the search cluster does not let this user use the index {action.target} (HTTP status {found.status})")
+                raise ConnectError(f"this user is not authorized to use the index {action.target} (HTTP status {found.status})")
             record = action.record
             if record.value_schema is not None and not self._documents.is_schema_ignored(record.original_topic):
                 await self._ensure_mapping(path, mapping_of(record.value_schema, has_compact_maps=self.settings.compact_map_entries))
@@ -179,7 +179,7 @@ class ElasticsearchSink(SinkConnector[ElasticsearchSettings]):
             return
         made = await self._server.ask("PUT", f"{path}/_mapping", json.dumps(mapping).encode(), headers=_JSON)
         if made.status >= 300:
-            raise ConnectError(f"the index {path[1:]} does not take the types of the schema: {made.shown}")
+            raise ConnectError(f"the index {path[1:]} rejected the schema's mapping: {made.shown}")
 
 
 def _server_of(settings: ElasticsearchSettings, *, retries: int) -> HttpServer:
@@ -204,12 +204,12 @@ async def _check_version(server: HttpServer) -> None:
     if response.status == 403:
         return  # the cluster is reachable, but this user may only write
     if response.status == 401:
-        raise ConnectError("the search cluster wants a user: set connection.username and connection.password")
+        raise ConnectError("the search cluster requires authentication: set connection.username and connection.password")
     try:
         version = json.loads(response.content)["version"]
         is_open_search = version.get("distribution") == "opensearch"
         major = int(version["number"].partition(".")[0])
     except (ValueError, KeyError, TypeError, AttributeError):
-        raise ConnectError(f"connection.url is no search cluster: HTTP status {response.status} {response.shown}") from None
+        raise ConnectError(f"connection.url does not point to a search cluster: HTTP status {response.status} {response.shown}") from None
     if major < MAJOR_MIN and not is_open_search:
-        raise ConnectError(f"Elasticsearch {version['number']} is too old: 7 is the first that this connector writes to")
+        raise ConnectError(f"Elasticsearch {version['number']} is too old: this connector needs version 7 or later")

@@ -69,13 +69,13 @@ class RowRules:
         if record.value is None:
             if not self._settings.delete_enabled:
                 raise DataError(
-                    "the value is null, and delete.enabled=false; a transformation Filter with RecordIsTombstone drops tombstones"
+                    "the value is null, and delete.enabled=false; the Filter transformation with RecordIsTombstone drops tombstones"
                 )
             keys, schemas = self._of_key(record)
             return Row(record, schema, table, keys, None, schemas)
         value, value_schema = record.value, record.value_schema
         if not isinstance(value, dict) or (value_schema is not None and value_schema.type != "struct"):
-            raise DataError(f"a row needs fields, and this value is {type(value).__name__}; HoistField puts it into one")
+            raise DataError(f"a row needs fields, but this value is {type(value).__name__}; wrap it with HoistField")
         value_schemas = (value_schema or inferred_schema(value)).by_name
         keys, schemas = self._keys(record, value, value_schemas)
         if missing := [name for name, one in keys.items() if one is None]:
@@ -103,14 +103,14 @@ class RowRules:
     def _of_key(self, record: ConnectRecord) -> tuple[dict[str, Any], dict[str, Schema]]:
         key, schema = record.key, record.key_schema
         if key is None:
-            raise DataError("pk.mode=record_key needs keys, and this record has none; ValueToKey makes one of its fields")
+            raise DataError("pk.mode=record_key needs a key, but this record has none; ValueToKey creates one from its fields")
         if isinstance(key, str) and key.startswith("{"):
             # The default converter reads keys as strings, and this one contains a JSON object.
             key, schema = parsed_json(key.encode()), None
         if isinstance(key, dict):
             return _chosen(key, (schema or inferred_schema(key)).by_name, self._fields or tuple(key), "key")
         if len(self._fields) != 1:
-            raise DataError("the record's key is a single value: pk.fields has to name the one column that it belongs to")
+            raise DataError("the record key is a single value: pk.fields must name exactly one column for it")
         return {self._fields[0]: key}, {self._fields[0]: schema or inferred_schema(key)}
 
 

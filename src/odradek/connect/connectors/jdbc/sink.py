@@ -49,7 +49,9 @@ class JdbcSink(SinkConnector[JdbcSinkSettings]):
         if settings.delete_enabled and pk_mode != "record_key":
             problems["delete.enabled"] = "Deletes are only supported for pk.mode record_key"
         if settings.insert_mode.lower() != "insert" and pk_mode == "none":
-            problems["pk.mode"] = f"insert.mode={settings.insert_mode} needs a primary key: pk.mode is record_key, record_value or kafka"
+            problems["pk.mode"] = (
+                f"insert.mode={settings.insert_mode} needs a primary key: set pk.mode to record_key, record_value or kafka"
+            )
         return problems
 
     async def open(self) -> None:
@@ -132,13 +134,13 @@ class JdbcSink(SinkConnector[JdbcSinkSettings]):
         table = self._database.table(connection, first.schema, first.table)
         if table is None:
             if not self.settings.auto_create:
-                raise ConnectError(f"there is no table {shown} in {self._database.shown}; auto.create=true makes it")
+                raise ConnectError(f"the table {shown} does not exist in {self._database.shown}; auto.create=true creates it")
             table = self._database.create_table(connection, first.schema, first.table, first.schemas, frozenset(first.keys))
         names = _column_names(table, first.schemas)
         if missing := {name: schema for name, schema in first.schemas.items() if name not in names}:
             if not self.settings.auto_evolve:
                 raise ConnectError(
-                    f"the table {shown} has no column {', '.join(missing)}; auto.evolve=true adds it, fields.whitelist leaves fields out"
+                    f"the table {shown} has no column {', '.join(missing)}; auto.evolve=true adds it, and fields.whitelist omits fields"
                 )
             table = self._database.widen_table(connection, table, missing)
             names = _column_names(table, first.schemas)

@@ -47,7 +47,7 @@ class TableSelection:
             by_name = {name: table for table in tables for name in self._qualified_names(table)}
             by_name |= {table.name: table for table in tables if table.schema == self._home}
             if missing := [name for name in settings.table_whitelist if name not in by_name]:
-                raise ConnectError(f"there is no table {', '.join(missing)} in the database {self._catalog}")
+                raise ConnectError(f"the table {', '.join(missing)} does not exist in the database {self._catalog}")
             found = {by_name[name] for name in settings.table_whitelist}
         else:
             found = {table for table in tables if table.schema == self._home}

@@ -54,11 +54,11 @@ def commands_of(record: ConnectRecord, layout: Layout) -> list[Command]:
         return []
     if layout.command == "TSADD":
         if not isinstance(record.key, int):
-            raise DataError("the key of a time series' record is its time in milliseconds, and this one is no number")
+            raise DataError("the key of a time series record must be its timestamp in milliseconds, but this one is not a number")
         return [("TS.ADD", keyspace, record.key, _number(record.value)), *_expiry(keyspace, layout)]
     fields = [(name.encode(layout.charset), value) for name, value in _fields(record.value).items() if value is not None]
     if not fields:
-        raise DataError("an entry of a stream needs fields, and this value has none")
+        raise DataError("a stream entry needs fields, but this value has none")
     parts = [part for name, value in fields for part in (name, _bytes(value, layout))]
     return [("XADD", keyspace, "*", *parts), *_expiry(keyspace, layout)]
 
@@ -100,14 +100,14 @@ def _expiry(key: bytes, layout: Layout) -> Sequence[Command]:
 
 def _fields(value: Any) -> Mapping[str, Any]:
     if not isinstance(value, dict):
-        raise DataError("this value has no fields; the transformation HoistField gives it one")
+        raise DataError("this value has no fields; wrap it with the HoistField transformation")
     return {str(name): one for name, one in value.items()}
 
 
 def _number(value: Any) -> float | int:
     if isinstance(value, int | float) and not isinstance(value, bool):
         return value
-    raise DataError("the value has to be a number")
+    raise DataError("the value must be a number")
 
 
 def _bytes(value: Any, layout: Layout) -> bytes:

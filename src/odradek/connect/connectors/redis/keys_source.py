@@ -51,8 +51,8 @@ class RedisKeysSource(SourceConnector[RedisKeysSettings]):
     aliases = ("com.redis.kafka.connect.RedisKeysSourceConnector",)
     ignored_settings: ClassVar[Mapping[str, str]] = {
         **INERT,
-        "redis.keys.timeout": "the worker asks again by itself",
-        "redis.keys.queue.capacity": "what has changed waits in the connection",
+        "redis.keys.timeout": "the worker polls automatically",
+        "redis.keys.queue.capacity": "changes are buffered in the connection",
     }
 
     async def open(self) -> None:
@@ -68,7 +68,7 @@ class RedisKeysSource(SourceConnector[RedisKeysSettings]):
                 raise failure_of(error) from error
             flags = "KA"
         if "K" not in flags:
-            raise ConnectError(f"this Redis server does not say which keys change; set there: CONFIG SET {_EVENTS} KEA")
+            raise ConnectError(f"keyspace notifications are disabled on this Redis server; enable them with: CONFIG SET {_EVENTS} KEA")
 
     async def close(self) -> None:
         """Close the connections."""

@@ -21,9 +21,9 @@ CACHE_CLASS: Final = "com.github.jcustenborder.kafka.connect.redis.RedisSinkConn
 
 INERT: Final[Mapping[str, str]] = {
     "redis.pool": "a task has one connection",
-    "redis.auto.reconnect.enabled": "a connection that is lost is always made again",
+    "redis.auto.reconnect.enabled": "a lost connection is always reopened",
     "redis.operation.timeout.ms": "see redis.timeout",
-    "redis.request.queue.size": "a batch is sent when the one before is written",
+    "redis.request.queue.size": "each batch is sent after the previous one is written",
     "redis.socket.connect.timeout.ms": "see redis.timeout",
     "redis.socket.keep.alive.enabled": "it is always on",
     "redis.socket.tcp.no.delay.enabled": "it is always on",

@@ -163,7 +163,7 @@ class RedisSink(SinkConnector[RedisSinkSettings]):
         wanted = self.settings.redis_wait_replicas
         found = await self._ask(("WAIT", wanted, self.settings.redis_wait_timeout))
         if found < wanted:
-            raise RetriableError(f"{found} of {wanted} replicas of Redis have the records")
+            raise RetriableError(f"only {found} of {wanted} Redis replicas acknowledged the records")
 
     async def _ask(self, command: Command) -> Any:
         try:

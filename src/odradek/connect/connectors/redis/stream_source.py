@@ -40,10 +40,10 @@ class RedisStreamSource(SourceConnector[RedisStreamSettings]):
     aliases = ("com.redis.kafka.connect.RedisStreamSourceConnector",)
     ignored_settings: ClassVar[Mapping[str, str]] = {
         **INERT,
-        "redis.stream.consumer.group": "how far the stream was read is kept with the offsets of Connect",
+        "redis.stream.consumer.group": "the stream position is stored in Connect's offsets",
         "redis.stream.consumer.name": "see redis.stream.consumer.group",
         "redis.stream.claim.idle": "see redis.stream.consumer.group",
-        "redis.stream.delivery": "no entry is lost, and with exactly.once.source.support none comes twice",
+        "redis.stream.delivery": "no entry is lost, and with exactly.once.source.support none is duplicated",
     }
     supports_exactly_once = True
 

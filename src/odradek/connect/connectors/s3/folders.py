@@ -43,7 +43,7 @@ class Folders:
         elif kind == "field" and not settings.partition_field_name:
             raise SettingError("partitioner.class=FieldPartitioner needs partition.field.name")
         elif kind not in ("field", "default"):
-            raise SettingError(f"partitioner.class={settings.partitioner_class} is not known here")
+            raise SettingError(f"partitioner.class={settings.partitioner_class} is not supported")
         self._is_by_field = kind == "field"
 
     def folder(self, record: ConnectRecord) -> str:
@@ -71,7 +71,7 @@ class Folders:
                 return milliseconds_of(value if value.tzinfo else value.replace(tzinfo=UTC))
             return int(value)
         except (TypeError, ValueError):
-            raise DataError(f"{self._settings.timestamp_field}={value!r} is no time") from None
+            raise DataError(f"{self._settings.timestamp_field}={value!r} is not a timestamp") from None
 
 
 def _field(record: ConnectRecord, path: str) -> Any:
@@ -79,7 +79,7 @@ def _field(record: ConnectRecord, path: str) -> Any:
     for name in path.split("."):
         found = found.get(name) if isinstance(found, dict) else None
     if found is None:
-        raise DataError(f"the record has no field {path}, by which its object is chosen")
+        raise DataError(f"the record has no field {path}, which the partitioner needs")
     return found
 
 

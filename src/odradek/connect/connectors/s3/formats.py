@@ -82,7 +82,7 @@ def format_named(name: str, *, is_compressed: bool) -> ObjectFormat:
     short = name.rpartition(".")[2].lower().removesuffix("format")
     found = _FORMATS.get(short)
     if found is None:
-        raise SettingError(f"format.class={name} is none of JsonFormat, ByteArrayFormat, AvroFormat and ParquetFormat")
+        raise SettingError(f"format.class={name} is not one of JsonFormat, ByteArrayFormat, AvroFormat and ParquetFormat")
     if not is_compressed or short in ("avro", "parquet"):
         return found
     return ObjectFormat(f"{found.suffix}.gz", lambda records: gzip.compress(found.encode(records), mtime=0))

@@ -75,7 +75,7 @@ class S3Sink(SinkConnector[S3Settings]):
                 problems[name] = str(error)
         scheme = next((one for one in OBJECT_SCHEMES if (settings.store_url or "").startswith(one)), None)
         if scheme not in (None, settings.store_url):
-            problems["store.url"] = f"the bucket stands in s3.bucket.name, and store.url is only {scheme}"
+            problems["store.url"] = f"put the bucket in s3.bucket.name, and set store.url to just {scheme}"
         return problems
 
     async def open(self) -> None:
@@ -98,11 +98,11 @@ class S3Sink(SinkConnector[S3Settings]):
         for record in records:
             if record.value is None:
                 if self.settings.behavior_on_null_values.lower() == "fail":
-                    await self.context.report(record, DataError("the value is null; behavior.on.null.values=ignore leaves it out"))
+                    await self.context.report(record, DataError("the value is null; behavior.on.null.values=ignore skips it"))
                 continue
             try:
                 if self._format.needs_schema and record.value_schema is None:
-                    raise DataError("an Avro file needs records with a schema; JsonFormat and ParquetFormat do without")
+                    raise DataError("an Avro file needs records with a schema; JsonFormat and ParquetFormat need none")
                 if self.settings.store_kafka_keys and record.key is None:
                     raise DataError("store.kafka.keys=true needs a key, and this record has none")
                 await self._keep(record)

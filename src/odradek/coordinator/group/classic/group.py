@@ -271,7 +271,7 @@ class ClassicGroup:
 
     def await_join(self, member: ClassicMember, ticket: Ticket) -> None:
         """Hold the member's JoinGroup until the join phase completes."""
-        assert member.join_ticket is None, f"two JoinGroups of member {member.member_id} wait"
+        assert member.join_ticket is None, f"member {member.member_id} has two pending JoinGroup requests"
         member.join_ticket = ticket
         self.awaiting_join.add(member.member_id)
 

@@ -51,7 +51,7 @@ class ClassicJoin:
                 return Outcome.respond(ticket, refused_join(ErrorCode.GROUP_MAX_SIZE_REACHED, request.member_id))
             found = ClassicGroup(request.group_id, now.wall_ms)
             self._groups.put(found)
-        assert isinstance(found, ClassicGroup), "a join to a group of another kind is decided elsewhere"
+        assert isinstance(found, ClassicGroup), "a join to a group of another type is handled elsewhere"
         outcome = self._enter(found, ticket, request, caller, now)
         if is_new_group and not outcome.records:
             # Persist the new group, so that its id stays taken after a coordinator change.

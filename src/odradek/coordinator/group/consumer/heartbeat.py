@@ -163,7 +163,7 @@ class ConsumerHeartbeat:
             raise Refused(ErrorCode.GROUP_ID_NOT_FOUND, reason)
         if not isinstance(group, ClassicGroup):
             if len(self._groups) >= settings.groups_max:
-                raise Refused(ErrorCode.GROUP_MAX_SIZE_REACHED, f"The coordinator has {settings.groups_max} groups already.")
+                raise Refused(ErrorCode.GROUP_MAX_SIZE_REACHED, f"The coordinator already has {settings.groups_max} groups.")
             return ConsumerGroup(group_id), None
         if not group.members:
             # An empty classic group becomes a consumer group and keeps its offsets.

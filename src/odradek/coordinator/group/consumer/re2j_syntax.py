@@ -62,7 +62,7 @@ def for_re2(expression: str) -> str:
         if piece[0] == "(":
             _note_name(piece, names)
             if len(opened) > DEPTH_MAX:
-                raise NotAnExpression("its groups are too deep in each other")
+                raise NotAnExpression("its groups are nested too deeply")
             opened.append(_Group([piece]))
             last = _Group()
         elif piece == ")" and len(opened) > 1:

@@ -70,7 +70,7 @@ def _compiled(expression: str, *, is_ascii: bool) -> re2.Set:
         re2.compile(text, _options(is_latin1=False))
         return _set_of(text.encode(), _options(is_latin1=False))
     except re2.error as error:
-        (reason,) = error.args or ("it cannot be read",)
+        (reason,) = error.args or ("it cannot be parsed",)
         raise NotAnExpression(reason.decode() if isinstance(reason, bytes) else str(reason)) from None
 
 

@@ -26,13 +26,13 @@ class ReadOnlyFile:
         return self.pread(size, position)
 
     def append(self, data: bytes | bytearray | memoryview) -> None:
-        raise Misuse("a file that is only read takes nothing")
+        raise Misuse("a read-only file cannot be written")
 
     def append_gathered(self, parts: Sequence[bytes | memoryview]) -> None:
-        raise Misuse("a file that is only read takes nothing")
+        raise Misuse("a read-only file cannot be written")
 
     def truncate(self, size: int) -> None:
-        raise Misuse("a file that is only read cannot be cut")
+        raise Misuse("a read-only file cannot be truncated")
 
     def fsync(self) -> None:
         return
