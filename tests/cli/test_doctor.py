@@ -166,7 +166,7 @@ def test_port_that_speaks_something_else_is_named() -> None:
 
     assert "speaks HTTP -> this is the port of a registry" in of_server(http)[0]
     assert "does not speak the Kafka protocol -> check the port" in of_server(silence, timeout_s=SHORT_S)[0]
-    assert "does not speak Kafka's protocol -> check the port" in of_server(hangs_up)[0]
+    assert "does not speak the Kafka protocol -> check the port" in of_server(hangs_up)[0]
 
 
 def test_port_with_tls_is_named(tmp_path: Path) -> None:

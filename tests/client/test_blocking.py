@@ -22,7 +22,7 @@ def test_programs_without_a_loop_write_and_read() -> None:
                 written = threads.map(lambda number: producer.send("orders", str(number)).result(20).offset, range(1, 20))
                 assert sorted(offset or 0 for offset in written) == list(range(1, 20))
             assert producer.send_many("orders", map(str, range(20, 30))) == 10
-            with pytest.raises(ClientError, match="has the partitions 0 to 0"):
+            with pytest.raises(ClientError, match="has partitions 0 to 0"):
                 producer.send("orders", "x", partition=-1).result(20)
 
         with Consumer(kafka.bootstrap, {"group.id": "readers", "auto.offset.reset": "earliest"}) as consumer:

@@ -379,7 +379,7 @@ def test_wrong_use_is_refused_in_a_sentence(address: str, topic: str) -> None:
                 producer.send(topic, {"a": 1})
             with pytest.raises(Misuse, match=r"json\.dumps"):
                 producer.send("not-there-yet", "x", headers={"cups": 2})  # type: ignore[dict-item]
-            with pytest.raises(ClientError, match="has the partitions 0 to 3, and not -1"):
+            with pytest.raises(ClientError, match="has partitions 0 to 3, not -1"):
                 await producer.send(topic, "x", partition=-1)
             with pytest.raises(Refused, match="INVALID_TOPIC_EXCEPTION"):
                 await producer.send("no/topic", "x")

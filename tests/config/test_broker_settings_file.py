@@ -127,7 +127,7 @@ def test_everything_wrong_is_reported_at_once_with_its_line() -> None:
         f"my.properties:{first + 3}: Invalid value x for configuration log.roll.hours: Not a number of type INT",
         f"my.properties:{first + 2}: Invalid value 0 for configuration log.roll.ms: Value must be at least 1",
         f"my.properties:{first + 4}: Invalid value 0 for configuration max.connections.per.ip: "
-        "nobody could connect; it can be 0 only together with max.connections.per.ip.overrides",
+        "no client could connect; it can be 0 only together with max.connections.per.ip.overrides",
     )
     assert str(refused.value).splitlines()[0] == "5 settings are invalid"
 

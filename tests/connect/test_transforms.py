@@ -255,7 +255,10 @@ def test_filter_drops_what_its_predicate_lets_in(predicate: dict[str, str], is_d
         ({"transforms": "a", "transforms.a.type": "org.apache.kafka.connect.transforms.MaskField"}, r"write .*MaskField\$Key or"),
         ({"transforms": "a", "transforms.a.type": "MaskField$Value"}, 'transforms.a: .*"fields"'),
         ({"transforms": "a", "transforms.a.type": "Filter", "transforms.a.predicate": "p"}, "predicate=p is not one of"),
-        ({"transforms": "a", "transforms.a.type": "TimestampRouter", "transforms.a.timestamp.format": "yyyyb"}, "b means nothing"),
+        (
+            {"transforms": "a", "transforms.a.type": "TimestampRouter", "transforms.a.timestamp.format": "yyyyb"},
+            "b is not a pattern letter",
+        ),
         ({"transforms": "a,a"}, "twice"),
     ],
 )

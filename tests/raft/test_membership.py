@@ -224,7 +224,7 @@ def test_static_quorum_refuses_changes_until_every_voter_has_described_itself() 
     quorum = Quorum(*static, kraft_version=0)
     assert outcome(quorum.ask(RemoveVoterRequest(voter=SECOND.key))) is ErrorCode.UNSUPPORTED_VERSION
     quorum.ask(UpdateVoterRequest(epoch=quorum.node.epoch, voter=SECOND))
-    assert quorum.node.obstacle_to_upgrade == "The leader has not heard yet of the directories of voters 3."
+    assert quorum.node.obstacle_to_upgrade == "The leader does not know the directory ids of voters 3 yet."
     quorum.step(UpgradeRequested())
     assert quorum.node.kraft_version == 0
 

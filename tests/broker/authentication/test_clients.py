@@ -164,9 +164,17 @@ def test_client_is_told_when_its_password_is_wrong(ways: dict[str, Way], talk: T
 @pytest.mark.parametrize(
     ("made", "client_says", "node_says"),
     [
-        ({"days": -1}, "certificate has expired; if it should be, compare the clocks", "the peer reports that our certificate has expired"),
+        (
+            {"days": -1},
+            "certificate has expired; if it should be valid, compare the clocks",
+            "the peer reports that our certificate has expired",
+        ),
         # As it looks to a client whose clock is an hour behind, when the certificate was made a moment ago.
-        ({"begins": HOUR}, "certificate is not yet valid; if it should be, compare the clocks", "or not be valid yet by the peer's clock"),
+        (
+            {"begins": HOUR},
+            "certificate is not yet valid; if it should be valid, compare the clocks",
+            "or not be valid yet by the peer's clock",
+        ),
         ({"host": "example.org"}, "IP address mismatch", "the peer does not accept our certificate: it may name another host"),
         ({}, "self-signed certificate in certificate chain", "the peer does not trust the CA of our certificate"),
     ],

@@ -176,7 +176,7 @@ def test_damaged_log_is_set_aside_and_the_others_are_compacted() -> None:
         await compact_now(node, "sound")
         await compact_now(node, "damaged")
 
-        await node.until(lambda: _has_said(node, "cannot be compacted"))
+        await node.until(lambda: _has_said(node, "marked uncleanable"))
         await node.until(lambda: _is_below(node, "sound", 2_000))
 
     run_scenario(scenario, log_cleaner_min_cleanable_ratio="1")

@@ -105,7 +105,7 @@ def test_settings_of_any_resource_are_set_shown_and_taken_away() -> None:
     [
         ("alter topic absent --set retention.ms=1 --yes", "cannot change topic absent"),
         ("alter topic a --yes", "nothing to change"),
-        ("describe topic", "which topic?"),
+        ("describe topic", "specify at least one topic"),
         ("describe broker one", "'one' is not a broker id"),
     ],
 )

@@ -76,7 +76,7 @@ def test_text_is_refused_with_the_place_and_what_belongs_there(text: str) -> Non
 
 
 def test_schema_is_refused_when_it_needs_too_many_others() -> None:
-    with pytest.raises(InvalidSchema, match=f"at most {REFERENCES_MAX} are taken"):
+    with pytest.raises(InvalidSchema, match=f"at most {REFERENCES_MAX} are allowed"):
         parse("{}", {f"{index}.json": "{}" for index in range(REFERENCES_MAX + 1)})
 
 
