@@ -6,24 +6,31 @@ Settings that topics inherit are read through `topic_log_configuration`.
 
 from __future__ import annotations
 
+import re
+from functools import cache
+
 import pytest
 
 from odradek.base.errors import SettingError
 from odradek.config.broker.listener_overrides import OF_EACH_LISTENER
 from odradek.config.broker.settings_file import start_notice
 from odradek.config.broker.table import BROKER_SETTINGS
-from odradek.config.group.table import GROUP_SETTINGS
+from odradek.config.group.table import _BOUNDS, GROUP_SETTINGS
 from odradek.config.setting import Effect, Setting
 from odradek.config.settings import Settings
 from odradek.config.topic.table import TOPIC_SETTINGS
 from odradek.config.value_text import SettingType
 from odradek.coordinator.group.settings import GroupSettings
-from tests.config.settings_readers import readings
+from tests.config.settings_readers import SOURCE, readings
 
 # What stands for a decision of the operator that the node checks at its start and then has no more use for.
 DECLARATIONS = {"broker.id", "controller.quorum.bootstrap.servers"}
 # Broker settings that topics inherit, with the topic's setting.
 INHERITED = {synonym.setting.name: topic for topic, row in TOPIC_SETTINGS.items() for synonym in row.synonyms}
+# Broker settings that act through a group config, as its default or as one of its bounds.
+OF_GROUPS = {synonym.setting.name: row for row in GROUP_SETTINGS.values() for synonym in row.synonyms} | {
+    bound.name: bounds.setting for bounds in _BOUNDS for bound in (bounds.minimum, bounds.maximum) if bound is not None
+}
 # Texts of which one is allowed for each row, and is not its default.
 OTHER_TEXTS = ("7", "true", "600000", "false", "5000", "0.1", "600", "4", "classic", "required", "ES256")
 
@@ -47,6 +54,8 @@ def another_text(row: Setting[object]) -> str:
 def test_setting_that_acts_is_read_by_code(row: Setting[object]) -> None:
     if row.name in INHERITED:
         assert TOPIC_SETTINGS[INHERITED[row.name]].acts
+    elif row.name in OF_GROUPS:
+        assert OF_GROUPS[row.name].acts
     elif row.name not in DECLARATIONS:
         assert readings()[row.name]
 
@@ -96,4 +105,13 @@ def test_setting_that_nothing_acts_on_is_read_by_nothing() -> None:
 def test_group_setting_acts_exactly_when_the_coordinator_reads_it(row: Setting[object]) -> None:
     broker_wide = GroupSettings()
 
-    assert row.acts is (broker_wide.for_group({row.name: "7"}) != broker_wide)
+    constant = row.name.upper().replace(".", "_")
+    is_looked_up = re.search(rf"\[(\w+\.)?{constant}\]", coordinator_sources()) is not None
+
+    assert row.acts is (is_looked_up or broker_wide.for_group({row.name: "7"}) != broker_wide)
+
+
+@cache
+def coordinator_sources() -> str:
+    paths = [*(SOURCE / "coordinator").rglob("*.py"), *(SOURCE / "broker").rglob("*.py")]
+    return "".join(path.read_text(encoding="utf-8") for path in paths)

@@ -153,8 +153,8 @@ RULES: Final[Mapping[int, Rule]] = {
     api_keys.ASSIGN_REPLICAS_TO_DIRS: _BETWEEN_NODES,
     api_keys.LIST_CONFIG_RESOURCES: _rule("DESCRIBE_CONFIGS CLUSTER"),
     api_keys.DESCRIBE_TOPIC_PARTITIONS: _rule(by_handler="DESCRIBE TOPIC for each"),
-    api_keys.SHARE_GROUP_HEARTBEAT: _MEMBER,
-    api_keys.SHARE_GROUP_DESCRIBE: _rule(each="DESCRIBE GROUP group_ids"),
+    api_keys.SHARE_GROUP_HEARTBEAT: _rule("READ GROUP group_id", by_handler="DESCRIBE TOPIC for all subscribed topics"),
+    api_keys.SHARE_GROUP_DESCRIBE: _rule(each="DESCRIBE GROUP group_ids", by_handler="DESCRIBE TOPIC for all assigned topics"),
     api_keys.SHARE_FETCH: _MEMBER,
     api_keys.SHARE_ACKNOWLEDGE: _MEMBER,
     api_keys.ADD_RAFT_VOTER: _ALTER,
@@ -167,9 +167,9 @@ RULES: Final[Mapping[int, Rule]] = {
     api_keys.READ_SHARE_GROUP_STATE_SUMMARY: _BETWEEN_NODES,
     api_keys.STREAMS_GROUP_HEARTBEAT: _MEMBER,
     api_keys.STREAMS_GROUP_DESCRIBE: _rule(each="DESCRIBE GROUP group_ids"),
-    api_keys.DESCRIBE_SHARE_GROUP_OFFSETS: _rule(each="DESCRIBE GROUP groups.group_id"),
-    api_keys.ALTER_SHARE_GROUP_OFFSETS: _rule("READ GROUP group_id"),
-    api_keys.DELETE_SHARE_GROUP_OFFSETS: _rule("DELETE GROUP group_id"),
+    api_keys.DESCRIBE_SHARE_GROUP_OFFSETS: _rule(each="DESCRIBE GROUP groups.group_id", by_handler="DESCRIBE TOPIC for each"),
+    api_keys.ALTER_SHARE_GROUP_OFFSETS: _rule("READ GROUP group_id", by_handler="READ TOPIC for each"),
+    api_keys.DELETE_SHARE_GROUP_OFFSETS: _rule("DELETE GROUP group_id", by_handler="READ TOPIC for each"),
 }
 
 # Overrides for controller listeners.

@@ -40,14 +40,8 @@ if TYPE_CHECKING:
 
 NO_AUTHORIZER: Final = "No Authorizer is configured."
 
-# Share and streams groups have no coordinator in this release, so clients get a retriable error.
-_COORDINATOR_KEYS: Final = (
-    *range(api_keys.SHARE_GROUP_HEARTBEAT, api_keys.SHARE_GROUP_DESCRIBE + 1),
-    *range(api_keys.INITIALIZE_SHARE_GROUP_STATE, api_keys.DELETE_SHARE_GROUP_OFFSETS + 1),
-)
 TOKEN_KEYS: Final = range(api_keys.CREATE_DELEGATION_TOKEN, api_keys.DESCRIBE_DELEGATION_TOKEN + 1)
 _CODE_BY_KEY: Final[Mapping[int, tuple[ErrorCode, str | None]]] = {
-    **dict.fromkeys(_COORDINATOR_KEYS, (ErrorCode.COORDINATOR_NOT_AVAILABLE, None)),
     # These requests are never valid on a listener without SASL.
     **dict.fromkeys((api_keys.SASL_HANDSHAKE, api_keys.SASL_AUTHENTICATE), (ErrorCode.ILLEGAL_SASL_STATE, None)),
     **dict.fromkeys((api_keys.DESCRIBE_ACLS, api_keys.CREATE_ACLS, api_keys.DELETE_ACLS), (ErrorCode.SECURITY_DISABLED, NO_AUTHORIZER)),

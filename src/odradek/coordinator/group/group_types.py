@@ -66,5 +66,14 @@ class GroupType(Protocol):
 
 GroupTypeClass = Callable[[ShardParts], GroupType]
 
+
+def _share_groups() -> GroupTypeClass:
+    from odradek.coordinator.group.share.share_groups import ShareGroups
+
+    return ShareGroups
+
+
 # For each record type, a function that imports and returns the class that replays it.
-LOADER_BY_RECORD_TYPE: Final[Mapping[int, Callable[[], GroupTypeClass]]] = {}
+LOADER_BY_RECORD_TYPE: Final[Mapping[int, Callable[[], GroupTypeClass]]] = {
+    **dict.fromkeys(range(10, 16), _share_groups),
+}
