@@ -133,15 +133,15 @@ def test_registry_is_asked_once_for_many_records(registry: ScriptedRegistry) -> 
 @pytest.mark.parametrize(
     ("change", "complaint"),
     [
-        ({"id": 1.5}, "Order.id: 1.5 is no long"),
+        ({"id": 1.5}, "Order.id: 1.5 is not a valid long"),
         ({"id": 2**63}, "Order.id: 9223372036854775808 is too large for a long"),
-        ({"id": True}, "Order.id: True is no long"),
-        ({"note": 5}, "Order.note: 5 is no string"),
-        ({"lines": [{}, {"a": "x"}]}, "Order.lines[1]['a']: 'x' is no double"),
+        ({"id": True}, "Order.id: True is not a valid long"),
+        ({"note": 5}, "Order.note: 5 is not a valid string"),
+        ({"lines": [{}, {"a": "x"}]}, "Order.lines[1]['a']: 'x' is not a valid double"),
         ({"lines": "x"}, "Order.lines: 'x' is not an array; pass a list"),
         ({"price": Decimal("1.234")}, "Order.price: 1.234 has 3 decimal places, and the schema keeps 2: round it with quantize()"),
         ({"price": Decimal("12345678")}, "Order.price: 12345678 needs more than the 9 digits that the schema keeps"),
-        ({"at": "today"}, "Order.at: 'today' is no long"),
+        ({"at": "today"}, "Order.at: 'today' is not a valid long"),
         ({"state": "LOST"}, "Order.state: 'LOST' is not one of OPEN, PAID"),
         (
             {"ntoe": "a"},
@@ -264,7 +264,7 @@ def test_schema_that_is_none_is_refused_at_once(registry: ScriptedRegistry, sche
 
 
 def test_settings_that_contradict_each_other_are_refused(registry: ScriptedRegistry) -> None:
-    with pytest.raises(Misuse, match="choose"):
+    with pytest.raises(Misuse, match="cannot be combined"):
         AvroSerde(registry.url, ADDRESS, {"auto.register.schemas": True, "use.latest.version": True})
     with pytest.raises(Misuse, match="unknown subject name strategy Foo"):
         AvroSerde(registry.url, ADDRESS, {"value.subject.name.strategy": "Foo"})

@@ -104,5 +104,5 @@ def test_what_is_no_json_is_told(registry: ScriptedRegistry) -> None:
     serde.serialize("orders", 1)
     with pytest.raises(SerdeError, match="a record with schema 1 is not valid JSON"):
         serde.deserialize("orders", b"\0\0\0\0\1{")
-    with pytest.raises(SerdeError, match="invalid JSON Schema: 'type' at #/ has to be"):
+    with pytest.raises(SerdeError, match="invalid JSON Schema: 'type' at #/ must be"):
         JsonSchemaSerde(registry.url, {"type": "text"})

@@ -45,7 +45,7 @@ def test_one_serde_writes_and_reads_keys_and_values(address: str, registry: Scri
         async with Producer(address, key_serializer=serde, value_serializer=serde) as producer:
             await producer.send("both", "value", key="key", headers={"trace": "1"})
             await producer.send("both", None, key="key")
-            with pytest.raises(UnfitValue, match="the value: 5 is no string"):
+            with pytest.raises(UnfitValue, match="the value: 5 is not a valid string"):
                 producer.send("both", 5)
         async with Consumer(address, FROM_THE_BEGINNING, key_deserializer=serde, value_deserializer=serde) as consumer:
             await consumer.assign([TopicPartition("both", 0)])

@@ -1,4 +1,4 @@
-"""Describes ACLs in sentences, such as `alice may read topics that begin with orders`."""
+"""Describes ACLs in sentences, such as `alice may read topics that start with orders`."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def who(principal: str) -> str:
 
 
 def action(operation: AclOperation, resource: ResourceKind, name: str, pattern: PatternType = PatternType.LITERAL) -> str:
-    """Describe an operation on a resource, such as `read topics that begin with orders`."""
+    """Describe an operation on a resource, such as `read topics that start with orders`."""
     return f"{_VERBS[operation]} {thing(resource, name, pattern)}"
 
 

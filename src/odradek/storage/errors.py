@@ -1,4 +1,4 @@
-"""What storage raises beyond `base.errors`: each is caught in this room or becomes one Kafka error at the broker."""
+"""Storage errors beyond those of `base.errors`. Each is either caught in this package or mapped to one Kafka error by the broker."""
 
 from __future__ import annotations
 
@@ -10,19 +10,18 @@ from odradek.base.errors import OdradekError, StorageFailure
 from odradek.storage.files.descriptors import is_descriptor_shortage
 from odradek.storage.files.page_cache import ColdPages
 
-# The machine has no more of something that comes back when others let go of it: room, quota, descriptors, memory. What was asked for
-# was not done, or done in part, but nothing is broken.
+# Temporary resource shortages: disk space, quota, file descriptors and memory. The operation failed or was partial, but nothing is broken.
 SHORTAGE_ERRNOS = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EMFILE, errno.ENFILE, errno.ENOMEM})
 
 
 def is_shortage(error: OSError) -> bool:
-    """Whether `error` is the want of something that may be there again later. Of an fsync it never is: what was written may be lost."""
+    """Whether `error` is a temporary shortage. Never apply this to a failed fsync, after which written data may be lost."""
     return error.errno in SHORTAGE_ERRNOS
 
 
 @contextmanager
 def room_can_wait() -> Iterator[None]:
-    """For what can be written another time: that it does not fit now is no error. Every other error passes."""
+    """Suppress shortage errors around a write that can be repeated later. Other errors propagate."""
     try:
         yield
     except OSError as error:
@@ -31,15 +30,15 @@ def room_can_wait() -> Iterator[None]:
 
 
 class NoRoom(StorageFailure):
-    """A write did not fit: nothing of it is in the log, which stands as before and takes what fits."""
+    """A write did not fit on the disk. It was rolled back, and the log still accepts writes that fit."""
 
 
 class NoDescriptors(NoRoom):
-    """A file could not be opened because too many are open: what was asked for was not done, and can be asked for again."""
+    """A file could not be opened because too many are open. The operation had no effect and can be retried."""
 
 
 def shortage(topic_partition: object, directory: str, error: OSError) -> NoRoom:
-    """What to raise when the log of a partition could not do something for want of what `error` says."""
+    """Return the exception for a partition's log that hit the shortage in `error`."""
     if is_descriptor_shortage(error):
         return NoDescriptors(f"too many files are open to use the log of {topic_partition} in {directory}: {error}")
     return NoRoom(f"there is no disk space for the log of {topic_partition} in {directory}: {error}")
@@ -56,14 +55,14 @@ class OffsetOutOfRange(OdradekError):
 
 
 class MovedToRemote(OdradekError):
-    """A read of records that are in the remote store, and not on the local disk any more."""
+    """A read of records that are only in the remote store."""
 
     def __init__(self, offset: int, *, local_log_start_offset: int) -> None:
         super().__init__(f"offset {offset} is only in the remote store: the local log starts at {local_log_start_offset}")
 
 
 class NotInMemory(OdradekError):
-    """A read that may not wait for the disk would have to: `pages` have to be brought into memory before it is tried again."""
+    """A non-blocking read would have to wait for the disk. Load `pages` into memory, then retry."""
 
     def __init__(self, pages: ColdPages) -> None:
         super().__init__(f"{pages.size} bytes at position {pages.position} of a file are not in the page cache")
@@ -71,7 +70,7 @@ class NotInMemory(OdradekError):
 
 
 class CorruptIndex(OdradekError):
-    """An index file contradicts itself; the segment is scanned and its indexes are written anew."""
+    """An index file is inconsistent. Recovery scans the segment and rebuilds its indexes."""
 
 
 class CorruptSnapshot(OdradekError):
@@ -79,22 +78,24 @@ class CorruptSnapshot(OdradekError):
 
 
 class CorruptCheckpoint(OdradekError):
-    """A checkpoint file is not in the form that its version promises."""
+    """A checkpoint file does not match the format of its version."""
 
 
 class LostTopicId(CorruptCheckpoint, OSError):
-    """A topic id that was durable cannot be read. The disk has broken its word, so the directory goes offline, as Kafka's does."""
+    """A durable topic id cannot be read. The disk has lost synced data, so the directory goes offline, as in Apache Kafka."""
 
 
 class NameTaken(StorageFailure):
-    """A log cannot be made because the log of another topic lies under its name."""
+    """A log cannot be created because another topic's log has the same directory name."""
 
 
 class LegacyBatches(StorageFailure):
-    """A log has batches of magic 0 or 1, which nobody has written since Kafka 0.11 unless configured to. Its partition is offline, the log
-    untouched: Kafka still serves them, this release does not, and to recovery they would look like damage.
+    """A log has batches of magic 0 or 1, which Kafka has not written by default since 0.11.
+
+    Its partition stays offline and the log is left untouched. Apache Kafka still serves such batches; this release does not, and recovery
+    would treat them as corrupt.
     """
 
 
 class UnexpectedOffset(OdradekError):
-    """A batch from the leader does not begin at or behind the log end offset, or its offsets go back."""
+    """A batch from the leader starts before the log end offset, or its offsets decrease."""

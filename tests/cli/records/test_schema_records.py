@@ -147,7 +147,7 @@ def test_value_that_does_not_fit_is_named_and_those_before_it_are_written() -> N
     ran = run_line("odradek produce unfit --schema order.avsc", given)
 
     assert ran.code == 2
-    assert "record 2 does not fit the schema: Order.id: 'two' is no long" in ran.err
+    assert "record 2 does not fit the schema: Order.id: 'two' is not a valid long" in ran.err
     assert "the preceding input was written: 1 record" in ran.err
     assert len(lines("odradek consume unfit -e")) == 1
 

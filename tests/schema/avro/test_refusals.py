@@ -55,7 +55,7 @@ UNREADABLE = {
     "a fixed of size true": ('{"type":"fixed","name":"F","size":true}', "not true"),
     "an array of nothing": ('{"type":"array"}', 'The array at / has no "items"'),
     "a union in a union": ('["null",["int"]]', "A union cannot contain another union (at /1)."),
-    "a type twice in a union": ('["int",{"type":"int","logicalType":"date"}]', 'The union at / has "int" twice'),
+    "a type twice in a union": ('["int",{"type":"int","logicalType":"date"}]', 'The union at / contains "int" twice'),
     "a name of Avro's": ('{"type":"fixed","name":"string","size":1}', 'A fixed cannot be named "string"'),
     "an alias that is a text": ('{"type":"fixed","name":"F","size":1,"aliases":"G"}', "must be a list of names"),
 }

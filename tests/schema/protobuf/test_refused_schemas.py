@@ -31,7 +31,7 @@ REFUSED = {
     "message M { optional int32 a = 19000; }": "line 1, column 13: a has the number 19000, but 19000 to 19999 are reserved by Protobuf",
     "message M { reserved 5 to 9, 1; optional int32 a = 7; }": "line 1, column 33: a = 7 is reserved in M",
     'message M { reserved "a"; optional int32 a = 7; }': "line 1, column 27: a = 7 is reserved in M",
-    "message M { map<float, int32> a = 1; }": "line 1, column 13: a is wrong: float cannot be the key of a map",
+    "message M { map<float, int32> a = 1; }": "line 1, column 13: a is invalid: float cannot be the key of a map",
     "message M { oneof a {} }": "line 1, column 19: the oneof a of M has no fields",
     'syntax = "proto3"; message M { required int32 a = 1; }': "line 1, column 32: a is required, which proto3 does not support",
     'syntax = "proto3"; enum E { A = 1; }': "line 1, column 29: the first constant of the enum E must be 0 in proto3",
@@ -54,7 +54,9 @@ def test_schema_is_refused_with_its_place_when_protoc_refuses_it(text: str, mess
     assert protoc.main(["protoc", f"-I{tmp_path}", f"--descriptor_set_out={tmp_path / 'outcome'}", "schema.proto"]) != 0
 
 
-@pytest.mark.parametrize("text", [text for text, message in REFUSED.items() if "expected" not in message and "here" not in message][1:])
+@pytest.mark.parametrize(
+    "text", [text for text, message in REFUSED.items() if "expected" not in message and "unterminated" not in message][1:]
+)
 def test_schema_is_read_when_it_was_taken_in_long_ago(text: str) -> None:
     schema = parse(text, {}, is_new=False)
 

@@ -136,7 +136,7 @@ async def _consume(plan: Plan, ready: Ready, tell: Tell, stopped: asyncio.Event)
     async with Consumer(plan.bootstrap, {"allow.auto.create.topics": "false", **plan.settings}) as consumer:
         count = await consumer.partition_count(plan.topic)
         if plan.clients > count:
-            raise CommandFailed(f"{plan.topic} has {count} partitions, too few for {plan.clients} clients", help_line="fewer --clients")
+            raise CommandFailed(f"{plan.topic} has {count} partitions, too few for {plan.clients} clients", help_line="use fewer --clients")
         partitions = [TopicPartition(plan.topic, index) for index in range(plan.client, count, plan.clients)]
         await consumer.assign(partitions)
         begins, ends = [await consumer.offsets_at(moment, partitions) for moment in (EARLIEST_TIMESTAMP, LATEST_TIMESTAMP)]

@@ -56,7 +56,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     scope = parser.add_argument_group("which partitions").add_mutually_exclusive_group()
     scope.add_argument("--topic", type=partition_selection, action="append", default=[], metavar="TOPIC[:P,...]", help="can be repeated")
     scope.add_argument("--all-topics", action="store_true", help="every partition that the group has committed an offset for")
-    where = parser.add_argument_group("where to").add_mutually_exclusive_group(required=True)
+    where = parser.add_argument_group("target offset").add_mutually_exclusive_group(required=True)
     where.add_argument("--to-earliest", dest="target", action="store_const", const=ToEarliest(), help="the log start offset")
     where.add_argument("--to-latest", dest="target", action="store_const", const=ToLatest(), help="the end")
     where.add_argument("--to-current", dest="target", action="store_const", const=ToCurrent(), help="the committed offset, else the end")

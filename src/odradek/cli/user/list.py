@@ -10,7 +10,7 @@ from odradek.client.admin.admin_client import AdminClient
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("users", nargs="*", type=user_name, metavar="USER", help="these alone")
+    parser.add_argument("users", nargs="*", type=user_name, metavar="USER", help="only these users")
     add_cluster_arguments(parser)
     add_watch_argument(parser)
 

@@ -66,7 +66,7 @@ def _present_reader(schema: Schema, rules: PayloadRules) -> Change:
         case "float32" | "float64":
             return _float_in
         case "string":
-            return lambda value: value if type(value) is str else _refuse(value, "a text")
+            return lambda value: value if type(value) is str else _refuse(value, "a string")
         case "boolean":
             return lambda value: value if type(value) is bool else _refuse(value, "true or false")
     return _integer_reader(INTEGER_BITS[schema.type])

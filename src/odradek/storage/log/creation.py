@@ -1,4 +1,4 @@
-"""Making a new log under a name that nobody else's log has."""
+"""Creates a log, after checking that no other topic's log has its directory name."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from odradek.storage.recovery.found_logs import topic_id_in
 
 
 def make_log(location: LogLocation, topic_id: Uuid, configuration: LogConfiguration) -> Log:
-    """A new log in `location`, or what a crash has left of this very one. After a shortage nothing is left of what was begun.
+    """Create a log in `location`, or open what a crash left of the same log. After a shortage, the partial directory is removed.
 
     Raises:
-        NameTaken: the log of another topic is there.
-        OSError: the disk failed, or has no room.
+        NameTaken: another topic's log is there.
+        OSError: the disk failed or is full.
     """
     was_there = location.filesystem.exists(location.directory)
     if was_there:
@@ -26,14 +26,14 @@ def make_log(location: LogLocation, topic_id: Uuid, configuration: LogConfigurat
         return Log.load(location, configuration, topic_id=topic_id)
     except OSError as error:
         if is_shortage(error) and not was_there:
-            # A directory without its files would be taken for the log when it is tried again.
+            # A retry would mistake a directory without its files for the log.
             with suppress(OSError):
                 location.filesystem.remove_tree(location.directory)
         raise
 
 
 def _check_is_of(location: LogLocation, topic_id: Uuid) -> None:
-    """Where a file system ignores case, `Orders-0` and `orders-0` are one directory. Kafka refuses with InconsistentTopicIdException."""
+    """On a case-insensitive file system, `Orders-0` and `orders-0` are one directory. Kafka raises InconsistentTopicIdException."""
     found = topic_id_in(location.filesystem, location.directory)
     if found not in (None, topic_id):
         raise NameTaken(

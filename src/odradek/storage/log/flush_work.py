@@ -1,7 +1,7 @@
-"""Making a log durable without stopping the loop: the waiting half of a flush, to be run in a pool.
+"""The blocking part of a flush, which runs in a thread pool so that the event loop does not wait for the disk.
 
-Begun on the loop (`Log.begin_flush`), which writes what waits in memory and gathers the files; run anywhere; ended on the loop
-(`Log.end_flush`), which moves the recovery point. The files stay open as long as the work exists, whatever happens to their names.
+`Log.begin_flush` writes buffered data and collects the files on the loop. The work then runs on any thread, and `Log.end_flush` advances
+the recovery point on the loop. The work keeps its files open, even if they are renamed or deleted.
 """
 
 from __future__ import annotations
@@ -15,29 +15,29 @@ from odradek.storage.files.filesystem import File, FileSystem
 
 @dataclass(frozen=True, slots=True)
 class FlushWork:
-    """What has to be fsynced so that everything below `up_to` is durable."""
+    """The files to fsync so that everything below `up_to` is durable."""
 
     up_to: int
     filesystem: FileSystem
     files: tuple[File, ...]
     paths: tuple[str, ...]
-    # None when no name in the log's directory has changed since it was made durable.
+    # None if no entry of the log's directory has changed since its last fsync.
     directory: str | None
-    # What `Log.end_flush` may count as durable: changes of names, of the epochs, removals of segments, and how often the log had been cut
-    # when the work began.
+    # The counters when the work started, which tell `Log.end_flush` what became durable: changes of file names and of epochs, segment
+    # removals, and truncations.
     names_version: int = 0
     epochs_version: int = 0
     removals_count: int = 0
     truncations_count: int = 0
-    # The log directory, in which the name of the log's own directory may be new; None when it is durable.
+    # The parent log directory, if the entry for this log may be new; None if that entry is durable.
     parent: str | None = None
 
     def run(self) -> None:
-        """Wait for the disk.
+        """Fsync the files.
 
         Raises:
-            StorageFailure: the disk failed; nothing may be assumed of what was written since the last flush (`Log.flush_failed`).
-            NoDescriptors: a file could not be opened. The disk was not asked, so the same can be waited for another time.
+            StorageFailure: the disk failed. Anything written since the last flush may be lost (`Log.flush_failed`).
+            NoDescriptors: a file could not be opened. Its fsync was not attempted, so the flush can be retried.
         """
         try:
             self._sync()
@@ -53,7 +53,7 @@ class FlushWork:
             try:
                 self.filesystem.fsync(path)
             except FileNotFoundError:
-                # Removed with its segment, or with the log, in the meantime.
+                # The file was removed with its segment or its log in the meantime.
                 continue
         if self.directory is not None:
             try:

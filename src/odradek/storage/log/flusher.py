@@ -1,7 +1,7 @@
-"""What of a log survives a power cut: which files a flush has to wait for, and what is durable once it has.
+"""Tracks which parts of a log survive a power loss: the files that a flush must sync, and what is durable afterwards.
 
-A flush has three steps, of which only the middle one waits for the disk (`FlushWork.run`, on any thread): `begin` writes what waits in
-memory and gathers the files, `end` moves the recovery point.
+A flush has three steps. `begin` writes buffered data and collects the files, `FlushWork.run` waits for the disk on any thread, and `end`
+advances the recovery point.
 """
 
 from __future__ import annotations
@@ -24,8 +24,8 @@ from odradek.storage.segment.segments import Segments
 class LogFlusher:
     """The flushes of one log.
 
-    `truncations_count` says how often records were cut off, after which others may stand at their offsets; `removals_count`, how often
-    segments went, whose files a power cut can bring back under their old names.
+    `truncations_count` counts truncations, after which offsets may be reused. `removals_count` counts segment removals, which a power loss
+    can undo.
     """
 
     __slots__ = ("_durable_removals_count", "_leader_epochs", "_location", "_segments", "_writer", "removals_count", "truncations_count")
@@ -41,7 +41,7 @@ class LogFlusher:
 
     @property
     def are_removals_durable(self) -> bool:
-        """Whether no removed segment can come back."""
+        """Whether no removed segment can reappear after a power loss."""
         return self._durable_removals_count == self.removals_count
 
     def begin(self, up_to: int | None, *, spares_last_indexes: bool) -> FlushWork | None:
@@ -102,21 +102,21 @@ class LogFlusher:
         )
 
     def _new_metadata_paths(self) -> tuple[str, ...]:
-        """partition.metadata, while its name may be new."""
+        """The path of partition.metadata, if its directory entry may not be durable yet."""
         is_new = self._writer.has_new_names and self._writer.has_topic_id
         return (f"{self._location.directory}/{PARTITION_METADATA}",) if is_new else ()
 
     def _parent_to_sync(self) -> str | None:
-        """The log directory until the first flush: a power cut must not take the whole log's name away."""
+        """The parent directory, until the first flush: a power loss must not drop the log's own directory entry."""
         writer = self._writer
         is_new = writer.names_version > 0 == writer.durable_names_version
         return self._location.directory.rpartition("/")[0] if is_new else None
 
     def end(self, work: FlushWork) -> None:
-        """The work has run: what it covers is durable.
+        """Record that the work has run, so what it covers is durable.
 
-        Several works of one log may be under way and end in any order, so each waits for whatever none before it has ended with. If the
-        log was cut meanwhile, other records may stand where those stood that the work has waited for: then nothing is known of them.
+        Several flushes of one log may be in progress and finish in any order, so each covers everything that no finished flush has. If the
+        log was truncated meanwhile, the flushed offsets may now hold other records, so the recovery point does not advance.
         """
         writer = self._writer
         writer.durable_names_version = max(writer.durable_names_version, work.names_version)
@@ -134,7 +134,7 @@ class LogFlusher:
         self._writer.fail(cause if isinstance(cause, OSError) else OSError("the log could not be flushed to disk"))
 
     def sync_leftovers(self) -> None:
-        """Wait for what lies beside batches that were durable when it was written, so that no flush has waited for it."""
+        """Sync the side files that were written after their batches were already durable, which no flush covers."""
         writer = self._writer
         for path in writer.paths_to_sync:
             with suppress(FileNotFoundError):

@@ -24,7 +24,7 @@ from odradek.storage.files.checkpoint_file import EpochStart, read_epoch_checkpo
 from odradek.storage.files.filesystem import FileSystem
 from odradek.storage.files.names import LEADER_EPOCH_CHECKPOINT, PARTIAL_EPOCHS_MARKER
 
-# What no leader epoch is: with this as its last epoch, an appender takes the next batch for the first of an epoch, and writes.
+# Not a valid leader epoch. An appender with this as its last epoch treats the next batch as the first of an epoch, and writes the file.
 NOTHING_WRITTEN: Final = -2
 
 
@@ -51,9 +51,9 @@ class LeaderEpochs:
         self._filesystem = filesystem
         self._directory = directory
         self._entries: tuple[EpochStart, ...] = tuple(known or ())
-        # What the file says.
+        # The entries in the file.
         self._written = self._entries
-        # How often the file was replaced, and which of these is on the disk for good.
+        # The number of times that the file was replaced, and the latest version that is durable.
         self.version = self.durable_version = 0
         self.syncs_every_write = False
         self._has_marker = has_marker
@@ -72,7 +72,7 @@ class LeaderEpochs:
 
     @property
     def written_epoch(self) -> int:
-        """As `latest_epoch` if the file says all that is known here; `NOTHING_WRITTEN` if the next append has to bring it there."""
+        """`latest_epoch` if the file is up to date, or `NOTHING_WRITTEN` if the next append must write it."""
         return self.latest_epoch if self._is_written() else NOTHING_WRITTEN
 
     @property
@@ -84,7 +84,7 @@ class LeaderEpochs:
         return self._entries[-2].epoch if len(self._entries) > 1 else NO_LEADER_EPOCH
 
     def assign(self, epoch: int, start_offset: int) -> bool:
-        """Note that `epoch` begins at `start_offset`, unless that is known; says whether anything changed. `write_changes` writes it."""
+        """Record that `epoch` starts at `start_offset`, if new. Returns whether anything changed. `write_changes` persists it."""
         assert epoch >= 0
         assert start_offset >= 0
         entries = list(self._entries)
@@ -94,7 +94,7 @@ class LeaderEpochs:
         return True
 
     def write_changes(self) -> None:
-        """Replace the file if it does not say what is known here."""
+        """Replace the file if it is out of date."""
         if not self._is_written():
             if self.is_partial and not self._has_marker:
                 self._filesystem.replace(f"{self._directory}/{PARTIAL_EPOCHS_MARKER}", b"", sync=True)
@@ -113,7 +113,7 @@ class LeaderEpochs:
         return not self._entries or self._entries[0].start_offset > offset
 
     def end_offset_for(self, epoch: int, log_end_offset: int) -> tuple[int, int]:
-        """The greatest epoch not above `epoch` and the offset behind its last record: (-1, -1) if that is unknown."""
+        """The greatest epoch not above `epoch`, and its exclusive end offset; (-1, -1) if unknown."""
         if epoch == NO_LEADER_EPOCH or not self._entries or epoch > self.latest_epoch:
             return NO_LEADER_EPOCH, NO_OFFSET
         if epoch == self.latest_epoch:
@@ -128,39 +128,41 @@ class LeaderEpochs:
         return self._entries[index - 1].epoch if index else NO_LEADER_EPOCH
 
     def truncate_from_end(self, end_offset: int) -> None:
-        """Forget the epochs that begin at or behind `end_offset`."""
+        """Remove the epochs that start at or after `end_offset`."""
         self._entries = _with_records(self._entries, end_offset)
 
     def spare_file(self, log_end_offset: int) -> None:
-        """The log is about to be closed: go back to what the file says, if that is the same but for epochs without a record. Whoever opens
-        the log forgets these anyway, and each file that is replaced has to be waited for."""
+        """Before closing, revert to the file's entries if they differ only in epochs without records.
+
+        Opening the log drops those epochs anyway, and replacing the file would cost an fsync.
+        """
         if self._written and _with_records(self._written, log_end_offset) == _with_records(self._entries, log_end_offset):
             self._entries = self._written
 
     def truncate_from_start(self, start_offset: int) -> None:
-        """Forget the epochs that end before `start_offset`; the one that holds it begins there."""
+        """Remove the epochs that end before `start_offset`. The epoch that contains it now starts there."""
         passed = bisect_right(self._entries, start_offset, key=_start_of)
         if not passed or (passed == 1 and self._entries[0].start_offset == start_offset):
             return
         self._entries = (EpochStart(self._entries[passed - 1].epoch, start_offset), *self._entries[passed:])
 
     def fill_in(self, earlier: Sequence[EpochStart]) -> None:
-        """Put in front what the batches there say."""
+        """Prepend epochs that were recovered from earlier batches."""
         self._entries = (*earlier, *[entry for entry in self._entries if entry.epoch > earlier[-1].epoch])
 
     def clear(self) -> None:
         self._entries = ()
 
     def moved_to(self, directory: str) -> None:
-        """The log's directory has another name now."""
+        """Record that the log's directory was renamed."""
         self._directory = directory
 
     def path_to_sync(self) -> str | None:
-        """The file, if it has changed since it was made durable; its directory has to be made durable behind it."""
+        """The file's path, if it has changed since its last fsync. Its directory must be synced after it."""
         return self._path() if self.version > self.durable_version else None
 
     def make_durable(self) -> None:
-        """Bring what is known here to the disk, and wait for it; nothing happens if it is there."""
+        """Write and sync the entries, unless they are already durable."""
         self.write_changes()
         if self.version > self.durable_version:
             self._filesystem.fsync(self._path())
@@ -171,7 +173,7 @@ class LeaderEpochs:
         try:
             entries = read_epoch_checkpoint(self._filesystem, self._path())
         except CorruptCheckpoint:
-            # A torn file after a power cut: recovery fills in the epochs of what it scans.
+            # A power loss tore the file. Recovery fills in the epochs of the batches that it scans.
             entries = []
         self._written = tuple(entries)
         adopted: list[EpochStart] = []
@@ -187,7 +189,7 @@ class LeaderEpochs:
 
 
 def _adopt(entries: list[EpochStart], entry: EpochStart) -> bool:
-    """Put `entry` at the end, in place of those that contradict it; False if it is known."""
+    """Append `entry`, replacing the entries that contradict it. Returns False if it is already known."""
     if entries and entries[-1].epoch == entry.epoch and entry.start_offset >= entries[-1].start_offset:
         return False
     while entries and (entries[-1].epoch >= entry.epoch or entries[-1].start_offset >= entry.start_offset):
@@ -197,7 +199,7 @@ def _adopt(entries: list[EpochStart], entry: EpochStart) -> bool:
 
 
 def _with_records(entries: Iterable[EpochStart], log_end_offset: int) -> tuple[EpochStart, ...]:
-    """Those that begin before the end of the log."""
+    """The entries that start before the end of the log."""
     return tuple(entry for entry in entries if entry.start_offset < log_end_offset)
 
 

@@ -1,4 +1,4 @@
-"""Where a log is: its directory, its partition, and what it shares with the other logs of its node."""
+"""A log's directory and partition, and the resources that it shares with the node's other logs."""
 
 from __future__ import annotations
 
@@ -31,13 +31,14 @@ def _nothing() -> None:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DiskListener:
-    """Who is responsible for the disk under a log; one for all logs of a directory.
+    """Callbacks to the owner of the disk, shared by all logs of a directory.
 
-    `on_failure` hears of the first error of the disk that is no shortage, `on_shortage` of every write that did not fit, and `on_room` of
-    the first that does again. Where responses may have been prepared that count on what did not fit, `on_shortage` says True, and the log
-    takes nothing until the function it was given is called. `on_flushed_cut` makes durable that the recovery point has just gone
-    back, and with it how far the log is clean: what comes behind a cut is neither flushed nor clean, and who begins where the log was so
-    before would not look at it.
+    `on_failure` receives the first disk error that is not a shortage. `on_shortage` receives every write that did not fit, and `on_room`
+    the first that fits again. If prepared responses may depend on the failed write, `on_shortage` returns True, and the log rejects writes
+    until the function passed to it is called.
+
+    `on_flushed_cut` durably records that the recovery point, and with it the cleaner's checkpoint, has moved back. Records written after a
+    truncation are neither flushed nor clean, and work that started from the old offsets would skip them.
     """
 
     on_failure: Callable[[OSError], None] = _ignore_failure
@@ -48,7 +49,7 @@ class DiskListener:
 
 @dataclass(slots=True)
 class LogLocation:
-    """The surroundings of one log. `directory` changes when the log is renamed, and `disk` too when it moves to another log directory."""
+    """The environment of one log. `directory` changes when the log is renamed, and `disk` also when it moves to another log directory."""
 
     open_files: OpenFiles
     directory: str
@@ -64,7 +65,7 @@ class LogLocation:
         return self.open_files.filesystem
 
     def new_segment(self, base_offset: int, configuration: LogConfiguration) -> Segment:
-        """A segment that does not exist yet; what lies under its name is removed."""
+        """Create a segment, removing any existing files with its name."""
         segment = self._segment(base_offset, 0, configuration, created_ms=self.clock.now_ms(), is_new=True)
         for handle in segment.handles():
             handle.unlink()
@@ -84,5 +85,5 @@ class LogLocation:
         return Segment(self.open_files, self.directory, base_offset, size, created_ms=created_ms, jitter_ms=jitter_ms, is_new=is_new)
 
     def delete_later(self, path: str, configuration: LogConfiguration) -> None:
-        """Have a renamed file removed after `file.delete.delay.ms`."""
+        """Schedule a renamed file for removal after `file.delete.delay.ms`."""
         self.deletions.add_file(path, self.clock.monotonic_ms() + configuration.file_delete_delay_ms)

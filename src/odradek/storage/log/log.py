@@ -202,15 +202,15 @@ class Log(ReadableLog):
         """Write all staged batches and make them visible. Returns False if nothing was staged.
 
         Raises:
-            StorageFailure: the disk refused; the log is offline.
+            StorageFailure: the write failed; the log is offline.
         """
         return self.tail.write_staged()
 
     def stage_of_coordinator(self, batch: bytes) -> int:
-        """As `stage`, for a transactional batch that begins at `staged_end_offset`; see `LogWriter.stage_of_coordinator`.
+        """Like `stage`, for a transactional batch that starts at `staged_end_offset`; see `LogWriter.stage_of_coordinator`.
 
         Raises:
-            StorageFailure: the log takes nothing now.
+            StorageFailure: the log currently rejects writes.
         """
         return self._writer.stage_of_coordinator(batch)
 
@@ -237,7 +237,7 @@ class Log(ReadableLog):
 
         Raises:
             CorruptRecords: a checksum or the structure of a batch is wrong; what came before is appended.
-            UnexpectedOffset: a batch begins below the log end offset.
+            UnexpectedOffset: a batch starts below the log end offset.
             StorageFailure: the log is offline.
         """
         try:
@@ -247,7 +247,7 @@ class Log(ReadableLog):
             log_start_offset = self.log_start_offset
             if self.log_end_offset != log_start_offset or not first.base_offset < log_start_offset <= first.last_offset():
                 raise
-        # Clients delete records, not batches. Where the leader's log begins within one, this log has to begin with the whole of it.
+        # DeleteRecords can move the leader's log start into the middle of a batch. This log must then start with that whole batch.
         self.truncate_fully_and_start_at(int(first.base_offset), log_start_offset)
         return self._writer.append_as_follower(frame, start, end, is_written=is_written)
 
@@ -258,7 +258,7 @@ class Log(ReadableLog):
         leader. Apache Kafka moves the log start to `offset`, and deletes the remote segments below it once this replica leads.
 
         Raises:
-            StorageFailure: the disk refused; the log is offline, after `NoRoom` only if it `is_half_cut`.
+            StorageFailure: the disk failed; the log is offline, after `NoRoom` only if it `is_half_cut`.
         """
         self.finish_cut()
         if self.configuration.remote_storage_enable and offset < self.segments.first.base_offset:
@@ -339,7 +339,7 @@ class Log(ReadableLog):
 
         Raises:
             OffsetOutOfRange: `offset` is above the high watermark.
-            StorageFailure: the disk refused; the log is offline.
+            StorageFailure: the disk failed; the log is offline.
         """
         return self._truncation.delete_records_before(offset)
 
@@ -347,7 +347,7 @@ class Log(ReadableLog):
         """Remove segments and their producer snapshots from the log. The files are deleted after `file.delete.delay.ms`.
 
         Raises:
-            StorageFailure: the disk refused; the log is offline, or the rest of the segments can be removed another time (`NoRoom`).
+            StorageFailure: the disk failed; the log is offline, or the rest of the segments can be removed another time (`NoRoom`).
         """
         if self.configuration.remote_storage_enable:
             # If the log start has passed segments that were never copied, the first epoch's start is the durable record of that.
@@ -386,7 +386,7 @@ class Log(ReadableLog):
         """Like `begin_flush`, for a disk too full for indexes and epochs. The batches become durable, but the recovery point stays.
 
         Raises:
-            StorageFailure: a file could not be opened; for want of descriptors (`NoDescriptors`), or because the disk failed.
+            StorageFailure: a file could not be opened, because too many are open (`NoDescriptors`) or the disk failed.
         """
         return self._flusher.begin_of_batches()
 
@@ -444,7 +444,7 @@ class Log(ReadableLog):
         """Write a producer snapshot and the last index entries, make everything durable, and close the files.
 
         Raises:
-            StorageFailure: the disk refused.
+            StorageFailure: the disk failed.
         """
         self.finish_cut()
         self.tail.write_staged()

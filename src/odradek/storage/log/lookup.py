@@ -1,4 +1,4 @@
-"""Finding things in a log across its segments: a slice to send, a time, the transactions that were aborted (`LocalLog.read`)."""
+"""Lookups across the segments of a log: a slice to send, a timestamp, and aborted transactions (`LocalLog.read`)."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ from odradek.storage.segment.transaction_index import AbortedTransaction
 def slice_from(
     segments: Segments, tail: LogTail, offset: int, bytes_max: int, *, upper_bound: int, at_least_one: bool, never_waits: bool = False
 ) -> LogSlice:
-    """Whole batches of one segment from the one that holds `offset`; `offset` and `upper_bound` lie within the log.
+    """Whole batches of one segment, starting with the one that contains `offset`. `offset` and `upper_bound` must be within the log.
 
-    Empty when there is nothing below `upper_bound`, or when the first batch is too large and need not be given.
+    The slice is empty if there is nothing below `upper_bound`, or if the first batch is too large and `at_least_one` is false.
 
     Raises:
-        MovedToRemote: the log begins with segments that are in the remote store only, and `offset` is in one of them.
-        NotInMemory: only with `never_waits`, where the disk would have to be waited for.
+        MovedToRemote: `offset` is in a segment that is only in the remote store.
+        NotInMemory: `never_waits` is set, and the read would wait for the disk.
     """
     if offset >= upper_bound:
         return LogSlice(EMPTY_FILE, 0, 0, offset)
@@ -52,7 +52,7 @@ def first_at_or_after(segments: Segments, timestamp: int, log_start_offset: int)
     """The first record of the log that is not earlier than `timestamp`."""
     for segment in segments.between(log_start_offset, 1 << 62):
         greatest = segment.max_timestamp().timestamp
-        # A segment whose records have no timestamps is as old as its file.
+        # A segment whose records have no timestamps uses its file's modification time.
         if (greatest if greatest >= 0 else segment.modified_ms()) < timestamp:
             continue
         found = segment.find_timestamp(timestamp, log_start_offset)
@@ -62,8 +62,8 @@ def first_at_or_after(segments: Segments, timestamp: int, log_start_offset: int)
 
 
 def first_with_max_timestamp(segments: Segments) -> TimestampAt | None:
-    """The first record that bears the greatest timestamp of the log."""
-    # Records without a time are as late as an empty segment, which can stand before them.
+    """The first record with the greatest timestamp in the log."""
+    # An empty segment has the same maximum as one without timestamps and can precede it, so skip empty segments.
     latest = max((segment for segment in segments if segment.size), key=lambda segment: segment.max_timestamp().timestamp, default=None)
     return None if latest is None else latest.find_max_timestamp()
 

@@ -114,7 +114,7 @@ class ReadableLog:
         Raises:
             OffsetOutOfRange: `offset` is below the log start or above the log end.
             MovedToRemote: `offset` is below the local log start; only the remote store has it.
-            NotInMemory: only with `never_waits`, where the disk would have to be waited for.
+            NotInMemory: `never_waits` is set, and the read would wait for the disk.
             StorageFailure: the disk could not be read.
         """
         log_end_offset = self.log_end_offset
@@ -181,7 +181,7 @@ class ReadableLog:
         """The aborted transactions with records from `first_offset` to before `upper_bound`.
 
         Raises:
-            NotInMemory: only with `never_waits`, where the disk would have to be waited for.
+            NotInMemory: `never_waits` is set, and the read would wait for the disk.
             StorageFailure: the disk could not be read.
         """
         try:

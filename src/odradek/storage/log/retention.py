@@ -1,15 +1,15 @@
-"""Which segments of a log may go, and letting them go: by time, by size, or below the log start (`UnifiedLog.deleteOldSegments`).
+"""Selects and deletes old segments: by time, by size, or below the log start (`UnifiedLog.deleteOldSegments`).
 
-Segments go whole and from the oldest on, without a gap, and never beyond the high watermark. What is only staged counts as being in the
-last segment, which therefore stays until that is written and replicated. Time and size act where `cleanup.policy` contains delete; what
-a client has deleted goes under every policy.
+Segments are deleted whole, oldest first, without gaps, and never past the high watermark. Staged batches count as part of the last segment,
+which therefore stays until they are written and replicated. Time and size limits apply if `cleanup.policy` contains delete. Segments below
+the log start are deleted under every policy.
 
-Where segments are copied to a remote store, `local.retention.ms` and `local.retention.bytes` say what stays here, and nothing goes that is
-not copied. The log start stays where it is then: the log goes on in the remote store.
+With tiered storage, `local.retention.ms` and `local.retention.bytes` apply to the local disk, and only copied segments are deleted. The log
+start does not move, because the records remain in the remote store.
 
-Who carries it out asks `make_way` first, waits for what it returns, and then calls `drop_old_segments` until nothing is left: a log
-always has a segment, and its name has to be on the disk before the names of the others go, lest a power cut leave a log that has
-forgotten how far its offsets had come. The log start moves before the segments go, so that no reader looks for what is not there.
+The caller first calls `make_way`, runs the work that it returns, and then calls `drop_old_segments` until nothing is left. A log always has
+a segment, whose name must be durable before the others are removed; otherwise a power loss could lose the log end offset. The log start
+moves before the segments are removed, so that no reader requests a missing one.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from odradek.storage.segment.segment import Segment
 
 
 class Reason(Enum):
-    """Why segments go."""
+    """Why segments are deleted."""
 
     LOG_START = "they are below the log start offset"
     SIZE = "the log is larger than retention.bytes"
@@ -36,21 +36,21 @@ class Reason(Enum):
 
 
 class OldSegments(NamedTuple):
-    """The oldest segments of a log, up to the last that may go."""
+    """The oldest segments of a log, up to the last deletable one."""
 
     segments: list[Segment]
     reason: Reason
 
 
 def old_segments(log: Log, now_ms: int, segments_max: int | None = None) -> OldSegments:
-    """The segments that no rule keeps, with the rule that lets the last of them go.
+    """The deletable segments, with the rule that applies to the last of them.
 
-    Log start and size count from the same end, so the one that lets more go decides. Time goes on where these have stopped: a young
-    segment that has to go for its size does not keep old ones behind it. No rule examines more than `segments_max` segments.
+    The log start and size rules both count from the oldest segment, so the one that deletes more wins. The time rule continues after them:
+    a young segment that is deleted for size does not protect expired segments after it. Each rule examines at most `segments_max` segments.
     """
     found = OldSegments(segments_below_log_start(log, segments_max), Reason.LOG_START)
     is_copied = log.configuration.is_copied_to_remote
-    # Without a policy a log is kept for ever, but not all of it here.
+    # Without a cleanup policy a log is kept forever, but local retention still applies.
     if log.configuration.is_deleted_by_retention or is_copied:
         beyond_size = segments_beyond_size(log, segments_max)
         if len(beyond_size) > len(found.segments):
@@ -62,7 +62,7 @@ def old_segments(log: Log, now_ms: int, segments_max: int | None = None) -> OldS
 
 
 def segments_below_log_start(log: Log, segments_max: int | None = None) -> list[Segment]:
-    """Segments whose records have all been deleted by a client. The last one stays, however little of it is left."""
+    """Segments that are entirely below the log start. The last segment always stays."""
 
     def is_below(segment: Segment) -> bool:
         following = log.segments.higher(segment.base_offset)
@@ -72,9 +72,9 @@ def segments_below_log_start(log: Log, segments_max: int | None = None) -> list[
 
 
 def segments_beyond_time(log: Log, now_ms: int, *, behind: int = 0, segments_max: int | None = None) -> list[Segment]:
-    """Segments whose latest record is older than `retention.ms`, from the one behind the first `behind` on.
+    """Segments whose latest record is older than `retention.ms`, skipping the first `behind` segments.
 
-    A record from the future keeps its segment.
+    A record with a future timestamp keeps its segment.
     """
     configuration = log.configuration
     retention_ms = configuration.retention_ms
@@ -111,11 +111,11 @@ def segments_beyond_size(log: Log, segments_max: int | None = None) -> list[Segm
 
 
 def make_way(log: Log, now_ms: int) -> FlushWork | None:
-    """Begin a new segment if all may go. What to wait for before `drop_old_segments`, if anything; it moves no recovery point.
+    """Roll a new segment if all are deletable. Returns the work to run before `drop_old_segments`, if any; it moves no recovery point.
 
     Raises:
-        StorageFailure: the disk refused.
-        OSError: the disk could not be asked.
+        StorageFailure: the roll failed.
+        OSError: the disk could not be read.
     """
     count = len(old_segments(log, now_ms).segments)
     if count == len(log.segments):
@@ -148,13 +148,13 @@ def advance_log_start(log: Log, now_ms: int) -> Reason:
 
 
 def drop_old_segments(log: Log, now_ms: int, segments_max: int) -> OldSegments:
-    """Let the oldest segments go, at most `segments_max` and never the active one; those that went, with the reason.
+    """Delete at most `segments_max` of the oldest segments, never the active one. Returns them with the reason.
 
-    Their files have another name at once and are removed after `file.delete.delay.ms`.
+    Their files are renamed immediately and removed after `file.delete.delay.ms`.
 
     Raises:
-        StorageFailure: the disk refused.
-        OSError: the disk could not be asked.
+        StorageFailure: the removal failed.
+        OSError: the disk could not be read.
     """
     if log.owner.is_being_cleaned:
         # The cleaner opens segments by name. Retention waits for its lease (`storage.log.owner`).
@@ -174,7 +174,7 @@ def drop_old_segments(log: Log, now_ms: int, segments_max: int) -> OldSegments:
 
 def _oldest_while(log: Log, may_go: Callable[[Segment], bool], segments_max: int | None, behind: int = 0) -> list[Segment]:
     found: list[Segment] = []
-    # The last segment is never copied. It may go all the same, and `make_way` begins another, so that it is copied next.
+    # The last segment is never copied. It still counts as deletable, so that `make_way` rolls it and it is copied next.
     kept_from = max(log.highest_remote_offset + 1, log.log_start_offset) if log.configuration.is_copied_to_remote else LONG_MAX
     for segment in islice(log.segments, behind, segments_max):
         is_last = segment is log.segments.active

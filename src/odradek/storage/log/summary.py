@@ -1,6 +1,6 @@
-"""What an operator has to know of a log to choose between two copies of it: where it lies, how far it goes, how large and how old it is.
+"""Describes a log so that an operator can choose between two copies of it: its directory, end offset, size and age.
 
-Read from names, sizes and the last segment, without opening the log: nothing is changed, and a damaged copy is described, too.
+It reads file names, sizes and the last segment without opening the log, so it changes nothing and also works on a corrupt copy.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ class LogSummary:
 
 
 def account_of(filesystem: FileSystem, directory: str) -> LogSummary:
-    """Look at the log in `directory`.
+    """Summarize the log in `directory`.
 
     Raises:
         OSError: the disk failed.
@@ -55,12 +55,12 @@ def account_of(filesystem: FileSystem, directory: str) -> LogSummary:
 
 
 def summary_text(accounts: Sequence[LogSummary]) -> str:
-    """Both, or all of them, in one half of a sentence."""
+    """Join the summaries for use in a sentence."""
     return " and ".join(str(account) for account in accounts)
 
 
 def _end_offset(filesystem: FileSystem, directory: str, base_offset: int, size: int) -> int | None:
-    # Taken for new, so that indexes are not asked: they may be missing, or lie.
+    # Treat the segment as new, so that its indexes are not used: they may be missing or wrong.
     segment = Segment(OpenFiles(filesystem), directory, base_offset, size, created_ms=0, jitter_ms=0, is_new=True)
     try:
         return segment.last_boundary()[0]

@@ -1,13 +1,14 @@
-"""The end of a log: batches come in, get their offsets, wait for the end of the turn, and reach the file in one write.
+"""The append path of a log: batches get their offsets, wait for the end of the event loop turn, and reach the file in one write.
 
-This is the hot part of the room, compiled by mypyc. `stage` checks the producer's sequence, gives offsets, stamps base offset and leader
-epoch (the checksum covers neither), and keeps the bytes: small batches are copied together, large ones stay where the network put
-them and go out in a gathering write. `write_staged` performs it; only then do readers see the new log end offset. A large write can be
-left to a thread (`begin_write`): the log takes batches meanwhile, and they wait for the next write behind it. Whatever is rare
-(a new segment, a new leader epoch, a transaction's marker, an error of the disk) is the owner's, that is `log.Log`'s.
+This is the hot path of the package, and mypyc compiles it. `stage` checks the producer's sequence, assigns offsets, stamps the base offset
+and leader epoch (the checksum covers neither), and keeps the bytes. Small batches are copied into one buffer; large ones stay in the
+network buffer and go out in a gathering write. `write_staged` performs the write, and only then do readers see the new log end offset.
 
-Invariants: written offsets never exceed staged ones; a segment's index entries are made in the order of its batches, as Kafka makes
-them: before the batch that crosses `index.interval.bytes` (`LogSegment.append`).
+A large write can run in a thread (`begin_write`). The log keeps staging batches meanwhile, for the following write. Rare events (a segment
+roll, a new leader epoch, a transaction marker, a disk error) are delegated to the `TailOwner`.
+
+Invariants: written offsets never exceed staged ones. A segment's index entries are created in batch order and where Kafka creates them:
+before the batch that crosses `index.interval.bytes` (`LogSegment.append`).
 """
 
 from __future__ import annotations
@@ -36,23 +37,23 @@ from odradek.storage.producers.entry import ProducerEntry
 from odradek.storage.segment.segment import Segment
 from odradek.storage.segment.segment_end import EndMark, SegmentEnd
 
-# The bytes of a batch in front of its magic: base offset, length and leader epoch, all of which the stamp writes.
+# The bytes before a batch's magic: base offset, length and leader epoch. Stamping rewrites all of them.
 STAMPED_SIZE: Final[i64] = 16
 # Below this size copying costs less than an entry in a gathering write.
 COPIED_SIZE_MAX: Final[i64] = 4096
-# Index entries that wait in memory at most: a page of them covers some two mebibytes of log.
+# The maximum number of buffered index entries. A page of them covers about 2 MiB of log.
 WAITING_ENTRIES_MAX: Final[i64] = 512
 
 
 class TailOwner(Protocol):
-    """What the tail leaves to the log around it."""
+    """The operations that the tail delegates to its log."""
 
     def prepare_tail(self) -> None:
-        """Read what appending has to know of the last segment; called once, before the first batch after opening."""
+        """Load the last segment's state for appending. Called before the first batch after opening."""
         ...
 
     def roll_at(self, base_offset: int) -> None:
-        """Write what is staged, begin a segment at `base_offset` and attach it."""
+        """Write the staged batches, start a segment at `base_offset` and attach it."""
         ...
 
     def note_leader_epoch(self, leader_epoch: int, start_offset: int) -> None: ...
@@ -62,41 +63,40 @@ class TailOwner(Protocol):
         ...
 
     def keep_producer(self, producer_id: int, entry: ProducerEntry | None) -> None:
-        """A batch of the producer is about to be staged; if it cannot be written, `entry` alone does not tell what was before."""
+        """Save the producer's state before a batch is staged, because `entry` alone could not restore it after a failed write."""
         ...
 
     def stage_marker(self, frame: bytes, start: int, header: BatchHeader, offset: int) -> int:
-        """Check a transaction's marker that is about to get `offset`: an error code; 0 has changed the producer's state."""
+        """Validate a transaction marker that is about to get `offset`. Returns an error code; on 0, the producer's state was updated."""
         ...
 
     def after_write(self) -> None:
-        """What was staged is in the file; called when `is_owner_waiting` was set."""
+        """Called after the staged batches were written, if `is_owner_waiting` was set."""
         ...
 
     def write_begins(self) -> None:
-        """What is staged now is written while others are staged behind it."""
+        """Called when a thread takes over the staged batches. Later batches are staged for the next write."""
         ...
 
     def write_ended(self) -> None:
-        """What was staged before `write_begins` is in the file."""
+        """Called when the batches staged before `write_begins` are in the file."""
         ...
 
     def write_indexes(self) -> None:
-        """Many index entries wait to be brought to their files."""
+        """Write the buffered index entries, of which there are many."""
         ...
 
     def write_failed(self, error: OSError) -> Exception:
-        """The disk refused: what was staged is dropped, and the log waits for room or goes offline. Returns what to raise."""
+        """Drop the staged batches after a failed write; the log waits for disk space or goes offline. Returns the exception to raise."""
         ...
 
 
 @final
 @mypyc_attr(acyclic=True, free_list_len=1)
 class StagedAppend:
-    """What became of one batch. With an error code other than 0 nothing was staged and the offsets are -1.
+    """The result of staging one batch. If the error code is not 0, nothing was staged and the offsets are -1.
 
-    `log_append_time_ms` is -1 unless the broker's clock stamps the records; for a repetition it is the time of the original, as
-    Kafka does.
+    `log_append_time_ms` is -1 unless the topic uses LogAppendTime. For a duplicate it is the original's timestamp, as in Kafka.
     """
 
     __slots__ = ("base_offset", "error_code", "is_duplicate", "last_offset", "log_append_time_ms", "log_start_offset")
@@ -114,7 +114,7 @@ class StagedAppend:
 
 @final
 class BegunWrite:
-    """What was staged in one log, on its way to the file: `run` it in any thread, then `LogTail.end_write` has the outcome."""
+    """A write of one log's staged batches. Call `run` in any thread, then `LogTail.end_write` for the outcome."""
 
     __slots__ = ("_file", "_parts", "_taking", "_writing", "end_offset", "error", "mark")
 
@@ -133,14 +133,14 @@ class BegunWrite:
         return not self._writing.locked()
 
     def is_over_within(self, timeout_s: float) -> bool:
-        """Wait for it so long."""
+        """Wait up to `timeout_s` for the write to finish."""
         if not self._writing.acquire(timeout=max(timeout_s, 0.0)):
             return False
         self._writing.release()
         return True
 
     def run(self) -> None:
-        """Write, unless somebody else does. Never raises."""
+        """Perform the write, unless another thread has taken it. Never raises."""
         if not self._taking.acquire(blocking=False):
             return
         file = self._file
@@ -148,18 +148,18 @@ class BegunWrite:
             assert file is not None
             file.append_gathered(self._parts)
         except OSError as error:
-            # The frames of its traceback would keep the file open, and with it the room of a segment that is removed.
+            # The traceback's frames would keep the file open, and with it the disk space of a removed segment.
             self.error = error.with_traceback(None)
         except Exception as error:
-            # Whatever it was: nobody knows what is in the file.
+            # After any other error, the file's contents are unknown.
             self.error = OSError(f"a write failed with {error!r}")
-        # Here, and not with the last who knows this: to close the file of a log that was deleted meanwhile takes long.
+        # Release the file in this thread: closing the file of a log that was deleted meanwhile is slow.
         file = self._file = None
         self._parts = []
         self._writing.release()
 
     def wait(self) -> None:
-        """Have it written, here if no thread has come to it yet."""
+        """Wait for the write, performing it here if no thread has started it."""
         self.run()
         with self._writing:
             pass
@@ -167,7 +167,7 @@ class BegunWrite:
 
 @final
 class LogTail:
-    """The appending end of one log. The produce path may call `stage` and `write_staged` here, without the log in between."""
+    """The appending end of one log. The produce path may call `stage` and `write_staged` directly, bypassing the log."""
 
     __slots__ = (
         "_begun",
@@ -210,31 +210,31 @@ class LogTail:
         self.log_start_offset = log_start_offset
         self.log_end_offset = log_end_offset
         self.staged_end_offset = log_end_offset
-        # Never below the log start, never above the log end. Who leads or follows moves it.
+        # Always between the log start and the log end. The leader or follower logic advances it.
         self.high_watermark: i64 = log_start_offset
-        # What is below survives a power cut. Never above the log end.
+        # Everything below it survives a power loss. Never above the log end.
         self.recovery_point: i64 = 0
         self.flush_messages: i64 = INT64_MAX
-        # Where the log ended when it was opened, or was cut since.
+        # The log end offset at opening, lowered by later truncations.
         self.found_end_offset = log_end_offset
         self.producers = producers
         self.is_ready = False
-        # The owner has something to do behind the next write: markers to settle, or to say that there is room again.
+        # The owner has work after the next write: completing transactions, or reporting that disk space is available again.
         self.is_owner_waiting = False
         self.is_log_append_time = False
         self.segment_bytes: i64 = 0
         self.segment_ms: i64 = 0
         self.leader_epoch: i64 = -1
-        # Where the last write began: readers who have caught up begin there, and need no index.
+        # The start of the last write. Readers that have caught up start there and need no index lookup.
         self.last_write_offset: i64 = -1
         self.last_write_position: i64 = -1
-        # Both are None while they have nothing: they take 360 bytes, and most logs rest.
+        # Both are None while empty, because they take 360 bytes and most logs are idle.
         self.staged_parts: list[bytes | memoryview] | None = None
         self.staged_small: BytesWriter | None = None
         self.staged_bytes: i64 = 0
-        # Written by a thread, while others are staged behind it.
+        # The write that a thread is performing while later batches are staged.
         self._begun: BegunWrite | None = None
-        # What was taken as the leader since the log was opened; for metrics.
+        # Metrics: appends as the leader since the log was opened.
         self.appends_count: i64 = 0
         self.appended_records: i64 = 0
         self.appended_bytes: i64 = 0
@@ -248,13 +248,13 @@ class LogTail:
         return self._segment.log
 
     def stage(self, frame: bytes, start: i64, header: BatchHeader, leader_epoch: i64, now_ms: i64) -> StagedAppend:
-        """Take the batch at `start` of `frame` for the next write. `frame` is kept until then and must not change.
+        """Stage the batch at `start` of `frame` for the next write. `frame` is kept until then and must not change.
 
-        Checksum, structure and timestamps have been checked (`records.header.check_batch`, `records.validation`); this checks the
-        producer's epoch and sequence and the segment's size.
+        The checksum, structure and timestamps are already validated (`records.header.check_batch`, `records.validation`). This checks the
+        producer's epoch and sequence and the segment size.
 
         Raises:
-            StorageFailure: the disk refused to begin a new segment.
+            StorageFailure: a new segment could not be created.
         """
         if not self.is_ready:
             self.owner.prepare_tail()
@@ -305,15 +305,15 @@ class LogTail:
         return StagedAppend(base_offset, last_offset, append_time_ms, ACCEPTED, False, self.log_start_offset)
 
     def is_roll_due(self, header: BatchHeader, now_ms: i64) -> bool:
-        """Whether a batch with `header` would begin a segment if it were staged now."""
+        """Whether staging a batch with `header` now would roll the segment."""
         last_offset = self.staged_end_offset + header.last_offset_delta
         max_timestamp = now_ms if self.is_log_append_time else header.max_timestamp
         return self.end.is_roll_due(last_offset, max_timestamp, header.size, self.segment_bytes, self.segment_ms, now_ms)
 
     def stage_as_is(self, frame: bytes, start: i64, header: BatchHeader) -> None:
-        """Take a batch that has its offsets and leader epoch (from the leader, or made by this node's quorum) for the next write.
+        """Stage a batch that already has its offsets and leader epoch, from the leader or from this node's quorum.
 
-        The caller has made sure that it begins at or behind `staged_end_offset`, and cares for producers and epochs.
+        The caller ensures that it starts at or after `staged_end_offset`, and updates producers and epochs.
         """
         size = header.size
         last_offset = header.base_offset + header.last_offset_delta
@@ -322,10 +322,10 @@ class LogTail:
         self.staged_end_offset = last_offset + 1
 
     def write_staged(self) -> bool:
-        """Bring everything staged to the file and show it to readers; False if there was nothing. Waits for a write that a thread does.
+        """Write all staged batches and make them visible, after waiting for a thread's write. Returns False if there was nothing to write.
 
         Raises:
-            StorageFailure: the disk refused; nothing of it is in the log, which has no room for it (`NoRoom`) or is offline.
+            StorageFailure: the write failed and was rolled back. The disk is full (`NoRoom`), or the log is offline.
         """
         has_ended = self._begun is not None and self.end_write()
         if self.staged_bytes == 0:
@@ -348,7 +348,7 @@ class LogTail:
 
     @property
     def has_begun(self) -> bool:
-        """Whether a thread has a write to do, or has done it, and `end_write` has not been called: what is staged comes behind that."""
+        """Whether a write was handed to a thread and `end_write` has not been called. Staged batches follow that write."""
         return self._begun is not None
 
     @property
@@ -361,14 +361,14 @@ class LogTail:
         return self.staged_bytes > 0 or self._begun is not None
 
     def write_end_offset(self) -> i64:
-        """Where the log ends when the write that a thread does has ended well: there the first batch stands that is only staged."""
+        """The log end offset after the thread's write succeeds, which is the offset of the first batch that is only staged."""
         return self.log_end_offset if self._begun is None else self._begun.end_offset
 
     def begin_write(self) -> BegunWrite:
-        """Leave to a thread what is staged; no other write may be under way. `end_write` has to follow when it is over.
+        """Prepare the staged batches for writing in a thread. No other write may be in progress, and `end_write` must follow.
 
         Raises:
-            StorageFailure: the file could not be opened; as `write_staged`.
+            StorageFailure: the file could not be opened; see `write_staged`.
         """
         assert self._begun is None, "a log has only one writer at a time"
         try:
@@ -383,10 +383,10 @@ class LogTail:
         return self._begun
 
     def end_write(self) -> bool:
-        """Show readers what a thread has written, and wait for that if it is not done; False if none was to write.
+        """Wait for the thread's write and make it visible. Returns False if there was none.
 
         Raises:
-            StorageFailure: as `write_staged`. What was staged behind it is gone too.
+            StorageFailure: see `write_staged`. Batches staged after the failed write are dropped too.
         """
         begun = self._begun
         if begun is None:
@@ -406,7 +406,7 @@ class LogTail:
         return True
 
     def drop_staged(self) -> None:
-        """Forget what is not written. Producers and epochs are the owner's to take back."""
+        """Drop the unwritten batches. The owner rolls back producers and epochs."""
         self._begun = None
         self.staged_parts = None
         self.staged_small = None
@@ -415,7 +415,7 @@ class LogTail:
         self.end.take_back_staged()
 
     def advance_high_watermark(self, offset: i64) -> bool:
-        """Move the high watermark forward to `offset`, which the log has; says whether it moved."""
+        """Advance the high watermark to `offset`, which must be in the log. Returns whether it moved."""
         assert offset <= self.log_end_offset, "the high watermark is past the log end"
         if offset <= self.high_watermark:
             return False
@@ -423,21 +423,21 @@ class LogTail:
         return True
 
     def is_flush_due(self) -> bool:
-        """Whether `flush.messages` asks for a flush before anybody hears of the last append or reads it."""
+        """Whether `flush.messages` requires a flush before the last append is acknowledged or read."""
         return self.log_end_offset - self.recovery_point >= self.flush_messages
 
     def promised_end(self) -> i64:
-        """Up to where this log alone lets its records be seen: its end, but where a flush is due only what is durable.
+        """The offset up to which this log allows records to be visible: its end, or only the durable part if a flush is due.
 
-        What was found at the start was read before the restart, and was acknowledged if it was to be: it is not held back until the next
-        flush, which may come late.
+        Records found at startup may have been read and acknowledged before the restart, so they are not held back until the next flush,
+        which may come late.
         """
         if self.log_end_offset - self.recovery_point < self.flush_messages:
             return self.log_end_offset
         return max(self.recovery_point, self.high_watermark, self.found_end_offset)
 
     def attach(self, segment: Segment, log_end_offset: i64) -> None:
-        """Go on with another segment, or with this one after it was cut. Nothing may be staged."""
+        """Continue with another segment, or with the same one after a truncation. Nothing may be staged."""
         assert not self.has_unwritten, "the end of a log was moved while batches were staged"
         self._segment = segment
         segment.end.mark_written()
@@ -475,7 +475,7 @@ class LogTail:
         self.staged_bytes += size
 
     def _all_parts(self) -> list[bytes | memoryview]:
-        """What is staged, with the copied bytes among the parts, so that what follows them does."""
+        """The staged parts, with the copy buffer appended first so that later parts stay in order."""
         parts = self.staged_parts
         if parts is None:
             parts = self.staged_parts = []

@@ -1,4 +1,4 @@
-"""Taking records out of a log: from its end, where the leader has others; from its start, where a client deletes; or whole segments."""
+"""Removes records from a log: from its end to match the leader, from its start for DeleteRecords, or as whole segments."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from odradek.storage.segment.segments import Segments
 
 @final
 class LogTruncation:
-    """The cuts of one log; the log has the same methods, and makes one of these for each."""
+    """The truncations of one log. `Log` has the same methods and creates one of these for each call."""
 
     __slots__ = ("_flusher", "_leader_epochs", "_location", "_producers", "_segments", "_tail", "_writer")
 
@@ -53,7 +53,7 @@ class LogTruncation:
         if offset >= log_end_offset:
             self._leader_epochs.truncate_from_end(log_end_offset)
             self._leader_epochs.write_changes()
-            # An epoch that had no record yet is gone, and has to be noted again with its first one.
+            # An epoch without records was removed, and must be recorded again with its first batch.
             tail.leader_epoch = self._leader_epochs.written_epoch
             return False
         if self._segments.first.base_offset > offset:
@@ -102,12 +102,12 @@ class LogTruncation:
         tail.high_watermark = max(offset, int(tail.log_start_offset))
 
     def _remove_for_good(self, segments: list[Segment]) -> None:
-        """Before others get their offsets: a power cut could bring them back, behind leader epochs that say they are another leader's."""
+        """Remove segments durably before their offsets are reused, or a power loss could restore them under another leader's epochs."""
         self._remove(segments)
         self._location.filesystem.fsync_directory(self._location.directory)
 
     def _take_recovery_point_back(self, offset: int) -> None:
-        """Before anything is cut: a recovery between the two looks at more than it has to, not at less."""
+        """Call this before truncating, so that a recovery in between scans too much rather than too little."""
         if offset < self._tail.recovery_point:
             self._tail.recovery_point = offset
             self._location.disk.on_flushed_cut()
@@ -140,10 +140,10 @@ class LogTruncation:
             raise OffsetOutOfRange(offset, log_start_offset=log_start_offset, log_end_offset=high_watermark)
         if offset <= log_start_offset:
             return False
-        # The recovery point stays, unlike Kafka's: nobody has waited for anything, not even for the names of the log's files.
+        # Unlike in Kafka, the recovery point stays: nothing has been synced, not even the names of the log's files.
         tail.log_start_offset = offset
         self._producers.log_start_moved(offset)
-        # Not written yet: the file may say more than the log holds, but must not say less if a crash takes the new log start away.
+        # The file is not written yet. It may list extra epochs, but must not lack any if a crash loses the new log start.
         self._leader_epochs.truncate_from_start(offset)
         return True
 
@@ -161,7 +161,7 @@ class LogTruncation:
             self._segments.remove(segment.base_offset)
             for path in paths:
                 self._location.delete_later(path, self._writer.configuration)
-            # An open file would keep its room on the disk; who reads it just now has it open for himself.
+            # An open file would keep its disk space. Readers in progress hold their own reference to it.
             segment.close()
             snapshot = self._producers.mark_snapshot_deleted(segment.base_offset)
             if snapshot is not None:

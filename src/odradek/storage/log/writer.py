@@ -1,11 +1,10 @@
-"""The writing end of one log: whatever changes where it ends, and is not hot enough for `tail`.
+"""The write operations of one log that are not hot enough for `tail`, which calls them for rare events.
 
-Rolls segments, appends several batches at once as a leader or a follower, checks transactions' markers, and knows what to do when the disk
-refuses. It is what the tail calls when something rare happens.
+The writer rolls segments, appends several batches as a leader or follower, validates transaction markers, and handles disk errors.
 
-A write that did not fit is as if it had never been asked for: what part of it reached the file is cut off before anything else is written,
-and producers, epochs and index entries are as before its batches (`_take_back`). Beside the batches nothing needs room at once: index
-entries, aborted transactions and leader epochs wait in memory, and the recovery point with them. Any other error takes the log offline.
+A write that does not fit on the disk is rolled back. Its partial bytes are truncated before anything else is written, and producers, epochs
+and index entries are restored (`_take_back`). Only batches need disk space immediately: index entries, aborted transactions and leader
+epochs wait in memory, and hold back the recovery point. Any other error takes the log offline.
 """
 
 from __future__ import annotations
@@ -32,20 +31,20 @@ from odradek.storage.segment.segments import Segments
 
 @final
 class _Unwritten:
-    """What batches that are not written yet have done to producers."""
+    """The producer state changes of batches that are not written yet."""
 
     __slots__ = ("completed", "kept", "kept_at")
 
     def __init__(self) -> None:
         self.completed: list[CompletedTransaction] = []
-        # Producers, None for new ones, as they were before the batches that were staged from `kept_at` on.
+        # Each producer's state before the batches staged from `kept_at` on; None for a new producer.
         self.kept: dict[int, ProducerEntry | None] = {}
         self.kept_at = -1
 
 
 @final
 class LogWriter:
-    """Appends to the last of `loaded`'s segments. `paths_to_sync` and the versions of names are for the log's flushes."""
+    """Appends to the last of `loaded`'s segments. The log's flushes use `paths_to_sync` and the name versions."""
 
     __slots__ = (
         "_begun",
@@ -73,24 +72,25 @@ class LogWriter:
         self._segments = loaded.segments
         self._leader_epochs = loaded.leader_epochs
         self._producers = loaded.producers
-        # Of what is staged, and of what a thread writes; None until there is a batch of a producer.
+        # For the staged batches and for the thread's write; None until a batch has a producer id.
         self._staged: _Unwritten | None = None
         self._begun: _Unwritten | None = None
-        # Behind the last batch there is part of one that did not fit, which could not be cut off yet.
+        # A partial batch from a failed write follows the last batch and could not be truncated yet.
         self._is_torn = False
         self._was_short = False
         self.is_offline = False
-        # What takes the log from half of a cut to its end. Until that has been done the log is offline, but not for good.
+        # The steps that complete an interrupted truncation. The log is offline until they succeed.
         self.unfinished_cut: Callable[[], None] | None = None
-        # Until the turn in which a write did not fit is over: a later batch must not get the offsets that its responses name already.
+        # Set for the rest of a turn in which a write did not fit, so that no later batch gets offsets that prepared responses already
+        # contain.
         self.is_refusing = False
         self.paths_to_sync: tuple[str, ...] = () if loaded.is_settled else _paths_cut_at(loaded.segments, loaded.recovery_point)
-        # How often the log got new files, and up to which of these their names are on the disk for good.
-        # An empty segment may have been made just now, behind whatever is durable.
+        # `names_version` counts file creations, and `durable_names_version` is the latest whose names are durable. An empty segment may
+        # have just been created, even if all records are durable.
         is_durable = loaded.is_settled or (loaded.recovery_point >= loaded.log_end_offset and loaded.segments.active.size > 0)
         self.names_version = 0 if is_durable else 1
         self.durable_names_version = 0
-        # Whether partition.metadata is one of the files.
+        # Whether the log has a partition.metadata file.
         self.has_topic_id = loaded.topic_id is not None
         self.tail = LogTail(self, self._segments.active, self._producers.entries, loaded.log_start_offset, loaded.log_end_offset)
         self.tail.leader_epoch = self._leader_epochs.written_epoch
@@ -98,7 +98,7 @@ class LogWriter:
 
     @property
     def has_new_names(self) -> bool:
-        """Whether the log has files whose names a power cut could take away."""
+        """Whether the log has files whose names a power loss could drop."""
         return self.names_version > self.durable_names_version
 
     @property
@@ -113,9 +113,9 @@ class LogWriter:
             self._segments.active.apply_configuration(configuration)
 
     def append(self, batches: bytes, leader_epoch: int, now_ms: int) -> StagedAppend:
-        """Append every batch as a leader, all in one write: from the first one's base offset to the last one's last offset.
+        """Append all batches as the leader, in one write. The result spans from the first base offset to the last offset.
 
-        Stops at the first batch that is refused and returns its error; what came before is appended.
+        Stops at the first rejected batch and returns its error. The batches before it are appended.
 
         Raises:
             CorruptRecords: `batches` does not consist of whole batches of magic 2.
@@ -139,13 +139,14 @@ class LogWriter:
         return staged
 
     def append_as_follower(self, frame: bytes, start: int = 0, end: int | None = None, *, is_written: bool = True) -> int:
-        """Append the batches in `frame[start:end]` with the offsets and epochs they have. The new log end offset.
+        """Append the batches in `frame[start:end]` with their own offsets and epochs. Returns the new log end offset.
 
-        An incomplete one at the end is left out. If all are good and not `is_written`, they are staged, and the caller writes them.
+        An incomplete batch at the end is ignored. If all are valid and `is_written` is False, they are only staged, and the caller writes
+        them.
 
         Raises:
-            CorruptRecords: a checksum or the structure of a batch is wrong; what came before is appended.
-            UnexpectedOffset: a batch begins below the log end offset.
+            CorruptRecords: a batch has a wrong checksum or structure. The batches before it are appended.
+            UnexpectedOffset: a batch starts below the log end offset.
             StorageFailure: the log is offline.
         """
         position = start
@@ -166,9 +167,9 @@ class LogWriter:
         return int(self.tail.log_end_offset)
 
     def stage_of_coordinator(self, batch: bytes) -> int:
-        """Take a transactional batch that a coordinator of this node made, with offset and epoch on it; the error of its producer, or 0.
+        """Stage a local coordinator's transactional batch, which already has its offset and epoch. Returns the producer's error code, or 0.
 
-        Only the producer's epoch is checked: a coordinator numbers nothing.
+        Only the producer epoch is checked, because a coordinator assigns no sequence numbers.
         """
         header = parse_header(batch, 0)
         entry = self._producers.entries.get(int(header.producer_id))
@@ -209,10 +210,10 @@ class LogWriter:
         self.tail.stage_as_is(batches, position, header)
 
     def cut(self, steps: Callable[[], None]) -> None:
-        """Take the `steps` of a cut, which can be repeated from the first wherever they have failed. Nothing may be staged.
+        """Run the `steps` of a truncation, which must be repeatable from the start after any failure. Nothing may be staged.
 
         Raises:
-            StorageFailure: the disk refused, and the log is offline; after `NoRoom` until `finish_cut`.
+            StorageFailure: the disk failed, and the log is offline; after `NoRoom`, only until `finish_cut`.
         """
         try:
             steps()
@@ -231,7 +232,7 @@ class LogWriter:
             self.cut(steps)
 
     def attach_active(self, log_end_offset: int) -> None:
-        """Go on at `log_end_offset` in the last segment, after the log was cut."""
+        """Resume appending at `log_end_offset` in the last segment after a truncation."""
         active = self._segments.active
         active.prepare_appends(self._configuration)
         self.tail.attach(active, log_end_offset)
@@ -239,7 +240,7 @@ class LogWriter:
         self.tail.high_watermark = min(int(self.tail.high_watermark), log_end_offset)
         self._staged = None
 
-    # What the tail asks for (`tail.TailOwner`).
+    # The `tail.TailOwner` protocol
 
     def prepare_tail(self) -> None:
         if self.is_offline:
@@ -271,12 +272,12 @@ class LogWriter:
         self.tail.attach(new, int(self.tail.log_end_offset))
 
     def _leave(self, segment: Segment, end_offset: int) -> None:
-        """Bring what belongs to a segment beside its batches to the disk. What does not fit waits for the next flush, or was not needed."""
+        """Write a rolled segment's indexes and producer snapshot. What does not fit waits for the next flush, or is not needed."""
         with room_can_wait():
             segment.leave()
         if self.tail.recovery_point >= end_offset:
-            # All batches are durable already, so the next flush begins behind them. The last entry of the time index is new, and what was
-            # cut off behind them would come back with a power cut.
+            # All batches are already durable, so the next flush starts after this segment. But its last time index entry is new, and a
+            # power loss could restore bytes that were truncated from its end.
             self.paths_to_sync += tuple(segment.paths())
         self._producers.end_offset = end_offset
         with room_can_wait():
@@ -291,10 +292,10 @@ class LogWriter:
         self.write_epochs()
 
     def write_epochs(self) -> None:
-        """Bring the leader epochs to their file; without room for them they wait for the next append or flush.
+        """Write the leader epoch checkpoint. On a full disk, the next append or flush does it.
 
         Raises:
-            StorageFailure: the disk refused; the log is offline.
+            StorageFailure: the disk failed; the log is offline.
         """
         try:
             with room_can_wait():
@@ -344,7 +345,7 @@ class LogWriter:
         self._complete(begun)
 
     def _complete(self, written: _Unwritten | None) -> None:
-        """A write has ended well; the transactions that it has ended are over."""
+        """After a successful write, complete the transactions that it ended."""
         if self._was_short:
             self._was_short = False
             self._location.disk.on_room()
@@ -367,7 +368,7 @@ class LogWriter:
         except OSError as error:
             raise self.write_failed(error) from error
 
-    # When the disk refuses
+    # Disk errors
 
     def write_failed(self, error: OSError) -> StorageFailure:
         if not is_shortage(error):
@@ -385,40 +386,40 @@ class LogWriter:
         return shortage(self._location.topic_partition, self._location.directory, error)
 
     def side_file_failed(self, error: OSError) -> StorageFailure:
-        """Something else than batches could not be written or renamed. What is staged stays. Returns what to raise."""
+        """Handle a failed write or rename of a file other than the batches. Staged batches are kept. Returns the exception to raise."""
         if is_shortage(error):
             return shortage(self._location.topic_partition, self._location.directory, error)
         return self.fail(error)
 
     def accept_again(self) -> None:
-        """The turn in which a write did not fit is over."""
+        """Accept writes again at the end of the turn in which one did not fit."""
         self.is_refusing = False
 
     def fail(self, error: OSError) -> StorageFailure:
-        """The disk is broken; nothing more is taken, and nobody can say what of the unflushed is in the file. Returns what to raise."""
+        """Take the log offline after a disk failure, which leaves unflushed data in an unknown state. Returns the exception to raise."""
         self.go_offline()
         self._location.disk.on_failure(error)
         return StorageFailure(f"the log of {self._location.topic_partition} in {self._location.directory} failed: {error}")
 
     def go_offline(self) -> None:
-        """Take nothing more; what is not written is dropped."""
+        """Reject further writes and drop unwritten batches."""
         self.is_offline = True
         self.unfinished_cut = None
         self.tail.is_ready = False
         self._take_back()
 
     def cut_torn_tail(self) -> None:
-        """Cut off what is left of a write that did not fit. Nothing may be staged.
+        """Truncate the remains of a write that did not fit. Nothing may be staged.
 
         Raises:
-            OSError: it could not be cut; nothing may be written.
+            OSError: the truncation failed; nothing may be written.
         """
         if self._is_torn:
             self._segments.active.cut_at(int(self.tail.end.written_size))
             self._is_torn = False
 
     def _take_back(self) -> None:
-        """Be as before everything that is not written."""
+        """Roll back all unwritten batches."""
         tail = self.tail
         if not tail.has_unwritten:
             return
@@ -428,7 +429,7 @@ class LogWriter:
         tail.is_owner_waiting = False
         self._staged = self._begun = None
         self._producers.take_back(kept, log_end_offset)
-        # An epoch that begins at the end of the log may have been opened by its leader without a record.
+        # Keep an epoch that starts at the log end: its leader may have opened it without a record.
         self._leader_epochs.truncate_from_end(log_end_offset + 1)
         tail.leader_epoch = self._leader_epochs.written_epoch
 
@@ -443,12 +444,12 @@ class LogWriter:
 
 
 def _kept_from(unwritten: _Unwritten | None, offset: int) -> dict[int, ProducerEntry | None]:
-    """The producers as they were before the batches from `offset` on, as far as these have changed them."""
+    """The previous states of the producers that the batches from `offset` on have changed."""
     return unwritten.kept if unwritten is not None and unwritten.kept_at == offset else {}
 
 
 def _paths_cut_at(segments: Segments, recovery_point: int) -> tuple[str, ...]:
-    """The files of the segment that ends where the log is durable: an earlier process may have cut it there, and no flush waits for it."""
+    """The files of the segment that ends at the recovery point. An earlier process may have truncated it there, and no flush covers it."""
     before = segments.floor(recovery_point - 1) if recovery_point in segments.base_offsets else None
     return () if before is None else tuple(before.paths())
 

@@ -1,8 +1,8 @@
-"""What the logs of a directory were when they were closed, so that the next start need not read it from the files of each.
+"""Caches the state of a directory's logs at shutdown, so that the next start need not read it from each log's files.
 
-A clean stop writes a line for each log, as JSON. A start opens a log by its line when neither the log's directory nor a segment in it has
-changed since, by size and time; this holds after a crash too, for the logs that nobody had written to. Every other log is read from its
-files, as without a line. The file costs nothing when it is lost, and Apache Kafka does not look at it.
+A clean shutdown writes one JSON line per log. Startup opens a log from its line if the size and modification time of its directory and
+segments are unchanged. That also works after a crash, for logs that were not written to. All other logs are loaded from their files. Losing
+the file is harmless, and Apache Kafka ignores it.
 """
 
 from __future__ import annotations
@@ -34,25 +34,25 @@ from odradek.storage.segment.segments import Segments
 from odradek.wire.checksum import crc32c
 
 CLOSED_LOGS = "odradek-closed-logs"
-# The first line; another release may write others.
+# The format version on the first line. Another release may write a different one.
 FORMAT = b"1"
 # The files of a segment; the first three always exist.
 SEGMENT_SUFFIXES = (LOG_SUFFIX, OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, TRANSACTION_INDEX_SUFFIX)
 REQUIRED_COUNT = 3
 _NO_PRODUCERS = encode_snapshot(()).hex()
-# `json.loads` takes as long again to find out the encoding of a line, and that no space is around it.
+# `json.loads` would take twice as long, to detect the encoding and check for surrounding whitespace.
 _decode = json.JSONDecoder().raw_decode
 
 
 def write_closed_logs(filesystem: FileSystem, directory: str, lines: Iterable[bytes]) -> None:
-    """Replace what `directory` has. Nobody waits for the disk: the checksum tells of what a power cut has left of it."""
+    """Replace the file in `directory`. It is not synced, because the checksum detects damage from a power loss."""
     body = b"\n".join(lines)
     with room_can_wait():
         filesystem.replace(f"{directory}/{CLOSED_LOGS}", b"%b %08x\n%b" % (FORMAT, crc32c(body), body), sync=False)
 
 
 def read_closed_logs(filesystem: FileSystem, directory: str) -> dict[str, bytes]:
-    """The line of each log by the name of its directory; none where the file is missing, damaged, or of another release."""
+    """Each log's line, by directory name. Empty if the file is missing, corrupt, or from another release."""
     try:
         first, _, body = filesystem.read_bytes(f"{directory}/{CLOSED_LOGS}").partition(b"\n")
     except FileNotFoundError:
@@ -63,7 +63,7 @@ def read_closed_logs(filesystem: FileSystem, directory: str) -> dict[str, bytes]
 
 
 def line_of(location: LogLocation, closed: LoadedLog) -> bytes | None:
-    """The line of a log that has just been closed; None where something in its directory is left for the next start to settle."""
+    """The line for a log that was just closed. None if its directory has leftovers that the next start must handle."""
     filesystem, directory = location.filesystem, location.directory
     names = set(filesystem.list_names(directory))
     segments = []
@@ -93,14 +93,14 @@ def line_of(location: LogLocation, closed: LoadedLog) -> bytes | None:
 
 
 def reopened(line: bytes, location: LogLocation, configuration: LogConfiguration, log_start_offset: int) -> LoadedLog | None:
-    """The log as its line says; None if it has changed since, or has to be looked at for another reason.
+    """Restore a log from its line. Returns None if it has changed or must be loaded from its files for another reason.
 
-    `log_start_offset` is that of the checkpoint, which may have moved without a change of the files.
+    `log_start_offset` comes from the checkpoint, which may have moved without any change to the files.
     """
     try:
         return _unchanged(line, location, configuration, log_start_offset)
     except OSError:
-        # Whoever reads the files finds out what is wrong with them.
+        # The regular loader will report what is wrong with the files.
         return None
 
 

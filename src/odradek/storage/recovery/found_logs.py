@@ -1,8 +1,8 @@
-"""Which of the logs that are found at a start are the node's: none of a partition that it does not have, and one of each that it has.
+"""Decides which logs found at startup belong to the node: one for each assigned partition, and none for any other.
 
-Two log directories hold one partition when a directory was missing while its topic was deleted and made anew, or while the node was made to
-make its partitions elsewhere. The metadata know which topic has the name now; a copy of another one is moved aside. Where both are of that
-topic only a person can choose, and the error says what lies in each.
+Two log directories can hold the same partition if one was missing while the topic was deleted and recreated, or while the node recreated
+its partitions elsewhere. The metadata has the current topic id, and a copy with another id is set aside. If both copies have that id, an
+operator must choose, and the error describes each.
 """
 
 from __future__ import annotations
@@ -22,13 +22,13 @@ from odradek.storage.recovery.tasks import DirectoryOpening, LogToOpen, holds_so
 
 log = logging.getLogger("odradek.storage.found_logs")
 
-# Stands for what cannot be read; no topic has it.
+# Marks an unreadable topic id. No topic has this id.
 UNREADABLE_ID = ZERO_UUID
 
 
 @dataclass(frozen=True, slots=True)
 class Copy:
-    """One of several logs of a partition. `topic_id` is None where the log does not say."""
+    """One of several logs of a partition. `topic_id` is None if the log has none."""
 
     opening: DirectoryOpening
     found: LogToOpen
@@ -48,7 +48,7 @@ def topic_id_in(filesystem: FileSystem, directory: str) -> Uuid | None:
 
 
 def find_strays(filesystem: FileSystem, opening: DirectoryOpening, is_wanted: Callable[[TopicPartition], bool]) -> list[Copy]:
-    """The logs in a directory of partitions that nobody wants here. Folders that only bear such a name are taken out, and left alone.
+    """The logs of partitions that are not assigned to this node. Directories that are only named like a log are ignored and left untouched.
 
     Raises:
         OSError: the disk failed.
@@ -70,10 +70,10 @@ def settle_doubles(
     topic_id_of: Callable[[str], Uuid | None],
     set_aside: Callable[[Copy], None],
 ) -> None:
-    """Leave one copy of each partition in `openings`; `set_aside` takes the others out.
+    """Keep one copy of each partition in `openings`, and pass the others to `set_aside`.
 
     Raises:
-        StartRefused: two copies are of the same topic.
+        StartRefused: two copies belong to the same topic.
     """
     copies_by_partition: dict[TopicPartition, list[tuple[DirectoryOpening, LogToOpen]]] = {}
     for opening in openings:
@@ -102,7 +102,7 @@ def settle_doubles(
 
 
 def _blank(filesystem: FileSystem, copies: Sequence[Copy]) -> list[Copy]:
-    """The copies with neither an id nor a record, which is what a power cut leaves of a new log; all but one if there are no others."""
+    """The copies with neither an id nor records, which a power loss leaves of a new log. If all are blank, one is kept."""
     blank = [
         copy
         for copy in copies
@@ -112,16 +112,16 @@ def _blank(filesystem: FileSystem, copies: Sequence[Copy]) -> list[Copy]:
 
 
 def _superfluous(copies: Sequence[Copy], topic_id: Uuid | None) -> list[Copy]:
-    """The copies that are not of the topic which has the name now; none if there is no such topic."""
+    """The copies that do not belong to the current topic of this name; none if there is no such topic."""
     if topic_id is None:
         return []
     ids = [copy.topic_id for copy in copies]
     if topic_id in ids:
-        # Beside the right one, one without an id is what a disk has left of a creation that failed.
+        # Next to the right copy, one without an id is the remainder of a failed creation.
         return [copy for copy in copies if copy.topic_id != topic_id]
     superfluous = [copy for copy in copies if copy.topic_id not in (None, UNREADABLE_ID)]
     if set(ids) <= {UNREADABLE_ID, None}:
-        # A power cut has torn what was made last in more than one: nothing in it was ever promised, and one is enough to go on.
+        # A power loss tore the newest files in several copies. Nothing in them was durable, so keeping one is enough.
         unreadable = [copy for copy in copies if copy.topic_id == UNREADABLE_ID]
         superfluous += [copy for copy in (unreadable if None in ids else unreadable[1:]) if not copy.found.holds_durable]
     return superfluous

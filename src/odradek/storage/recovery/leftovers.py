@@ -1,4 +1,4 @@
-"""What a stop has left half done in the directory of a log: segments on their way in or out, and indexes without a segment."""
+"""Cleans up what a shutdown left unfinished in a log's directory: partly replaced or deleted segments, and orphaned indexes."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ _LEFTOVER_SUFFIXES = (DELETED_SUFFIX, CLEANED_SUFFIX, SWAP_SUFFIX)
 _LOG_EXTENSION = LOG_SUFFIX.removeprefix(".")
 INDEX_SUFFIXES = (OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, TRANSACTION_INDEX_SUFFIX)
 _INDEX_EXTENSIONS = frozenset(suffix.removeprefix(".") for suffix in INDEX_SUFFIXES)
-# Snapshots of the quorum's log keep their own way of going, and so do the notes of repairs.
+# Metadata snapshots and repair markers have their own deletion logic.
 _STAYING_SUFFIXES = (".checkpoint.deleted", REPAIR_SUFFIX)
 
 
 def _is_in_order(names: list[str]) -> bool:
-    """Whether nothing was interrupted, and each index has its segment; as nearly always, so each name is looked at once."""
+    """Whether nothing was interrupted and each index has its segment. This is the common case, so it takes a single pass."""
     segments: set[str] = set()
     indexes: set[str] = set()
     for name in names:
@@ -42,7 +42,7 @@ def _is_in_order(names: list[str]) -> bool:
 
 
 def settle_leftovers(location: LogLocation, names: list[str]) -> list[str]:
-    """Complete or undo what a stop has interrupted; the names that are there afterwards."""
+    """Complete or undo interrupted operations. Returns the remaining file names."""
     if _is_in_order(names):
         return names
     filesystem, directory = location.filesystem, location.directory
@@ -76,9 +76,10 @@ def settle_leftovers(location: LogLocation, names: list[str]) -> list[str]:
 
 
 def _complete_swaps(location: LogLocation, kept: dict[str, None], swapped: list[str]) -> None:
-    """Give cleaned segments their names, after the segments that they replace have gone (`log.replacement`).
+    """Remove the replaced segments, then give the cleaned segments their final names (`log.replacement`).
 
-    Each step is durable before the next: a power cut in between must not leave the old and the new, nor take the new indexes for old ones.
+    Each step is durable before the next. A power loss in between must neither leave both old and new segments, nor make new indexes look
+    old.
     """
     filesystem, directory = location.filesystem, location.directory
     batches = [name for name in swapped if name.endswith(LOG_SUFFIX + SWAP_SUFFIX)]
@@ -91,7 +92,7 @@ def _complete_swaps(location: LogLocation, kept: dict[str, None], swapped: list[
         if offset is None or not first <= offset < end:
             continue
         if name.endswith(PRODUCER_SNAPSHOT_SUFFIX) and offset_name(offset) + LOG_SUFFIX + SWAP_SUFFIX in batches:
-            # The producers of what lies before the segment, which is as it was.
+            # This snapshot covers the records before the segment, which are unchanged.
             continue
         filesystem.unlink(f"{directory}/{name}")
         del kept[name]
@@ -105,7 +106,7 @@ def _complete_swaps(location: LogLocation, kept: dict[str, None], swapped: list[
 
 
 def _end_offset(location: LogLocation, base_offset: int, name: str) -> int:
-    """The offset behind the last batch of a segment that does not have its final name yet."""
+    """The end offset of a segment that does not have its final name yet."""
     path = f"{location.directory}/{name}"
     segment = Segment(
         location.open_files, location.directory, base_offset, location.filesystem.size(path), created_ms=0, jitter_ms=0, is_new=True

@@ -1,8 +1,8 @@
-"""Opening a log: from the files of a directory to what a `log.Log` is made of (`LogLoader.java`).
+"""Loads the files of a directory into the parts of a `log.Log` (`LogLoader.java`).
 
-After a clean stop only names, sizes and the ends of the last segment are looked at. After any other stop every segment behind the
-recovery point is scanned; the first bad batch ends the log, and what lies behind goes. Leftovers of an interrupted cleaning or
-deletion are completed or removed first, so that no offset is in two segments.
+After a clean shutdown, it reads only names, sizes and the end of the last segment. After an unclean one, it scans every segment past the
+recovery point, and truncates the log at the first invalid batch. Leftovers of an interrupted cleaning or deletion are completed or removed
+first, so that no offset is in two segments.
 """
 
 from __future__ import annotations
@@ -45,10 +45,10 @@ log = logging.getLogger("odradek.storage.recovery")
 
 @dataclass(slots=True, kw_only=True)
 class LoadedLog:
-    """Everything that a log consists of, agreeing with each other.
+    """The mutually consistent parts of a log.
 
-    A power cut can take a file and leave the next one. `hole_offset` is where the first such hole begins, None if there is none; a cleaner
-    may have made it too. All of a log that `is_settled` is on the disk, with the names of its files.
+    A power loss can drop one file and keep the next. `hole_offset` is the start of the first such gap, or None; the cleaner can also have
+    caused it. If `is_settled`, the whole log and its file names are durable.
     """
 
     segments: Segments
@@ -73,9 +73,9 @@ def load_log(
     names: list[str] | None = None,
     on_scanned: ScanListener = nobody_listens,
 ) -> LoadedLog:
-    """The log in `location`, made if there is none. The offsets are those of the checkpoints, 0 where these know nothing.
+    """Load the log in `location`, creating it if needed. The offsets come from the checkpoints, and are 0 if those have no entry.
 
-    `names` is what is in the directory, if the caller has just listed it.
+    `names` is the directory's listing, if the caller already has it.
 
     Raises:
         OSError: the disk failed.
@@ -104,7 +104,7 @@ def load_log(
 
 
 class _Loading:
-    """One log on its way from names to a `LoadedLog`."""
+    """The state of one log while it is loaded."""
 
     __slots__ = (
         "_configuration",
@@ -135,10 +135,10 @@ class _Loading:
         self._repairs = repairs
         self._on_scanned = on_scanned
         self._segments = Segments()
-        # Segments that lack an index or may lack one, and segments that have nothing in any of their files.
+        # Segments that lack or may lack an index, and segments whose files are all empty.
         self._incomplete = set(repairs.due)
         self._empty: set[int] = set()
-        # Up to where a scan has brought the producers, -1 when none has.
+        # The offset up to which a scan has replayed the producer state; -1 before any scan.
         self._replayed_to = -1
         self._hole_offset: int | None = None
         known = set(names)
@@ -183,13 +183,13 @@ class _Loading:
                 self._repair(segment)
 
     def recover(self, recovery_point: int, log_start_offset: int) -> None:
-        """Scan every segment that can hold something behind the recovery point, and those before it that lost an index."""
+        """Scan every segment that can hold records past the recovery point, and earlier ones that lost an index."""
         for segment in self._segments:
             end_offset = self._segments.end_offset_of(segment, 1 << 62)
             if end_offset > recovery_point:
                 break
-            # The flush that brought the recovery point to the end of a segment may have come before the last index entries, and before
-            # what had been cut off there was gone for good.
+            # The flush that moved the recovery point to a segment's end may have preceded its last index entries, or the sync of a
+            # truncation there.
             is_whole = end_offset < recovery_point or (_has_readable_end(segment) and segment.are_indexes_complete())
             if segment.base_offset in self._incomplete or not is_whole:
                 self._repair(segment)
@@ -211,7 +211,7 @@ class _Loading:
                 return
 
     def finish(self, *, topic_id: Uuid | None, recovery_point: int, log_start_offset: int, was_clean: bool) -> LoadedLog:
-        """Agree on the offsets, and bring the producers up to the end."""
+        """Reconcile the offsets, and replay the producer state to the log end."""
         segments = self._segments
         if self._configuration.remote_storage_enable and not was_clean and len(segments):
             restart_offset, restart_log_start_offset = read_restart_offset(self._location)
@@ -220,7 +220,7 @@ class _Loading:
                 log_start_offset = max(log_start_offset, restart_log_start_offset)
         log_end_offset = segments.active.last_boundary()[0] if len(segments) else log_start_offset
         if log_end_offset < log_start_offset:
-            # Files are missing: nothing that is left lies behind the log start.
+            # Files are missing: all remaining records are below the log start.
             self._remove(list(segments))
             self._epochs.clear()
             self._producers.start_empty_at(log_start_offset)
@@ -233,7 +233,7 @@ class _Loading:
         hole_offset = None if self._hole_offset is None else max(self._hole_offset, log_start_offset)
         starts_late = not was_clean and segments.first.base_offset > max(log_start_offset, recovery_point)
         if starts_late and segments.first.base_offset > read_restart_offset(self._location)[0]:
-            # Retention takes what was flushed long ago: a beginning that never was on the disk for certain has been lost.
+            # Retention only removes segments that were flushed long ago, so an unflushed start of the log has been lost.
             hole_offset = log_start_offset
         if not self._configuration.remote_storage_enable:
             # A tiered log starts where the checkpoint has it, until it is compared with the remote store (`tiered.reconciliation`).
@@ -250,7 +250,7 @@ class _Loading:
         now_ms = self._location.clock.now_ms()
         if self._replayed_to == log_end_offset:
             if self._producers.has_snapshot_at(log_end_offset):
-                # The crash may have come in the middle of it, when the segment that begins here was empty yet and is not scanned.
+                # The crash may have torn this snapshot, while the segment that starts here was still empty and is therefore not scanned.
                 self._producers.renew_snapshot()
             self._producers.remove_expired(now_ms)
         else:
@@ -260,7 +260,7 @@ class _Loading:
                 log_start_offset=log_start_offset,
                 log_end_offset=log_end_offset,
                 now_ms=now_ms,
-                # A snapshot that a truncation has left behind the end is gone by now, and still says that there were producers.
+                # A snapshot that a truncation left past the log end has been removed by now, but it shows that there were producers.
                 was_clean=was_clean and not self._had_snapshots,
             )
         return LoadedLog(
@@ -275,11 +275,11 @@ class _Loading:
         )
 
     def _has_hole_behind(self, segment: Segment, log_start_offset: int) -> bool:
-        """Whether a power cut has taken the end of a segment of the quorum's log, and left the next one.
+        """Whether a power loss dropped the end of a metadata log segment and kept the next one.
 
-        The quorum's log has every offset, and no record of it means anything without those before. Below the log start, where a snapshot
-        stands for them, the cut may have brought back some of the segments that were being removed. Other logs may have had holes from the
-        beginning (a cleaner made them), so there a hole means nothing, and Kafka goes on behind it.
+        The metadata log has no offset gaps, and its records are meaningless without the earlier ones. Below the log start, which a snapshot
+        covers, a power loss may have restored some segments that were being removed. Other logs can have gaps from compaction, so there a
+        gap means nothing, and Kafka continues after it.
         """
         if self._location.topic_partition.topic != METADATA_TOPIC_NAME:
             return False
@@ -287,17 +287,18 @@ class _Loading:
         return following is not None and segment.last_boundary()[0] < following.base_offset > log_start_offset
 
     def _cut_at_following(self, segment: Segment) -> None:
-        """Cut off batches whose offsets the next segment has too: it was begun after they had been cut off, and a power cut has brought
-        them back."""
+        """Truncate batches whose offsets the next segment also has. They were truncated before that segment was created, and a power loss
+        restored them.
+        """
         following = self._segments.higher(segment.base_offset)
         if following is not None and segment.last_boundary()[0] > following.base_offset:
             segment.truncate_to(following.base_offset, self._location.clock.now_ms())
 
     def _fill_in_epochs(self, log_start_offset: int, log_end_offset: int) -> None:
-        """Read from the batches what the file of epochs does not know.
+        """Recover from the batches the epochs that the checkpoint lacks.
 
-        It was lost while it was being replaced, or was replaced when the log start had moved and the crash came before that was on the
-        disk. A log whose batches have no epochs is left alone.
+        Either the file was lost while it was being replaced, or it was replaced after the log start moved and a crash lost that move. A log
+        whose batches have no epochs is left unchanged.
         """
         earliest = self._epochs.earliest
         known_from = log_end_offset if earliest is None or not self._loaded_epochs else earliest.start_offset
@@ -321,9 +322,9 @@ class _Loading:
             self._recover_from(segment)
 
     def _recover_from(self, segment: Segment) -> int:
-        """Scan one segment with the producers as they were at its beginning; how many bytes were cut off."""
+        """Scan one segment, starting from the producer state at its base offset. Returns the number of truncated bytes."""
         if self._replayed_to == segment.base_offset:
-            # The next start may have to begin here.
+            # The next recovery may have to start here.
             self._producers.renew_snapshot()
         else:
             self._bring_producers_to(segment.base_offset)
@@ -334,7 +335,7 @@ class _Loading:
                 extra={"path": segment.log.path, "end_offset": self._producers.end_offset, "truncated_bytes": truncated},
             )
         if segment is self._segments.active:
-            # This one goes on growing, and until it is flushed its indexes would be made anew after the next crash in any case.
+            # The active segment keeps growing. Until it is flushed, the next crash would rebuild its indexes anyway.
             segment.give_back_room()
         else:
             with room_can_wait():
@@ -343,7 +344,7 @@ class _Loading:
         return truncated
 
     def _bring_producers_to(self, offset: int) -> None:
-        """From the newest snapshot; `offset` is the beginning of a segment."""
+        """Replay the producer state from the newest snapshot up to `offset`, which is a segment's base offset."""
         before = Segments()
         for earlier in self._segments:
             if earlier.base_offset < offset:
@@ -357,10 +358,10 @@ class _Loading:
         )
 
     def _pass_over(self, first_offset: int, end_offset: int) -> None:
-        """Go on behind a hole with the producers as they were before it.
+        """Continue after a gap with the producer state from before it.
 
-        A power cut has taken what lay there, and the snapshot behind it may have stayed. That one knows producers by batches that are lost,
-        and these would be acknowledged as repetitions when they come again.
+        A power loss dropped the records in the gap, but the snapshot after it may have survived. That snapshot includes lost batches, whose
+        retries would be acknowledged as duplicates.
         """
         if self._hole_offset is None:
             self._hole_offset = first_offset
@@ -383,7 +384,7 @@ class _Loading:
 
 
 def _is_readable(segment: Segment | None) -> bool:
-    """Whether the segment's index of aborted transactions is one; Kafka looks at each of these few at every start."""
+    """Whether the segment's transaction index is valid. Kafka checks each of these few files at every start."""
     assert segment is not None
     try:
         segment.transaction_index.entries()

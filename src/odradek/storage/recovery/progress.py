@@ -1,20 +1,20 @@
-"""How far the opening of logs has come, and how long it will still take: figures only, whoever shows them.
+"""The progress of log loading and an estimate of the remaining time. Callers format the figures.
 
-Bytes are those of segments behind the recovery points, which have to be read again after an unclean stop. The time left is estimated from
-the rate since the start, and only when enough has been read to know one.
+The bytes are those of segments past the recovery points, which are scanned after an unclean shutdown. The estimate uses the average rate,
+once enough time has passed to measure it.
 """
 
 from __future__ import annotations
 
 from odradek.base.quick_dataclass import dataclass
 
-# Sooner than this a rate is chance.
+# A rate measured over a shorter time is noise.
 RATE_KNOWN_AFTER_MS = 500
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RecoveryProgress:
-    """A moment of an opening. `bytes_total` is what had to be read again as far as it is known by now."""
+    """A snapshot of the progress. `bytes_total` is the amount to scan, as far as it is known yet."""
 
     logs_done: int
     logs_total: int
@@ -35,9 +35,9 @@ class RecoveryProgress:
 
     @property
     def left_ms(self) -> int | None:
-        """How long it will still take at that rate; None while nobody can know."""
+        """The remaining time at that rate; None while the rate is unknown."""
         rate = self.bytes_per_s
         if not rate:
             return None
-        # What a survey has estimated can turn out to be more: then nothing is left rather than less than nothing.
+        # The scan can exceed the survey's estimate, so clamp at zero.
         return max(self.bytes_total - self.bytes_done, 0) * 1000 // rate

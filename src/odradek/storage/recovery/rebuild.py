@@ -1,7 +1,7 @@
-"""Rebuilding what can be lost from what cannot: indexes, producers and epochs from the batches themselves.
+"""Rebuilds indexes, producer state and leader epochs from the batches.
 
-`recover_segment` reads a segment whole, checks every checksum, and cuts the file where the first bad or torn batch begins.
-`rebuild_producers` reads only headers, from the newest producer snapshot to the end of the log (`LogSegment.recover`,
+`recover_segment` reads a whole segment, verifies every checksum, and truncates the file at the first corrupt or incomplete batch.
+`rebuild_producers` reads only headers, from the newest producer snapshot to the log end (`LogSegment.recover`,
 `UnifiedLog.rebuildProducerState`).
 """
 
@@ -25,15 +25,15 @@ from odradek.storage.segment.segment import Segment
 from odradek.storage.segment.segments import Segments
 from odradek.storage.segment.transaction_index import AbortedTransaction
 
-# Read at a time. Large enough that batches of a megabyte are not read twice, small enough that the checksum finds it in a near cache.
+# The read size: large enough that 1 MB batches are not read twice, and small enough to stay in the CPU cache for the checksum.
 RECOVERY_BLOCK_BYTES = 2 << 20
 
 _LEGACY_HEADER = Struct(">qiIB")
-# What the checksum covers begins here; the size counts the checksum and all behind it: magic, attributes, and two lengths at least.
+# The checksummed bytes start here. The size covers the checksum and everything after it: at least magic, attributes and two lengths.
 _LEGACY_CHECKSUM_END = 16
 _LEGACY_SIZE_MIN = 14
 
-# Hears how many bytes more have been scanned. What it raises ends the recovery where it is; the segment's files are as they were.
+# Receives the number of newly scanned bytes. An exception from it aborts the recovery and leaves the segment's files unchanged.
 ScanListener = Callable[[int], None]
 
 
@@ -48,14 +48,13 @@ def recover_segment(
     leader_epochs: LeaderEpochs,
     on_scanned: ScanListener = nobody_listens,
 ) -> int:
-    """Scan a segment, make its indexes anew, replay its producers and epochs, and cut off what is bad; how many bytes went.
+    """Scan a segment, rebuild its indexes, replay its producers and epochs, and truncate invalid data. Returns the truncated bytes.
 
-    `producers` has to stand at the segment's beginning, and stands at its end afterwards. The entries of the indexes wait in memory, as
-    after appending: they are written when the segment is left, or flushed. The leader epochs change only in memory, because one segment
-    does not hold the whole history.
+    `producers` must be at the segment's base offset, and is at its end afterwards. Index entries are buffered, as after an append, until
+    the segment is rolled or flushed. The leader epochs change only in memory, because one segment does not hold the whole history.
 
     Raises:
-        LegacyBatches: what would have to be cut off is whole, in a format that this release does not know.
+        LegacyBatches: the data to truncate is a valid batch in a format that this release does not support.
         OSError: the disk failed.
     """
     end = segment.forget_end(0)
@@ -76,7 +75,7 @@ def recover_segment(
 
 
 def is_legacy_batch_at(file: File, position: int) -> bool:
-    """Whether a whole batch of magic 0 or 1 stands there: offset, size, CRC-32 of what follows, magic (`LegacyRecord.java`)."""
+    """Whether a complete batch of magic 0 or 1 is at `position`: offset, size, CRC-32 of the rest, magic (`LegacyRecord.java`)."""
     front = file.pread(_LEGACY_HEADER.size, position)
     if len(front) < _LEGACY_HEADER.size:
         return False
@@ -87,7 +86,7 @@ def is_legacy_batch_at(file: File, position: int) -> bool:
 
 
 def _scan_file(file: File, scan: SegmentScan, on_scanned: ScanListener) -> None:
-    """Feed the file to the scan, block by block; each block begins with a batch."""
+    """Feed the file to the scan in blocks, each of which starts with a batch."""
     position, size = 0, file.size()
     wanted = RECOVERY_BLOCK_BYTES
     while position < size and not scan.is_over:
@@ -103,7 +102,7 @@ def _scan_file(file: File, scan: SegmentScan, on_scanned: ScanListener) -> None:
 
 
 class _SegmentProducers:
-    """What a scan of one segment finds of transactions. Aborted ones go to the segment's index when the scan is over."""
+    """Tracks transactions during the scan of one segment. Aborted ones are written to its transaction index after the scan."""
 
     __slots__ = ("_aborted", "_producers", "_segment")
 
@@ -127,7 +126,7 @@ class _SegmentProducers:
 
 
 def replay_batch(producers: ProducerStates, header: BatchHeader, data: bytes, start: int) -> CompletedTransaction | None:
-    """Count a batch that is in the log already; `data` holds it at `start`. The transaction that it ends, if it ends one."""
+    """Replay a batch that is already in the log and is at `start` of `data`. Returns the transaction that it ends, if any."""
     if header.producer_id < 0:
         return None
     if not header.is_control():
@@ -154,7 +153,7 @@ def marker_in(data: bytes, start: int) -> EndMarker | None:
 def rebuild_producers(
     producers: ProducerStates, segments: Segments, *, log_start_offset: int, log_end_offset: int, now_ms: int, was_clean: bool = False
 ) -> None:
-    """Bring `producers` to `log_end_offset` from the newest snapshot, and leave snapshots where a later start will want them."""
+    """Replay `producers` from the newest snapshot to `log_end_offset`, and write the snapshots that a later start needs."""
     if was_clean and not producers.snapshot_offsets:
         # A clean stop that left no snapshot had no producer to remember; reading the whole log would only confirm it.
         producers.end_offset = log_end_offset
@@ -164,9 +163,9 @@ def rebuild_producers(
 
 
 def bring_producers(producers: ProducerStates, segments: Segments, *, log_start_offset: int, log_end_offset: int, now_ms: int) -> None:
-    """As `rebuild_producers` when the log goes on behind `log_end_offset`."""
-    # Records below the log start are no reader's any more, but what their producers have sent is still the last of it. What is only in
-    # the remote store is not read again: the snapshot where the local log begins knows its producers.
+    """Like `rebuild_producers`, for a log that continues past `log_end_offset`."""
+    # Records below the log start are no longer readable, but they can still be a producer's latest batches. Remote-only segments are not
+    # read: the snapshot at the local log start has their producers.
     first_offset = segments.first.base_offset if len(segments) else log_start_offset
     producers.return_to(first_offset, log_end_offset, now_ms)
     if producers.end_offset >= log_end_offset:

@@ -1,8 +1,8 @@
-"""Segments whose indexes are to be made anew, noted on the disk until the new ones are there too.
+"""Marks segments whose indexes must be rebuilt, until the new indexes are durable.
 
-No flush waits for a segment below the recovery point and no start scans it, and an index that is half written looks like a whole one: most
-of all that of aborted transactions, which may be empty or absent. So what showed that a repair is needed must not go before the repair is
-durable. An empty file `OFFSET.repair.deleted` stands for it meanwhile; Apache Kafka removes a file of such a name unseen.
+Segments below the recovery point are neither flushed nor scanned, and a partly written index looks complete, especially a transaction
+index, which may be empty or absent. So the evidence that a repair is needed must remain until the repair is durable. An empty file
+`OFFSET.repair.deleted` serves as the marker. Apache Kafka simply removes a file with that name.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from odradek.storage.segment.segment import Segment
 
 
 class Repairs:
-    """Those of one log that is being opened."""
+    """The pending repairs of one log that is being opened."""
 
     __slots__ = ("_location", "due")
 
@@ -27,9 +27,9 @@ class Repairs:
         self.due: set[int] = set()
 
     def find(self, names: list[str]) -> None:
-        """Take up what an earlier start has noted, and note the segments that have returned; before any leftover is removed.
+        """Load the markers of an earlier start, and mark segments that have reappeared. Call this before leftovers are removed.
 
-        These were on their way out when a power cut gave them their names back, but not all of their indexes.
+        Such segments were being deleted when a power loss restored their names, but not all of their indexes.
         """
         leaving = {offset for name in names if name.endswith(DELETED_SUFFIX) and (offset := offset_of(name)) is not None}
         if not leaving:
@@ -42,7 +42,7 @@ class Repairs:
 
     @contextmanager
     def of(self, segment: Segment) -> Iterator[None]:
-        """Around the scan of a segment that no flush will wait for. Where the disk has no room, the note stays for the next start."""
+        """Wrap the scan of a segment that no flush will cover. On a full disk, the marker stays for the next start."""
         if segment.base_offset not in self.due:
             self._note(segment.base_offset)
         yield
@@ -53,7 +53,9 @@ class Repairs:
             self._location.filesystem.unlink(self._path(segment.base_offset))
 
     def finish(self) -> None:
-        """The others are gone, or lie behind the recovery point, where every start scans until a flush has waited for them."""
+        """Remove the remaining markers. Their segments are gone, or are past the recovery point and are scanned at every start until
+        flushed.
+        """
         for base_offset in sorted(self.due):
             self._location.filesystem.unlink(self._path(base_offset))
 

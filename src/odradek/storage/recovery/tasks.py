@@ -1,15 +1,13 @@
-"""Opening the logs that are there, in pieces that need nothing of one another and may run in threads.
+"""Opens existing logs as independent tasks that can run in threads.
 
-A `LogToOpen` has its own surroundings until it is open: its own set of open files, its own rng, its own list of what is to be deleted. So a
-thread that opens it touches nothing that another touches, and nothing of the node. Whoever has begun the opening (`LogDirectories`) takes
-the log in when the thread is done, and only then does it share what all logs share.
+Until it is open, a `LogToOpen` has its own open files, random generator and deletion list, so its thread shares no state with other threads
+or the node. `LogDirectories` adopts the log when the thread is done, and only then does it use the shared resources.
 
-A log is first looked at: what lies behind its recovery point has to be read again. If that is little, as after a clean stop, the log is
-opened on the spot. What is more is planned: the busiest first, because the longest scan decides when all are done, and a short one
-fits in anywhere.
+Each log is first surveyed for the bytes past its recovery point, which must be scanned. If there are few, as after a clean shutdown, the
+log is opened immediately. The others are scheduled largest first, because the longest scan determines the total time.
 
-What is in the way of one log only (a shortage, a format that this release does not know) is noted as its `obstacle`, and the others are
-opened. A directory that has the name of a log and holds none, but something else, is a person's, and is left alone.
+A problem that affects only one log (a shortage, an unsupported format) is recorded as its `obstacle`, and the other logs are opened. A
+directory that is named like a log but holds other files is left untouched.
 """
 
 from __future__ import annotations
@@ -34,12 +32,12 @@ from odradek.storage.recovery.closed_logs import reopened
 
 # Up to this size a scan takes less time than planning it would.
 UNPLANNED_BYTES_MAX = 1 << 20
-# Logs that are looked at in one go: some milliseconds, so that a stop is heard and threads have equal parts.
+# Logs per task: a few milliseconds of work, so that a shutdown is noticed quickly and threads get equal shares.
 LOGS_PER_PORTION = 64
 
 
 class OpeningStopped(Exception):
-    """Somebody wants the node to stop: what was begun is left, and the directory is as a crash would leave it."""
+    """The node is shutting down. Loading is abandoned, and the directory is left as after a crash."""
 
 
 @dataclass(slots=True)
@@ -49,16 +47,16 @@ class OpeningControl:
     is_stopped: bool = False
 
     def check(self) -> None:
-        """Raises OpeningStopped when that is wanted."""
+        """Raises OpeningStopped if a shutdown was requested."""
         if self.is_stopped:
             raise OpeningStopped
 
 
 @dataclass(slots=True, kw_only=True, eq=False)
 class LogToOpen:
-    """One log, its settings and what the checkpoints say of it. `log` is there once it is open.
+    """One log with its settings and checkpointed offsets. `log` is set once it is open.
 
-    `obstacle` is why it could not be opened, where that concerns no other log; `is_foreign` says that there is no log, but something else.
+    `obstacle` is an error that kept only this log from opening. `is_foreign` means that the directory holds something other than a log.
     """
 
     location: LogLocation
@@ -74,7 +72,7 @@ class LogToOpen:
     log: Log | None = None
     obstacle: OSError | LegacyBatches | None = None
     is_foreign: bool = False
-    # What the last clean stop has written of it (`closed_logs`).
+    # Its line from the last clean shutdown (`closed_logs`).
     closed: bytes | None = None
     _names: list[str] | None = None
 
@@ -83,7 +81,7 @@ class LogToOpen:
         return self.location.topic_partition
 
     def reopen(self) -> bool:
-        """Open it as the last clean stop has left it, if nobody has changed it since; whether it is open."""
+        """Open the log from its `closed` line if its files are unchanged. Returns whether it is open."""
         if self.closed is None:
             return False
         line, self.closed = self.closed, None
@@ -96,7 +94,7 @@ class LogToOpen:
         return True
 
     def survey(self) -> None:
-        """Find out how much has to be read again.
+        """Determine how many bytes must be scanned.
 
         Raises:
             OSError: the disk failed.
@@ -110,15 +108,15 @@ class LogToOpen:
 
     @property
     def holds_durable(self) -> bool:
-        """Whether the checkpoints know of anything durable in it that has not been deleted."""
+        """Whether the checkpoints show durable records that have not been deleted."""
         return self.recovery_point > self.log_start_offset
 
     def open(self, control: OpeningControl) -> None:
-        """Open it, which recovers it where that is needed.
+        """Open the log, recovering it if needed.
 
         Raises:
             OSError: the disk failed.
-            OpeningStopped: before it was done.
+            OpeningStopped: a shutdown was requested.
         """
         location = self.location
         names = self._names if self._names is not None else location.filesystem.list_names(location.directory)
@@ -148,7 +146,7 @@ class LogToOpen:
 
     @contextmanager
     def noting_obstacle(self) -> Iterator[None]:
-        """For looking at the log and opening it: what is only in its own way is noted; an error of the disk passes."""
+        """Record errors that affect only this log as its `obstacle`. Disk failures propagate."""
         try:
             yield
         except LegacyBatches as error:
@@ -159,7 +157,7 @@ class LogToOpen:
             self.obstacle = error
 
     def open_alone(self, control: OpeningControl) -> None:
-        """As `open`; `obstacle` says afterwards what was in its way, if only this log is concerned."""
+        """Like `open`, but an error that affects only this log is stored in `obstacle`."""
         self.obstacle = None
         with self.noting_obstacle():
             self.open(control)
@@ -177,15 +175,15 @@ class DirectoryOpening:
     logs: list[LogToOpen] = field(default_factory=list)
 
     def closed_portions(self) -> Iterator[Sequence[LogToOpen]]:
-        """Those of which the last clean stop has written something, in portions to be opened again."""
+        """The logs that have a line from the last clean shutdown, in portions for `reopen_each`."""
         return _portions([log for log in self.logs if log.closed is not None])
 
     def portions(self) -> Iterator[Sequence[LogToOpen]]:
-        """Those that are not open, in portions to be looked at."""
+        """The logs that are not open, in portions for `look_at`."""
         return _portions([log for log in self.logs if log.log is None])
 
     def plan(self) -> list[LogToOpen]:
-        """Those that were looked at and are not open yet, in the order in which to open them."""
+        """The surveyed logs that are not open yet, in opening order."""
         return busiest_first(log for log in self.logs if log.log is None and log.obstacle is None and not log.is_foreign)
 
 
@@ -195,15 +193,15 @@ def _portions(logs: Sequence[LogToOpen]) -> Iterator[Sequence[LogToOpen]]:
 
 
 def busiest_first(logs: Iterable[LogToOpen]) -> list[LogToOpen]:
-    """The longest scan first; equal ones in the order of their names, so that two starts are alike."""
+    """Sort by longest scan first, then by name so that the order is deterministic."""
     return sorted(logs, key=lambda log: (-log.bytes_to_scan, log.topic_partition))
 
 
 def reopen_each(portion: Sequence[LogToOpen], control: OpeningControl) -> None:
-    """Open those logs that are as the last clean stop has left them. This is work for one thread: it hardly waits for the disk.
+    """Open the logs that are unchanged since the last clean shutdown. One thread is enough, because this barely waits for the disk.
 
     Raises:
-        OpeningStopped: before all were looked at.
+        OpeningStopped: a shutdown was requested.
     """
     for log in portion:
         control.check()
@@ -211,11 +209,11 @@ def reopen_each(portion: Sequence[LogToOpen], control: OpeningControl) -> None:
 
 
 def look_at(portion: Sequence[LogToOpen], control: OpeningControl) -> None:
-    """Look at each log, and open those that need no plan.
+    """Survey each log, and open those with little to scan.
 
     Raises:
         OSError: the disk failed.
-        OpeningStopped: before all were looked at.
+        OpeningStopped: a shutdown was requested.
     """
     for log in portion:
         control.check()
@@ -228,12 +226,12 @@ def look_at(portion: Sequence[LogToOpen], control: OpeningControl) -> None:
 
 
 def holds_something_else(names: Sequence[str]) -> bool:
-    """Whether a directory with these names in it is somebody's own, though its name is that of a log. An empty one may become a log."""
+    """Whether a directory that is named like a log holds only unrelated files. An empty directory may become a log."""
     return bool(names) and not any(is_file_of_log(name) for name in names)
 
 
 def _names_behind(names: Iterable[str], recovery_point: int) -> list[str]:
-    """The segments that can hold something at or behind `recovery_point`."""
+    """The segments that can hold records at or after `recovery_point`."""
     found = sorted((offset, name) for name in names if name.endswith(LOG_SUFFIX) and (offset := offset_of(name)) is not None)
     first = 0
     for index, (offset, _) in enumerate(found):

@@ -1,4 +1,4 @@
-"""To which topic a log found in a directory belongs, and what becomes of one that a crash has taken this knowledge from."""
+"""Determines the topic id of a log found on disk, and handles a log that lost its id in a crash."""
 
 from __future__ import annotations
 
@@ -19,10 +19,10 @@ log = logging.getLogger("odradek.storage.log_loader")
 
 
 def agreed_topic_id(location: LogLocation, names: list[str], topic_id: Uuid | None, *, was_ever_flushed: bool) -> Uuid | None:
-    """The id in the directory wins; who asks for another has to look (a deleted topic of the same name).
+    """Return the log's topic id. The id on disk wins; a caller that expected another must check for a deleted topic of the same name.
 
     Raises:
-        LostTopicId: the id cannot be read, though it has been durable.
+        LostTopicId: the id was durable but cannot be read.
     """
     try:
         found = read_partition_metadata(location.filesystem, location.directory)
@@ -30,12 +30,12 @@ def agreed_topic_id(location: LogLocation, names: list[str], topic_id: Uuid | No
         if was_ever_flushed:
             raise LostTopicId(str(error)) from error
         if topic_id is not None:
-            # Who asks knows whose log it is.
+            # The caller knows which topic the log belongs to.
             write_partition_metadata(location.filesystem, location.directory, topic_id)
             return topic_id
-        # A log's first flush waits for this file too, so a power cut that tore it found nothing durable in the log; nor does a stop in good
-        # order wait for a log without records. Which incarnation of the topic it was nobody knows any more, and records of a deleted one
-        # must not come back in its successor: of it only the log start holds on, below which nobody was ever to read again.
+        # A log's first flush syncs this file too, so a torn file means that nothing in the log was durable. (A clean shutdown does not sync
+        # a log without records either.) The topic's incarnation is now unknown, and a deleted topic's records must not reappear in its
+        # successor. Only the log start offset is kept, because nothing below it may be read again.
         _set_contents_aside(location, names)
         names.clear()
         return None
@@ -45,7 +45,7 @@ def agreed_topic_id(location: LogLocation, names: list[str], topic_id: Uuid | No
 
 
 def _set_contents_aside(location: LogLocation, names: list[str]) -> None:
-    """Empty the directory of a log that has to begin anew. Records are kept under the name of a stray log, for a person to look at."""
+    """Empty the directory of a log that must restart. Any records are kept as a stray log, for an operator to inspect."""
     filesystem, directory = location.filesystem, location.directory
     if any(name.endswith(LOG_SUFFIX) and filesystem.size(f"{directory}/{name}") for name in names):
         path = f"{directory.rpartition('/')[0]}/{leaving_directory_name(location.topic_partition, STRAY_DIRECTORY_SUFFIX, location.rng)}"

@@ -1,7 +1,7 @@
-"""Logs that lie in a directory and could not be opened when the node started, though nothing is wrong with the disk.
+"""Tracks logs that could not be opened at startup although their disk is healthy.
 
-They are remembered, so that no empty log is made in their place. One that only lacked room or descriptors can be opened later; one in a
-format that this release does not know stays closed, and costs its partition, not its directory.
+They are remembered so that no empty log is created in their place. A log that only lacked disk space or file descriptors can be opened
+later. A log in an unsupported format stays closed, which takes its partition offline but not its directory.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ class UnopenedLogs:
         del self._waiting[partition]
 
     def rename(self, partition: TopicPartition, name: str) -> bool:
-        """Nobody wants the log any more: forget it, and give its directory another name; False if that is out of reach.
+        """Forget a log that is no longer needed, and rename its directory. Returns False if its log directory is offline.
 
         Raises:
             OSError: the disk failed.
@@ -47,11 +47,11 @@ class UnopenedLogs:
         return directory.is_online
 
     def open(self, partition: TopicPartition) -> Log | None:
-        """Try again; None if there is no log any more. It has to be forgotten here when it has been taken in.
+        """Retry opening a log. Returns None if it no longer exists. Call `forget` once the log has been adopted.
 
         Raises:
             OSError: the disk failed.
-            StorageFailure: the log still cannot be opened; for want of room or descriptors (`NoRoom`), or for good.
+            StorageFailure: the log still cannot be opened, either temporarily (`NoRoom`) or permanently.
         """
         directory, found = self._waiting[partition]
         if not directory.is_online:

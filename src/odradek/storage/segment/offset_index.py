@@ -23,7 +23,7 @@ _POSITION_IN_ENTRY: Final = 4
 
 
 class OffsetIndex:
-    """The offset index of the segment that begins at `base_offset`."""
+    """The offset index of the segment that starts at `base_offset`."""
 
     __slots__ = ("_base_offset", "entries")
 

@@ -54,7 +54,7 @@ class TimestampAt(NamedTuple):
 
 @final
 class Segment:
-    """The segment that begins at `base_offset`."""
+    """The segment that starts at `base_offset`."""
 
     __slots__ = (
         "_created_ms",

@@ -46,7 +46,7 @@ class Segments:
             del self._segments[index - 1]
 
     def floor(self, offset: int) -> Segment | None:
-        """The last segment that begins at or before `offset`."""
+        """The last segment that starts at or before `offset`."""
         index = self._count_up_to(offset)
         return self._segments[index - 1] if index else None
 
@@ -70,7 +70,7 @@ class Segments:
         return sum(segment.size for segment in self._segments)
 
     def _count_up_to(self, offset: int) -> int:
-        """How many segments begin at or before `offset`. Unlike `bisect` this needs neither a list of the offsets nor a key function."""
+        """How many segments start at or before `offset`. Unlike `bisect` this needs neither a list of the offsets nor a key function."""
         low, high = 0, len(self._segments)
         while low < high:
             middle = (low + high) // 2

@@ -24,7 +24,7 @@ _OFFSET_IN_ENTRY = 8
 
 
 class TimeIndex:
-    """The time index of the segment that begins at `base_offset`."""
+    """The time index of the segment that starts at `base_offset`."""
 
     __slots__ = ("_base_offset", "_last", "entries")
 

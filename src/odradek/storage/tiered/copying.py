@@ -1,7 +1,7 @@
-"""Which segments of a log are to be copied to the remote store, and what belongs to each (`RemoteLogManager.RLMCopyTask`).
+"""Selects the segments to copy to the remote store, and collects their files (`RemoteLogManager.RLMCopyTask`).
 
-A segment may go when nothing more is appended to it and all that is in it is committed and decided: it ends at or below the last stable
-offset. Segments are copied in order, so the store has the log without a gap up to some offset.
+A segment is eligible once it is closed and ends at or below the last stable offset. Segments are copied in order, so the store holds a
+gapless prefix of the log.
 """
 
 from __future__ import annotations
@@ -23,14 +23,14 @@ from odradek.storage.tiered.store import IndexType, ReadableFile, SegmentFiles
 
 
 class Candidate(NamedTuple):
-    """A segment that may be copied; `end_offset` is where the next one begins."""
+    """A segment that is eligible for copying. `end_offset` is the next segment's base offset."""
 
     segment: Segment
     end_offset: int
 
 
 def candidates(log: Log) -> list[Candidate]:
-    """The segments behind what is copied that can be copied now, the oldest first."""
+    """The segments that are not copied yet and are eligible now, oldest first."""
     first_offset = max(log.highest_remote_offset + 1, log.log_start_offset)
     last_stable_offset = log.last_stable_offset
     found = []
@@ -44,13 +44,13 @@ def candidates(log: Log) -> list[Candidate]:
 
 
 def only_local_sizes(log: Log) -> list[int]:
-    """The bytes of each segment that is not in the remote store, the last of which still grows."""
+    """The size of each segment that is not in the remote store, including the active one."""
     log_end_offset = log.log_end_offset
     return [segment.size for segment in log.segments if log.segments.end_offset_of(segment, log_end_offset) > log.highest_remote_offset + 1]
 
 
 def describe(log: Log, candidate: Candidate, *, broker_id: NodeId, now_ms: int, rng: random.Random) -> RemoteSegment:
-    """What is remembered of the copy that is about to begin."""
+    """Build the metadata of a copy that is about to start."""
     segment, end_offset = candidate
     assert log.topic_id is not None, "a log without a topic id is not copied"
     latest = segment.max_timestamp().timestamp
@@ -70,7 +70,7 @@ def describe(log: Log, candidate: Candidate, *, broker_id: NodeId, now_ms: int, 
 
 
 class SegmentSources(NamedTuple):
-    """The files of a segment, opened where the log is owned, to be read in a thread. They stay open whatever becomes of the log."""
+    """A segment's files, opened on the event loop to be read in a thread. They stay open whatever happens to the log."""
 
     log: ReadableFile
     indexes: Mapping[IndexType, tuple[ReadableFile, int]]
@@ -85,16 +85,16 @@ class SegmentSources(NamedTuple):
             OSError: the disk could not be read, or the log start has passed the segment and its snapshot is gone.
         """
         indexes = {index: file.pread(size, 0) for index, (file, size) in self.indexes.items()}
-        # Nobody takes a snapshot of no producers.
+        # No snapshot is written when there are no producers.
         snapshot = encode_snapshot(()) if self.producer_snapshot is None else self.filesystem.read_bytes(self.producer_snapshot)
         return SegmentFiles(self.log, {**indexes, IndexType.PRODUCER_SNAPSHOT: snapshot, IndexType.LEADER_EPOCH: self.leader_epochs})
 
 
 def open_sources(log: Log, candidate: Candidate) -> SegmentSources:
-    """What is copied of a segment.
+    """Open the files to copy for a segment.
 
     Raises:
-        OSError: the disk could not be asked, or has no room for index entries that still wait in memory.
+        OSError: the disk failed, or has no space for buffered index entries.
     """
     segment, end_offset = candidate
     segment.write_indexes()

@@ -20,12 +20,12 @@ from odradek.storage.tiered.lineage import copied_offset, is_of_lineage, with_re
 from odradek.storage.tiered.remote_log import RemoteLog
 from odradek.storage.tiered.remote_segment import RemoteSegment, SegmentState
 
-# A copy that another broker began, and has neither finished nor given up after this time, is nobody's any more.
+# A copy by another broker that is still unfinished after this time counts as abandoned.
 ABANDONED_COPY_MS = 6 * 3_600_000
 
 
 class Expiry(Enum):
-    """Why a remote segment goes."""
+    """Why a remote segment is deleted."""
 
     LOG_START = "it is below the log start offset"
     SIZE = "the log is larger than retention.bytes"
@@ -37,7 +37,7 @@ class Expiry(Enum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LogState:
-    """What the leader has of the log, and how much of it may be kept. `only_local_bytes` are not in the remote store yet."""
+    """The leader's log state and retention limits. `only_local_bytes` are not in the remote store yet."""
 
     node_id: NodeId
     epochs: Sequence[EpochStart]
@@ -51,14 +51,14 @@ class LogState:
 
 @dataclass(slots=True)
 class Expiration:
-    """The segments that go, each with the reason, and where the log begins from now on; None if that stays."""
+    """The segments to delete, each with its reason, and the new log start offset, which is None if unchanged."""
 
     log_start_offset: int | None = None
     segments: list[tuple[RemoteSegment, Expiry]] = field(default_factory=list)
 
 
 def expire(remote: RemoteLog, log: LogState, now_ms: int, being_copied: Container[Uuid] = ()) -> Expiration:
-    """Decide what goes. `being_copied` are the segments whose copy this node has not finished yet."""
+    """Decide which segments to delete. `being_copied` are the segments that this node is still copying."""
     epochs = with_records(log.epochs)
     found = Expiration()
     readable: list[RemoteSegment] = []
@@ -77,7 +77,7 @@ def expire(remote: RemoteLog, log: LogState, now_ms: int, being_copied: Containe
 
 
 def _leftover(remote: RemoteLog, segment: RemoteSegment, log: LogState, epochs: Sequence[EpochStart], now_ms: int) -> Expiry | None:
-    """Why a segment goes whatever the limits are, if it does."""
+    """The reason to delete a segment regardless of the retention limits, if there is one."""
     if segment.state is SegmentState.DELETE_STARTED:
         return Expiry.NOT_DELETED
     if segment.state is SegmentState.COPY_STARTED:

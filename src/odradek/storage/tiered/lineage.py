@@ -1,7 +1,8 @@
-"""Which remote segments belong to the log as its leader has it, by leader epochs (KIP-405, `RemoteLogManager`).
+"""Uses leader epochs to determine which remote segments belong to the leader's log (KIP-405, `RemoteLogManager`).
 
-A broker that led alone for a while can have copied records that the cluster has lost since. They have offsets of the log, and epochs that
-the log does not have, or has elsewhere: such segments are not of this lineage, and neither readers nor retention may take them for the log.
+A broker that was an isolated leader may have copied records that the cluster has since lost. Their offsets are in the log's range, but
+their epochs are missing from the log or start elsewhere. Such segments are not of this lineage, and neither readers nor retention may treat
+them as part of the log.
 """
 
 from __future__ import annotations
@@ -18,16 +19,16 @@ NOTHING_COPIED = -1
 
 
 def with_records(epochs: Sequence[EpochStart]) -> list[EpochStart]:
-    """`epochs`, in order, without those that have no record: the next begins where they do."""
+    """`epochs` without the empty ones, whose successor starts at the same offset."""
     followed = [entry for entry, following in pairwise(epochs) if entry.start_offset < following.start_offset]
     return [*followed, *epochs[-1:]]
 
 
 def is_of_lineage(segment: RemoteSegment, epochs: Sequence[EpochStart], log_end_offset: int) -> bool:
-    """Whether the log holds, or held before its start moved, what is in `segment`.
+    """Whether the log holds the records of `segment`, or held them before its start moved.
 
-    `epochs` are those of the log that have records. The first may begin later than in the segment, because the log start has moved into it;
-    of the others, each has to begin where the segment says, and the last may not end within the segment.
+    `epochs` are the log's non-empty epochs. The first may start later than in the segment, because the log start has moved into it. The
+    others must start at the same offsets as in the segment, and the last must not end within the segment.
     """
     own = with_records([EpochStart(epoch, start) for epoch, start in sorted(segment.leader_epochs.items())])
     known = [entry for entry in own if epochs and entry.epoch >= epochs[0].epoch]
@@ -46,10 +47,10 @@ def is_of_lineage(segment: RemoteSegment, epochs: Sequence[EpochStart], log_end_
 
 
 def copied_offset(remote: RemoteLog, epochs: Sequence[EpochStart], local_start_offset: int, log_end_offset: int) -> int:
-    """The last offset up to which the store has all that is on the local disk, -1 if it has nothing of the log.
+    """The last offset up to which the store has everything that is on the local disk; -1 if it has nothing of the log.
 
-    Kafka asks what was ever copied of each epoch. That is too much to let go of local segments by: where remote storage was disabled
-    and enabled again, the store has deleted what it had.
+    Kafka uses the highest offset ever copied in each epoch. That is not safe for deleting local segments: if remote storage was disabled
+    and enabled again, the store has deleted its segments.
     """
     offset = local_start_offset
     if epochs and offset < epochs[0].start_offset:
@@ -62,7 +63,7 @@ def copied_offset(remote: RemoteLog, epochs: Sequence[EpochStart], local_start_o
         segment = remote.segment_at(epochs[position].epoch, offset) if position >= 0 else None
         if segment is None:
             break
-        # What was copied of an epoch beyond its end in this log is of another lineage.
+        # Records copied beyond the epoch's end in this log belong to another lineage.
         epoch_end = epochs[position + 1].start_offset if position + 1 < len(epochs) else log_end_offset
         offset = min(segment.end_offset_of(epochs[position].epoch) + 1, epoch_end)
     if offset > local_start_offset or any(segment.end_offset == offset - 1 for segment in remote.segments() if _is_readable(segment)):
@@ -71,7 +72,7 @@ def copied_offset(remote: RemoteLog, epochs: Sequence[EpochStart], local_start_o
 
 
 def epochs_between(epochs: Sequence[EpochStart], start_offset: int, end_offset: int) -> Mapping[int, int]:
-    """The epochs of the records from `start_offset` to before `end_offset`, with the offset at which each begins there."""
+    """The epochs of the records in [`start_offset`, `end_offset`), each with its first offset in that range."""
     first = max(0, bisect_right(epochs, start_offset, key=_start_of) - 1)
     return {entry.epoch: max(entry.start_offset, start_offset) for entry in epochs[first:] if entry.start_offset < end_offset}
 

@@ -1,6 +1,6 @@
-"""Records of `__remote_log_metadata` as bytes, and the partition in which those of a user's partition are (`RemoteLogMetadataSerde`).
+"""Serializes `__remote_log_metadata` records and maps user partitions to its partitions (`RemoteLogMetadataSerde`).
 
-The frame is that of the cluster's metadata: `frame version, record type, record version` as unsigned varints, then the message. Keys are
+The framing is that of the cluster metadata: `frame version, record type, record version` as unsigned varints, then the message. Keys are
 null.
 """
 
@@ -21,7 +21,7 @@ from odradek.storage.tiered.remote_log import RemoteLogRecord
 from odradek.wire.varint import read_unsigned_varint, write_unsigned_varint
 
 FRAME_VERSION: Final = 1
-# Every fetch of old records asks for one.
+# The mapping is cached because every remote fetch needs it.
 PARTITIONS_REMEMBERED_MAX: Final = 10_000
 
 _TYPE_BY_KEY: Final[dict[int, type[RemoteLogRecord]]] = {
@@ -44,10 +44,10 @@ def encode_remote_record(record: RemoteLogRecord) -> bytes:
 
 
 def decode_remote_record(data: bytes) -> RemoteLogRecord:
-    """The record that `data` frames.
+    """Decode a framed record.
 
     Raises:
-        CorruptRecords: the bytes are none, or of a kind or version that this release does not know.
+        CorruptRecords: the bytes are invalid, or have a type or version that this release does not know.
     """
     try:
         frame_version, position = read_unsigned_varint(data, 0)
@@ -63,7 +63,7 @@ def decode_remote_record(data: bytes) -> RemoteLogRecord:
 
 
 def identity_of(record: RemoteLogRecord) -> tuple[Uuid, int]:
-    """The topic id and the index of the partition that a record speaks of."""
+    """The topic id and partition index that a record refers to."""
     if isinstance(record, RemotePartitionDeleteMetadataRecord):
         return record.topic_id_partition.id, record.topic_id_partition.partition
     partition = record.remote_log_segment_id.topic_id_partition

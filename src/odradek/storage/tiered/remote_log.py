@@ -1,11 +1,11 @@
-"""What one partition has in the remote store, by leader epoch (`RemoteLogMetadataCache`, KIP-405).
+"""One partition's remote segments, by leader epoch (`RemoteLogMetadataCache`, KIP-405).
 
-The truth is `__remote_log_metadata`; `replay` applies one of its records and is all that changes anything here. A record that cannot
-follow what is known is dropped, as Kafka does: a topic that is read again from its beginning repeats itself.
+`__remote_log_metadata` is the source of truth, and only `replay` of its records changes this state. A record with an invalid state
+transition is dropped, as in Kafka, because rereading the topic from the start repeats records.
 
-Segments are found by leader epoch and offset together. After an unclean election two leaders can have copied different records with the
-same offsets, and only the epoch tells which of them belong to the log. In each epoch the segments that can be read lie in order; one that
-another copy covers is kept aside, as are those on their way in or out, so that expiration finds and removes them.
+Segments are looked up by leader epoch and offset together. After an unclean election, two leaders may have copied different records with
+the same offsets, and only the epoch identifies those of the log. Each epoch keeps its readable segments in order. Segments that another
+copy covers, or that are being copied or deleted, are kept aside so that expiration finds and removes them.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ RemoteLogRecord = RemoteLogSegmentMetadataRecord | RemoteLogSegmentMetadataUpdat
 
 
 class RemoteLog:
-    """The segments of one partition that are in the remote store, or on their way into it or out of it."""
+    """The segments of one partition that are in the remote store, or are being copied or deleted."""
 
     __slots__ = ("_deleted", "_epochs", "_segments")
 
@@ -70,7 +70,7 @@ class RemoteLog:
         return next((end for start, end in self._deleted if start <= offset < end), offset)
 
     def segments(self, leader_epoch: int | None = None) -> list[RemoteSegment]:
-        """All segments that are not deleted for good, in every state, by start offset; of one epoch, or of all."""
+        """The segments whose deletion has not finished, in any state, sorted by start offset; for one epoch or for all."""
         found: Collection[RemoteSegment] = self._segments.values()
         if leader_epoch is not None:
             epoch = self._epochs.get(leader_epoch)
@@ -88,10 +88,10 @@ class RemoteLog:
         return sum(segment.size for segment in self._readable())
 
     def replay(self, record: RemoteLogRecord) -> bool:
-        """Apply a record of `__remote_log_metadata`; says whether it could follow what is known.
+        """Apply a record of `__remote_log_metadata`. Returns False if its state transition is invalid.
 
         Raises:
-            ValueError: it has a state that nobody knows.
+            ValueError: the record has an unknown state.
         """
         if isinstance(record, RemotePartitionDeleteMetadataRecord):
             # Kafka defines it and writes none: the segments of a deleted partition are deleted one by one.
@@ -143,7 +143,7 @@ class RemoteLog:
 
 
 class _Extent(NamedTuple):
-    """Where the offsets of one leader epoch lie in a segment; both ends are inclusive."""
+    """The offset range of one leader epoch in a segment; both ends are inclusive."""
 
     start_offset: int
     end_offset: int
@@ -151,7 +151,7 @@ class _Extent(NamedTuple):
 
 
 class _EpochSegments:
-    """The segments of one leader epoch (`RemoteLogLeaderEpochState`): those a reader is sent to, by first offset, and all others."""
+    """The segments of one leader epoch (`RemoteLogLeaderEpochState`): the readable ones by first offset, and all others."""
 
     __slots__ = ("_aside", "_extents", "highest_offset")
 
@@ -188,7 +188,7 @@ class _EpochSegments:
         self.highest_offset = end_offset if self.highest_offset is None else max(self.highest_offset, end_offset)
 
     def set_aside(self, segment_id: Uuid) -> None:
-        """Readers do not find the segment any more, or not yet."""
+        """Hide the segment from readers."""
         self._remove(segment_id)
         self._aside[segment_id] = None
 

@@ -1,7 +1,7 @@
-"""What is known of one segment that was copied to the remote store, or is about to be (`RemoteLogSegmentMetadata`, KIP-405).
+"""The metadata of one segment that was or is being copied to the remote store (`RemoteLogSegmentMetadata`, KIP-405).
 
-It is written to `__remote_log_metadata` when the copy begins; every later state is an update of it. The id is drawn anew for each attempt,
-so what an attempt has left in the store can never be taken for another's. `end_offset` is inclusive, as in Kafka's records.
+It is written to `__remote_log_metadata` when the copy starts, and every later state is an update. Each attempt gets a new id, so the
+objects of two attempts cannot be confused. `end_offset` is inclusive, as in Kafka's records.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from odradek.protocol.internal_records.storage import (
 
 
 class SegmentState(IntEnum):
-    """How far a segment is on its way into the store and out of it; the numbers are those of Kafka's records."""
+    """The lifecycle of a remote segment. The numbers are those of Kafka's records."""
 
     COPY_STARTED = 0
     COPY_FINISHED = 1
@@ -32,7 +32,7 @@ class SegmentState(IntEnum):
     DELETE_FINISHED = 3
 
 
-# What may follow each state; None is a segment that nobody has heard of. A state may follow itself: records are read again after a restart.
+# The valid successors of each state; None is an unknown segment. A state may repeat, because records are reread after a restart.
 TRANSITIONS: Final[Mapping[SegmentState | None, frozenset[SegmentState]]] = {
     None: frozenset({SegmentState.COPY_STARTED}),
     SegmentState.COPY_STARTED: frozenset({SegmentState.COPY_STARTED, SegmentState.COPY_FINISHED, SegmentState.DELETE_STARTED}),
@@ -71,7 +71,7 @@ class RemoteSegment:
     def update_record(
         self, state: SegmentState, *, broker_id: NodeId, now_ms: int, custom_metadata: bytes | None = None
     ) -> RemoteLogSegmentMetadataUpdateRecord:
-        """The record that brings the segment to `state`; custom metadata stays as it is unless there is new."""
+        """The record that moves the segment to `state`. It keeps the custom metadata unless new metadata is given."""
         partition = RemoteLogSegmentMetadataUpdateRecordTopicIdPartitionEntry(
             self.topic_partition.topic, self.topic_id, self.topic_partition.partition
         )
@@ -114,7 +114,7 @@ def segment_of(record: RemoteLogSegmentMetadataRecord) -> RemoteSegment:
     """The segment that `record` introduces.
 
     Raises:
-        ValueError: it has a state that nobody knows.
+        ValueError: the record has an unknown state.
     """
     identity = record.remote_log_segment_id
     partition = identity.topic_id_partition

@@ -1,8 +1,8 @@
-"""What tiered storage asks of a remote store (`RemoteStorageManager`, KIP-405).
+"""The interface of a remote store (`RemoteStorageManager`, KIP-405).
 
-The calls block and are made in threads, several at once. A segment is written once, under a name that its random id makes its own, and
-never changed: a copy that is done twice leaves what one leaves. `copy` returns when the store has said that it holds everything, and has
-been asked whether that is so; only then may the local segment go.
+The calls block and run concurrently in threads. A segment is written once, under a name with its random id, and never changed, so copying
+is idempotent. `copy` returns after the store has acknowledged the upload and a separate request has verified it. Only then may the local
+segment be deleted.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from odradek.storage.tiered.remote_segment import RemoteSegment
 
 
 class IndexType(Enum):
-    """What lies beside the batches of a copied segment; the values are the suffixes of the names in the store."""
+    """The files stored with a copied segment's batches. The values are their suffixes in the store."""
 
     OFFSET = "index"
     TIMESTAMP = "timeindex"
@@ -36,9 +36,9 @@ class ReadableFile(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class SegmentFiles:
-    """What is copied of a segment: the first `RemoteSegment.size` bytes of `log`, and the indexes as they are in files.
+    """The data to copy for a segment: the first `RemoteSegment.size` bytes of `log`, and the contents of the index files.
 
-    Only a segment without aborted transactions lacks its transaction index.
+    The transaction index is absent only if the segment has no aborted transactions.
     """
 
     log: ReadableFile
@@ -46,17 +46,17 @@ class SegmentFiles:
 
 
 class SegmentStore(Protocol):
-    """A place for segments: a bucket, a directory, or a dictionary in tests. Every method raises `StoreUnavailable` and `StoreRefused`."""
+    """Stores segments in a bucket, a directory, or a dictionary in tests. Every method can raise `StoreUnavailable` and `StoreRefused`."""
 
     def copy(self, segment: RemoteSegment, files: SegmentFiles) -> bytes | None:
-        """Store the segment; what the store wants to be given back with it (Kafka's custom metadata)."""
+        """Store the segment. Returns the store's custom metadata, which is passed back with later calls."""
         ...
 
     def stream(self, segment: RemoteSegment, start: int, end: int) -> Iterator[bytes | memoryview]:
-        """The bytes of the log from position `start` to before `end`, as they come; fewer only where the segment ends.
+        """Stream the bytes of the log in [`start`, `end`), clipped to the segment's size.
 
         Raises:
-            NotInStore: the segment is not there, or not any more. This and all other errors may come between two chunks.
+            NotInStore: the segment is missing. This and all other errors can occur between two chunks.
         """
         ...
 
@@ -69,21 +69,21 @@ class SegmentStore(Protocol):
         ...
 
     def delete(self, segment: RemoteSegment) -> None:
-        """Remove all that there is of the segment; no error when there is nothing."""
+        """Remove all objects of the segment. Missing objects are not an error."""
         ...
 
 
 class StoreError(OdradekError):
-    """A remote store did not do what it was asked for."""
+    """A request to a remote store failed."""
 
 
 class NotInStore(StoreError):
-    """What was asked for is not there: it has expired, or the store has lost it."""
+    """The requested object is missing: it has expired, or the store has lost it."""
 
 
 class StoreUnavailable(StoreError):
-    """The store did not respond, or is busy. It may have done what it was asked for; the same call can be made again."""
+    """The store did not respond or is busy. The request may have taken effect, and can be retried."""
 
 
 class StoreRefused(StoreError):
-    """The store said no, and will until somebody changes something: credentials, permissions, the bucket."""
+    """The store rejected the request, and will until an operator fixes the credentials, the permissions or the bucket."""

@@ -1,4 +1,4 @@
-"""What the library for object stores (obstore) says of a failure, in one line with the store's own code and message."""
+"""Condenses an obstore error into one line with the store's error code and message."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ _CODE_AND_MESSAGE: Final = re.compile(r"<Code>([^<]+)</Code>\s*<Message>([^<\n]*
 
 
 def reason(text: str) -> str:
-    """The library appends a page of its own state, which may hold more than a log should; of XML code and message are enough."""
+    """Drop the library's state dump, which may hold more than should be logged, and keep only the code and message of an XML body."""
     first_line = text.strip().partition("\n")[0]
     body = _RESPONSE_BODY.search(first_line)
     if body is None:

@@ -1,8 +1,8 @@
-"""Indexes of remote segments on the local disk, so that a search in them is one in a file (`RemoteIndexCache.java`).
+"""Caches the indexes of remote segments on the local disk, so that lookups are file searches (`RemoteIndexCache.java`).
 
-They lie where Kafka has them, in `remote-log-index-cache` of the first log directory, as `<start offset>_<segment id>.<suffix>`. What was
-not used for longest goes when they are too many, and everything goes at a start: a crash may have left half of a file. Where the disk
-has no room for an index, it is used from memory.
+As in Kafka, they are stored in `remote-log-index-cache` of the first log directory, as `<start offset>_<segment id>.<suffix>`. The least
+recently used are evicted first. The cache is cleared at startup, because a crash may have left partial files. If the disk has no space for
+an index, it is used from memory.
 """
 
 from __future__ import annotations
@@ -29,9 +29,9 @@ class _CachedIndex(NamedTuple):
 
 @final
 class RemoteIndexCache:
-    """The indexes in `directory`, which nobody else uses. May be called from any thread.
+    """The index cache, which owns `directory`. Thread-safe.
 
-    `bytes_max` is `remote.log.index.file.cache.total.size.bytes`, `unused_max_ms` is `remote.log.index.file.cache.ttl.ms`.
+    `bytes_max` is `remote.log.index.file.cache.total.size.bytes`, and `unused_max_ms` is `remote.log.index.file.cache.ttl.ms`.
     """
 
     __slots__ = ("_clock", "_directory", "_filesystem", "_indexes", "_lock", "_size", "_store", "bytes_max", "unused_max_ms")
@@ -44,26 +44,26 @@ class RemoteIndexCache:
         self._directory = directory
         self._clock = clock
         self._lock = Lock()
-        # By path, those used last at the end.
+        # By path, most recently used last.
         self._indexes: OrderedDict[str, _CachedIndex] = OrderedDict()
         self._size = 0
         self.bytes_max = bytes_max
         self.unused_max_ms = unused_max_ms
 
     def begin_empty(self) -> None:
-        """Remove what an earlier run has left.
+        """Remove the files of an earlier run.
 
         Raises:
-            OSError: the disk refused.
+            OSError: the disk failed.
         """
         self._filesystem.remove_tree(self._directory)
         self._filesystem.make_directories(self._directory)
 
     def open(self, segment: RemoteSegment, index: IndexType) -> File:
-        """The index, as it was when the segment was copied.
+        """Open an index as it was when the segment was copied.
 
         Raises:
-            StoreError: it is not here, and the store did not give it.
+            StoreError: it is not cached, and could not be read from the store.
         """
         path = f"{self._directory}/{segment.start_offset}_{uuid_to_text(segment.segment_id)}.{index.value}"
         with self._lock:
@@ -81,7 +81,7 @@ class RemoteIndexCache:
         try:
             file = self._filesystem.open(path)
         except OSError:
-            # Somebody has tidied up, or too many files are open: the store has it.
+            # The file was removed, or too many files are open. Fall back to the store.
             self._forget(path)
             return None
         self._indexes[path] = _CachedIndex(known.size, self._clock.monotonic_ms())
@@ -101,7 +101,7 @@ class RemoteIndexCache:
         return file
 
     def _evict(self) -> None:
-        """Let go of what is too much or too old; who has such an index open reads on."""
+        """Evict indexes over the size or age limit. Readers that have one open are not affected."""
         now_ms = self._clock.monotonic_ms()
         while self._indexes:
             path, oldest = next(iter(self._indexes.items()))
@@ -115,5 +115,5 @@ class RemoteIndexCache:
         try:
             self._filesystem.unlink(path)
         except OSError:
-            # It takes room until the next start, and is written anew when it is needed.
+            # The file uses disk space until the next start, and is rewritten if it is needed again.
             return

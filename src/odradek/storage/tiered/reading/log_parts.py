@@ -1,8 +1,8 @@
-"""Which remote segments are a log's own, and how much of each.
+"""Determines which remote segments belong to a log, and up to which offset.
 
-After an election two leaders may have copied different records with the same offsets. A log knows by its leader epochs which are its own
-(KIP-101), and a segment says where its epochs begin: the two agree up to some offset, and from there on the segment is another history's.
-Kafka looks for the segment in this way, too, but then reads on to its end.
+After an election, two leaders may have copied different records with the same offsets. A log identifies its own by leader epochs (KIP-101),
+and a segment records where its epochs start. The two agree up to some offset, after which the segment belongs to another history. Kafka
+finds the segment in the same way, but then reads it to its end.
 """
 
 from __future__ import annotations
@@ -18,23 +18,23 @@ from odradek.storage.tiered.remote_segment import RemoteSegment
 
 
 class RemotePart(NamedTuple):
-    """A remote segment, which is the log's from the offset that was asked for up to before `upper_bound`."""
+    """A remote segment that belongs to the log from the requested offset up to the exclusive `upper_bound`."""
 
     segment: RemoteSegment
     upper_bound: int
 
 
 def part_at(remote_log: RemoteLog, epochs: LeaderEpochs, offset: int) -> RemotePart | None:
-    """The part of a log that holds `offset`; None if the store has it not, or nobody knows in which epoch it was written."""
+    """The part of a log that holds `offset`. None if the store lacks it, or its epoch is unknown."""
     epoch = epochs.epoch_for_offset(offset)
     segment = remote_log.segment_at(epoch, offset)
     return None if segment is None else RemotePart(segment, _agreed_end(segment, epochs.entries, epoch))
 
 
 def parts_between(remote_log: RemoteLog, epochs: LeaderEpochs, offset: int, upper_bound: int) -> Iterator[RemotePart]:
-    """The parts of a log with offsets from `offset` to before `upper_bound`, in order.
+    """The parts of a log with offsets in [`offset`, `upper_bound`), in order.
 
-    What the store lacks is passed over: its oldest segments may have expired before this replica hears of it.
+    Ranges that the store lacks are skipped, because its oldest segments may expire before this replica learns of it.
     """
     while offset < upper_bound:
         part = part_at(remote_log, epochs, offset)
@@ -73,10 +73,10 @@ def first_offset_kept(remote_log: RemoteLog, epochs: LeaderEpochs, log_start_off
 
 
 def _agreed_end(segment: RemoteSegment, entries: Sequence[EpochStart], epoch: int) -> int:
-    """The first offset behind `epoch`'s beginning at which the segment has not what the log has."""
+    """The first offset after the start of `epoch` at which the segment diverges from the log."""
     end = segment.end_offset + 1
     if entries and entries[-1].epoch <= epoch and max(segment.leader_epochs, default=epoch) <= epoch:
-        # Nothing came later in either of them, as nearly always: this is asked for every fetch.
+        # The common case, checked on every fetch: neither has a later epoch.
         return end
     own = [entry for entry in entries if entry.epoch > epoch]
     its = [entry for entry in _epochs_with_records(segment.leader_epochs) if entry.epoch > epoch]
@@ -87,6 +87,6 @@ def _agreed_end(segment: RemoteSegment, entries: Sequence[EpochStart], epoch: in
 
 
 def _epochs_with_records(leader_epochs: Mapping[int, int]) -> list[EpochStart]:
-    """Without the epochs of leaders that wrote nothing; a log does not remember them either."""
+    """Drop the epochs of leaders that wrote nothing, as the log does."""
     entries = [EpochStart(epoch, start_offset) for epoch, start_offset in leader_epochs.items()]
     return [entry for entry, following in pairwise(entries) if entry.start_offset < following.start_offset] + entries[-1:]

@@ -1,13 +1,12 @@
-"""The batches of remote segments, read in pieces ahead of their readers.
+"""Reads the batches of remote segments in pieces, with read-ahead.
 
-A store takes milliseconds to begin with an answer, so what a reader will want next is asked for before it does, and more of it the longer
-he goes on in order: some pieces with one request then, which costs stores less, and a small segment as the whole object that it is. Pieces
-have fixed places in their segments: readers of the same records share them, and one that gave up waiting finds his piece the next time.
-What is there stays as the store's library gave it, and is sent from where it lies (`HeldRange`).
+A store takes milliseconds to start responding, so pieces are requested before a reader needs them. The read-ahead grows while a reader
+stays sequential: several pieces, or a whole small segment, then share one request, which is cheaper. Pieces have fixed positions in their
+segments, so readers of the same records share them, and a reader that timed out finds its piece on its next fetch. The data stays in the
+store library's buffers and is sent from there (`HeldRange`).
 
-Nobody waits for work that has not begun: a piece that is planned and needed is read by whoever needs it, so that readers can never wait for
-a thread that waits for them. What a reader has not asked for is read by threads that nobody else wants: `read_later` says no when there is
-none.
+No reader waits for work that has not started. A reader that needs a planned piece reads it itself, which rules out a deadlock on the thread
+pool. Read-ahead uses only idle threads: `read_later` returns False if there is none.
 """
 
 from __future__ import annotations
@@ -23,15 +22,15 @@ from odradek.storage.tiered.reading.read_only_file import HeldRange
 from odradek.storage.tiered.remote_segment import RemoteSegment
 from odradek.storage.tiered.store import NotInStore, SegmentStore
 
-# As large that a store's time to begin does not matter; as small that the first records are not late.
+# Large enough to hide the store's latency, and small enough that the first records arrive quickly.
 PIECE_BYTES: Final = 8 << 20
-# How far ahead is read for who goes on in order, and for who has just come.
+# The read-ahead for a sequential reader, and for a new one.
 PIECES_AHEAD_MAX: Final = 4
 PIECES_AHEAD_AT_FIRST: Final = 1
-# With so many pieces ahead nothing more is planned, so that the next request is again for some pieces.
+# With this many pieces ahead, no more are planned, so that the next request again covers several pieces.
 PIECES_AHEAD_ENOUGH: Final = 2
 READ_AHEAD_BYTES: Final = PIECES_AHEAD_ENOUGH * PIECE_BYTES
-# Of all segments together. Some readers at different places have what they need next, and more of them still read, piece by piece.
+# The limit for all segments together. It holds the read-ahead of several readers; further readers still work, piece by piece.
 CACHED_BYTES_MAX: Final = 128 << 20
 
 ReadLater = Callable[[Callable[[], None]], bool]
@@ -39,13 +38,13 @@ ReadLater = Callable[[Callable[[], None]], bool]
 
 @final
 class _Piece:
-    """A piece that is planned, being read, or there. Who sets `is_begun` reads it."""
+    """A piece that is planned, being read, or cached. The thread that sets `is_begun` reads it."""
 
     __slots__ = ("chunks", "error", "is_begun", "is_done", "is_wanted")
 
     def __init__(self) -> None:
         self.is_begun = False
-        # Whether a reader has come as far as this.
+        # Whether a reader has reached this piece.
         self.is_wanted = False
         self.is_done = Event()
         self.chunks: list[memoryview] = []
@@ -65,26 +64,26 @@ class SegmentPieces:
     def __init__(
         self, store: SegmentStore, read_later: ReadLater, *, piece_bytes: int = PIECE_BYTES, cached_bytes_max: int = CACHED_BYTES_MAX
     ) -> None:
-        """`read_later` has something done in a thread, unless all are in use."""
+        """`read_later` runs a function in a thread, unless all threads are busy."""
         self._store = store
         self._read_later = read_later
         self._piece_bytes = piece_bytes
         self._pieces_max = max(1, cached_bytes_max // piece_bytes)
         self._lock = Lock()
-        # By segment and number, those used last at the end.
+        # By segment and number, most recently used last.
         self._pieces: OrderedDict[tuple[Uuid, int], _Piece] = OrderedDict()
 
     def hold(self, segment: RemoteSegment, start: int, end: int) -> HeldRange:
-        """The bytes of the segment's log from `start` to before `end`, or to its end.
+        """The bytes of the segment's log in [`start`, `end`), clipped to its size.
 
         Raises:
-            StoreError: the store did not give them. The next call asks it again.
+            StoreError: the read failed. The next call retries it.
         """
         numbers = self._numbers(segment, start, end)
         return self._cut(segment, numbers, start, end, [self._piece(segment, number) for number in numbers])
 
     def hold_cached(self, segment: RemoteSegment, start: int, end: int) -> HeldRange | None:
-        """As `hold`, but never waits for the store: None unless all is in memory."""
+        """Like `hold`, but never waits for the store. Returns None unless the whole range is in memory."""
         numbers = self._numbers(segment, start, end)
         pieces = []
         with self._lock:
@@ -99,7 +98,7 @@ class SegmentPieces:
         return self._cut(segment, numbers, start, end, pieces)
 
     def expect(self, segment: RemoteSegment) -> None:
-        """Somebody comes to the end of the segment before this one: have its beginning ready."""
+        """Prefetch the start of a segment, because a reader is near the end of the previous one."""
         if segment.size:
             self._plan(segment, 0, self._ahead_max(segment))
 
@@ -108,7 +107,7 @@ class SegmentPieces:
         return -(-segment.size // self._piece_bytes)
 
     def _numbers(self, segment: RemoteSegment, start: int, end: int) -> range:
-        """Of the pieces in which the range lies."""
+        """The numbers of the pieces that cover the range."""
         end = min(end, segment.size)
         return range(start // self._piece_bytes, (end - 1) // self._piece_bytes + 1) if start < end else range(0)
 
@@ -142,7 +141,7 @@ class SegmentPieces:
         return piece
 
     def _read_ahead(self, segment: RemoteSegment, number: int) -> None:
-        """Plan what comes behind piece `number`, which a reader has just got."""
+        """Plan the pieces after piece `number`, which a reader has just received."""
         segment_id = segment.segment_id
         with self._lock:
             before = self._pieces.get((segment_id, number - 1))
@@ -154,13 +153,13 @@ class SegmentPieces:
             self._plan(segment, missing, number + 1 + (self._ahead_max(segment) if is_in_order else PIECES_AHEAD_AT_FIRST))
 
     def _ahead_max(self, segment: RemoteSegment) -> int:
-        """How far ahead to read for who reads the segment, so that it does not take the place of what others need next."""
+        """The read-ahead for this segment, limited so that it does not evict the pieces that other readers need next."""
         with self._lock:
             read_ahead = {segment_id for (segment_id, _), piece in self._pieces.items() if not piece.is_wanted}
         return max(1, min(PIECES_AHEAD_MAX, self._pieces_max // (2 * len(read_ahead | {segment.segment_id}))))
 
     def _plan(self, segment: RemoteSegment, first: int, end: int) -> None:
-        """Have the pieces from `first` to before `end` read by a thread that is left, as far as nobody has planned them."""
+        """Schedule the pieces in [`first`, `end`) on an idle thread, up to the first one that is already planned."""
         end = min(end, self._count(segment))
         with self._lock:
             missing = list(takewhile(lambda number: (segment.segment_id, number) not in self._pieces, range(first, end)))
@@ -178,7 +177,7 @@ class SegmentPieces:
                     self._pieces.pop((segment.segment_id, number), None)
 
     def _fetch(self, segment: RemoteSegment, first: int, pieces: Sequence[_Piece]) -> None:
-        """Read the pieces from number `first` on, without those that somebody reads or has read."""
+        """Read the pieces from number `first` on, skipping those that another thread has started."""
         position = 0
         while position < len(pieces):
             with self._lock:
@@ -190,7 +189,7 @@ class SegmentPieces:
             position += len(mine) + 1
 
     def _read_in_order(self, segment: RemoteSegment, first: int, pieces: Sequence[_Piece]) -> None:
-        """Read the pieces with one request; each can be used as soon as it is there."""
+        """Read the pieces with one request. Each is usable as soon as it arrives."""
         start = first * self._piece_bytes
         end = min(start + len(pieces) * self._piece_bytes, segment.size)
         try:
@@ -225,6 +224,6 @@ class SegmentPieces:
                     piece, room = following, self._piece_bytes
 
     def _evict(self) -> None:
-        """Forget what was not used for longest. Who reads it just now has it all the same."""
+        """Evict the least recently used pieces. Readers that hold one keep it."""
         while len(self._pieces) > self._pieces_max:
             self._pieces.popitem(last=False)

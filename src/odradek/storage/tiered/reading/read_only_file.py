@@ -1,4 +1,4 @@
-"""Files that are not on the disk and are only read: what is in memory, and what somewhere else gives piece by piece."""
+"""Read-only files that are backed by memory or by a remote source instead of the disk."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from odradek.base.errors import Misuse
 
 
 class ReadOnlyFile:
-    """A `File` without a descriptor, as long as whoever derives from it gives `size` and `pread`."""
+    """A `File` without a descriptor. Subclasses implement `size` and `pread`."""
 
     __slots__ = ()
 
@@ -55,7 +55,7 @@ class BytesInMemory(ReadOnlyFile):
 
 @final
 class HeldRange(ReadOnlyFile):
-    """A range of a larger file as one of its own: `chunks`, which stay in memory as long as this does."""
+    """A range of a larger file, presented as a separate file. It keeps its `chunks` in memory."""
 
     __slots__ = ("_chunks", "_size")
 
@@ -78,7 +78,7 @@ class HeldRange(ReadOnlyFile):
         return bytes(parts[0]) if len(parts) == 1 else b"".join(parts)
 
     def view(self, size: int, position: int) -> memoryview:
-        """At most `size` bytes from `position` as they lie in memory, up to where their chunk ends; none behind the last."""
+        """A view of at most `size` bytes from `position`, up to the end of their chunk. Empty past the last chunk."""
         for chunk in self._chunks:
             length = len(chunk)
             if position < length:

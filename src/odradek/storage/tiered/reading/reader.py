@@ -1,9 +1,9 @@
-"""Finds things in remote segments: a slice to send, a time, the transactions that were aborted. Blocks, and is called in threads.
+"""Lookups in remote segments: a slice to send, a timestamp, and aborted transactions. The calls block and run in threads.
 
-A remote segment is read as the same `Segment` that a local one is; only its files are others: pieces of batches from the store, and indexes
-from the cache. So what a reader gets cannot depend on where a segment lies.
+A remote segment uses the same `Segment` class as a local one, with different files: pieces of batches from the store, and indexes from the
+cache. Results therefore do not depend on where a segment is stored.
 
-A segment that was opened can be kept, by one owner: then what is in memory of it is found without waiting for anything.
+A single owner can keep an opened segment, and read its cached parts without blocking.
 """
 
 from __future__ import annotations
@@ -63,14 +63,14 @@ class RemoteReader:
     def __init__(self, pieces: SegmentPieces, indexes: RemoteIndexCache, filesystem: FileSystem) -> None:
         self._pieces = pieces
         self._indexes = indexes
-        # Segments want one; nothing is ever opened through it.
+        # `Segment` requires one, but no file is ever opened through it.
         self._open_files = OpenFiles(filesystem)
 
     def open(self, remote: RemoteSegment) -> Segment:
-        """The segment for `read`.
+        """Open a segment for `read`.
 
         Raises:
-            StoreError: the store did not give its index.
+            StoreError: its index could not be read from the store.
         """
         segment = self._segment(remote)
         segment.log.adopt(_RemoteBatches(self._pieces, remote))
@@ -89,14 +89,14 @@ class RemoteReader:
         following: RemoteSegment | None = None,
         never_waits: bool = False,
     ) -> LogSlice:
-        """As `Log.read`, within one part of the log, whose segment is open; `following` is the one that will be read next.
+        """Like `Log.read`, within one part of the log whose segment is open. `following` is the segment that will be read next.
 
-        Without data, `next_offset` says whether there is none (it is behind `offset`) or none that fits.
+        If the slice is empty, a `next_offset` past `offset` means that there is no data; otherwise no batch fits.
 
         Raises:
-            NotInMemory: only with `never_waits`, where the store or the disk would have to be waited for.
-            StoreError: the store did not give what is needed.
-            CorruptRecords: what it gave are no batches.
+            NotInMemory: `never_waits` is set, and the read would wait for the store or the disk.
+            StoreError: a read from the store failed.
+            CorruptRecords: the store returned invalid batches.
         """
         end_offset = min(part.upper_bound, upper_bound)
         upper: tuple[int, int] = (segment.size, end_offset)
@@ -123,8 +123,8 @@ class RemoteReader:
         """The first record in `parts` that is not earlier than `timestamp`.
 
         Raises:
-            StoreError: the store did not give what is needed.
-            CorruptRecords: what it gave are no batches.
+            StoreError: a read from the store failed.
+            CorruptRecords: the store returned invalid batches.
         """
         for part in parts:
             if part.segment.max_timestamp_ms < timestamp:
@@ -137,11 +137,11 @@ class RemoteReader:
         return None
 
     def aborted_transactions(self, segments: Sequence[RemoteSegment], first_offset: int, upper_bound: int) -> FoundTransactions:
-        """The aborted transactions with records from `first_offset` to before `upper_bound`, by the indexes of `segments`.
+        """The aborted transactions with records in [`first_offset`, `upper_bound`), from the indexes of `segments`.
 
         Raises:
-            StoreError: the store did not give an index.
-            CorruptIndex: it gave something else.
+            StoreError: an index could not be read from the store.
+            CorruptIndex: the store returned an invalid index.
         """
         found: list[AbortedTransaction] = []
         for remote in segments:

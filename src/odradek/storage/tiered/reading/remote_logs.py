@@ -1,4 +1,4 @@
-"""What readers of tiered storage ask whoever follows `__remote_log_metadata`."""
+"""The interface through which remote readers query the consumer of `__remote_log_metadata`."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from odradek.storage.tiered.remote_log import RemoteLog
 
 
 class RemoteLogs(Protocol):
-    """What the store has of each partition of this node. Asked by the owner of the logs, never from another thread."""
+    """The remote segments of each of this node's partitions. Only the thread that owns the logs may call it."""
 
     def remote_log(self, topic_id: Uuid, index: int) -> RemoteLog | None:
-        """None while that is not known yet: then nobody may conclude that the store has nothing."""
+        """Returns None while the metadata is not loaded, which does not mean that the store is empty."""
         ...
