@@ -11,7 +11,6 @@ import http.client
 import json
 import random
 import ssl
-import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -20,16 +19,13 @@ from urllib.parse import unquote, urlsplit
 
 from odradek.base.errors import Misuse
 from odradek.client.serialization import check_may_wait
+from odradek.net.http_client import HttpClient
 from odradek.serde.errors import RegistryUnreachable
 from odradek.serde.registered_schema import Refusal
 
 CONTENT_TYPE: Final = "application/vnd.schemaregistry.v1+json"
 RETRIED: Final = frozenset({408, 429, 500, 502, 503, 504})
 SUCCEEDED: Final = frozenset({200, 204, 207})
-# Even a large schema is about a megabyte, so a response above this limit is not from a registry.
-RESPONSE_BYTES_MAX: Final = 64 << 20
-# Per URL. Additional connections are closed after one request.
-IDLE_CONNECTIONS_MAX: Final = 8
 # A proxy's error page may be long, and its start is enough to identify it.
 FOREIGN_TEXT_MAX: Final = 200
 
@@ -101,11 +97,20 @@ class HttpExchange:
         self._authorization = authorization
         self._headers = {"Accept": CONTENT_TYPE, "Content-Type": CONTENT_TYPE, **headers}
         self._patience = patience
-        self._tls = tls
         self._rng = rng
         self._sleep = sleep
-        self._lock = threading.Lock()
-        self._idle: dict[RegistryAddress, list[http.client.HTTPConnection]] = {address: [] for address in addresses}
+        self._clients = {
+            address: HttpClient(
+                address.host,
+                address.port,
+                is_tls=address.is_tls,
+                timeout_s=patience.read_s,
+                connect_timeout_s=patience.connect_s,
+                tls=tls,
+                reuses_connections=True,
+            )
+            for address in addresses
+        }
 
     def ask(self, method: str, path: str, body: object = None) -> Any | Refusal:
         """Returns the JSON response, or the registry's error.
@@ -137,12 +142,8 @@ class HttpExchange:
 
     def close(self) -> None:
         """Closes the idle connections. The exchange can still be used."""
-        with self._lock:
-            idle = [connection for connections in self._idle.values() for connection in connections]
-            for connections in self._idle.values():
-                connections.clear()
-        for connection in idle:
-            connection.close()
+        for client in self._clients.values():
+            client.close()
 
     def _prefer(self, address: RegistryAddress) -> None:
         """Moves the URL that responded to the front, so that a URL that is down costs only one timeout."""
@@ -156,45 +157,8 @@ class HttpExchange:
             if "\n" in authorization or "\r" in authorization:
                 raise Misuse("the bearer token contains a line break; strip it if the token was read from a file")
             headers["Authorization"] = authorization
-        while True:
-            connection, is_used = self._connection(address)
-            try:
-                connection.request(method, address.prefix + path, data, headers)
-                response = connection.getresponse()
-                content = response.read(RESPONSE_BYTES_MAX + 1)
-            except BaseException as error:
-                connection.close()
-                # Servers close idle connections, and the client notices only when it reuses one.
-                if is_used and isinstance(error, ConnectionError | http.client.BadStatusLine):
-                    continue
-                raise
-            if len(content) > RESPONSE_BYTES_MAX:
-                connection.close()
-                raise http.client.HTTPException(f"a response of more than {RESPONSE_BYTES_MAX} bytes")
-            self._keep(address, connection, is_kept=not response.will_close)
-            return response.status, content
-
-    def _connection(self, address: RegistryAddress) -> tuple[http.client.HTTPConnection, bool]:
-        """A connection, and whether it was used before."""
-        with self._lock:
-            if self._idle[address]:
-                return self._idle[address].pop(), True
-        connection: http.client.HTTPConnection
-        if address.is_tls:
-            connection = http.client.HTTPSConnection(address.host, address.port, timeout=self._patience.connect_s, context=self._tls)
-        else:
-            connection = http.client.HTTPConnection(address.host, address.port, timeout=self._patience.connect_s)
-        connection.connect()
-        connection.sock.settimeout(self._patience.read_s)
-        return connection, False
-
-    def _keep(self, address: RegistryAddress, connection: http.client.HTTPConnection, *, is_kept: bool) -> None:
-        if is_kept:
-            with self._lock:
-                if len(self._idle[address]) < IDLE_CONNECTIONS_MAX:
-                    self._idle[address].append(connection)
-                    return
-        connection.close()
+        response = self._clients[address].request(method, address.prefix + path, data, headers)
+        return response.status, response.body
 
 
 def _read(status: int, content: bytes) -> Any | Refusal:

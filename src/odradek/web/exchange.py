@@ -7,14 +7,13 @@ import ssl
 import threading
 from collections.abc import Mapping
 from contextlib import suppress
-from http.client import HTTPConnection, HTTPSConnection
 from typing import Final
 from urllib.parse import urlsplit
 
+from odradek.net.http_client import HttpClient
 from odradek.web.application import Reply
 
 TIMEOUT_S: Final = 60.0
-RESPONSE_BYTES_MAX: Final = 64 * 1024 * 1024
 
 
 async def exchanged(
@@ -73,15 +72,7 @@ def _exchange(
     tls: ssl.SSLContext | None,
 ) -> Reply:
     address = urlsplit(url)
-    connection: HTTPConnection
-    if address.scheme == "https":
-        connection = HTTPSConnection(address.hostname or "", address.port, timeout=timeout_s, context=tls)
-    else:
-        connection = HTTPConnection(address.hostname or "", address.port, timeout=timeout_s)
-    try:
-        connection.request(method, target, body or None, dict(headers))
-        response = connection.getresponse()
-        kept = {name: text for name in handed_on if (text := response.getheader(name)) is not None}
-        return Reply(response.read(RESPONSE_BYTES_MAX), response.status, kept, media_type=response.getheader("content-type"))
-    finally:
-        connection.close()
+    client = HttpClient(address.hostname or "", address.port, is_tls=address.scheme == "https", timeout_s=timeout_s, tls=tls)
+    response = client.request(method, target, body or None, headers)
+    kept = {name: text for name in handed_on if (text := response.headers.get(name)) is not None}
+    return Reply(response.body, response.status, kept, media_type=response.headers.get("content-type"))

@@ -7,8 +7,6 @@ from pathlib import Path
 
 import pytest
 
-from odradek.cli.kafka_scripts.common.java_dates import formatted
-from odradek.cli.kafka_scripts.common.script_options import OptionMistake
 from odradek.cli.main import main
 from odradek.testing import Kafka
 
@@ -68,11 +66,3 @@ def test_records_are_written_and_read(capsys: pytest.CaptureFixture[str], tmp_pa
 def test_mistakes_of_a_producer_test_are_told(words: str, sentence: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["kafka-producer-perf-test", *words.split()]) == 1
     assert capsys.readouterr().err.startswith(sentence)
-
-
-def test_dates_follow_the_patterns_of_java() -> None:
-    text = formatted("yy-M-dd 'at' HH''mm:ss.SSS", 0.25)
-
-    assert re.fullmatch(r"(70-1-01|69-12-31) at \d\d'\d\d:00\.250", text)
-    with pytest.raises(OptionMistake, match="Illegal pattern character 'Q'"):
-        formatted("Q", 0)

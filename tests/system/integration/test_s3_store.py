@@ -27,6 +27,7 @@ from odradek.broker.tiering.stores.object_bucket import ObjectBucket
 from odradek.broker.tiering.stores.plain_downloads import PlainDownloads
 from odradek.tables.catalog import catalog_properties
 from odradek.tables.iceberg_table import IcebergTable
+from odradek.tables.log_position import LogPosition
 from tests.tables.test_iceberg_table import ids, rows
 
 
@@ -105,10 +106,10 @@ def test_iceberg_table_lies_in_s3(options: Mapping[str, str], monkeypatch: pytes
         )
 
     table = opened()
-    table.append(rows(b'{"id": 1}', b'{"id": 2}'), {0: 0}, {0: 2})
-    table.append(rows(b'{"id": 3}'), {0: 2}, {0: 3})
+    table.append(rows(b'{"id": 1}', b'{"id": 2}'), {}, {0: LogPosition(2)})
+    table.append(rows(b'{"id": 3}'), {0: LogPosition(2)}, {0: LogPosition(3)})
 
     again = opened()
-    assert (again.next_offsets(), ids(again)) == ({0: 3}, [1, 2, 3])
+    assert (again.positions(), ids(again)) == ({0: LogPosition(3)}, [1, 2, 3])
     files = [found.name for found in ObjectBucket("s3://archive/lake", options).objects() if found.name.endswith(".parquet")]
     assert [name.rpartition("/")[0] for name in files] == ["kafka/orders/data"] * 2

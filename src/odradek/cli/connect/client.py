@@ -7,11 +7,12 @@ import json
 import os
 from base64 import b64encode
 from collections.abc import Mapping
-from http.client import HTTPConnection, HTTPException, HTTPSConnection
+from http.client import HTTPException
 from typing import Any, Final, final
 from urllib.parse import quote, unquote, urlsplit
 
 from odradek.cli.problems import CommandFailed, ExitCode
+from odradek.net.http_client import HttpClient
 
 URL_DEFAULT: Final = "http://127.0.0.1:8083"
 ENVIRONMENT: Final = "ODRADEK_CONNECT"
@@ -50,20 +51,15 @@ class ConnectClient:
         if address.username:
             login = f"{unquote(address.username)}:{unquote(address.password or '')}"
             headers["Authorization"] = f"Basic {b64encode(login.encode()).decode()}"
-        connection_type = HTTPSConnection if address.scheme == "https" else HTTPConnection
-        connection = connection_type(address.hostname or "", address.port, timeout=TIMEOUT_S)
+        client = HttpClient(address.hostname or "", address.port, is_tls=address.scheme == "https", timeout_s=TIMEOUT_S)
         target = address.path.rstrip("/") + "/" + "/".join(quote(part, safe="") for part in path) + (f"?{query}" if query else "")
         try:
-            connection.request(method, target, None if body is None else json.dumps(body).encode(), headers)
-            response = connection.getresponse()
-            data = response.read()
+            status, _, data = client.request(method, target, None if body is None else json.dumps(body).encode(), headers)
         except (OSError, HTTPException) as error:
             shown = address._replace(netloc=address.netloc.rpartition("@")[2]).geturl()
             raise CommandFailed(f"cannot reach a worker at {shown}: {error}", help_line="`odradek connect run` starts one") from error
-        finally:
-            connection.close()
-        if response.status >= 400:
-            raise refused(response.status, data)
+        if status >= 400:
+            raise refused(status, data)
         return json.loads(data) if data else None
 
     def validate(self, connector_class: str, config: Mapping[str, str]) -> Any:

@@ -8,13 +8,13 @@ from dataclasses import dataclass
 from typing import Any, ClassVar, Final, final
 
 from odradek.base.errors import SettingError
+from odradek.base.java_dates import JavaDateFormat
 from odradek.connect.converters.header_text import value_in_text
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.logical_types import timestamp_of
 from odradek.connect.data.record import ConnectHeader, ConnectRecord
 from odradek.connect.data.schema import Schema, replace_schema
 from odradek.connect.plugin.settings import NoSettings, setting
-from odradek.connect.transforms.java_dates import JavaDateFormat
 from odradek.connect.transforms.part import BySchema, Part, PartChange, fields_in, schema_of_field
 
 _GROUP: Final = re.compile(r"\\(.)|\$(\d)|\$\{(\w+)\}", re.DOTALL)

@@ -14,13 +14,14 @@ from datetime import datetime
 from typing import Any, ClassVar, Final, final
 
 from odradek.base.errors import SettingError
+from odradek.base.java_dates import JavaDateFormat
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.logical_types import TIMESTAMP, milliseconds_of, timestamp_of
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.data.schema import Field, Schema, replace_schema
 from odradek.connect.plugin.settings import NoSettings, setting
-from odradek.connect.transforms.java_dates import JavaDateFormat
 from odradek.connect.transforms.part import BySchema, Part, fields_in
+from odradek.connect.transforms.timestamps import parse_timestamp
 
 log = logging.getLogger("odradek.connect")
 
@@ -221,7 +222,7 @@ class MessageTimestampRouter:
         if not isinstance(value, datetime):
             if value is None or (self._parser is None and not str(value).isdecimal()):
                 raise DataError(f"none of the fields {', '.join(keys)} has a timestamp in message.timestamp.format")
-            value = timestamp_of(int(value)) if self._parser is None else self._parser.parse(str(value))
+            value = timestamp_of(int(value)) if self._parser is None else parse_timestamp(self._parser, str(value))
         topic = self._settings.topic_format.replace("${topic}", record.topic)
         return record.with_topic(topic.replace("${timestamp}", self._format.format(value)))
 

@@ -7,12 +7,12 @@ from datetime import UTC, date, datetime, time
 from typing import Any, ClassVar, Final, final
 
 from odradek.base.errors import SettingError
+from odradek.base.java_dates import JavaDateFormat
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.logical_types import DATE, DATE_NAME, TIME, TIME_NAME, TIMESTAMP, TIMESTAMP_NAME, milliseconds_of, timestamp_of
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.data.schema import INT64, STRING, Field, Schema, replace_schema
 from odradek.connect.plugin.settings import setting
-from odradek.connect.transforms.java_dates import JavaDateFormat
 from odradek.connect.transforms.part import BySchema, Part, PartChange, fields_in, schema_of_field
 
 _TARGETS: Final[dict[str, Schema]] = {"string": STRING, "unix": INT64, "date": DATE, "time": TIME, "timestamp": TIMESTAMP}
@@ -96,10 +96,18 @@ class TimestampConverter(PartChange):
             case time():
                 return datetime.combine(date(1970, 1, 1), value, UTC)
             case str() if self._format is not None:
-                return self._format.parse(value)
+                return parse_timestamp(self._format, value)
             case str():
                 raise DataError(f"{value!r} is text, and TimestampConverter needs a format to read it")
             case int() if not isinstance(value, bool):
                 whole, rest = divmod(value, self._units)
                 return timestamp_of(whole * 1_000).replace(microsecond=rest * 1_000_000 // self._units)
         raise DataError(f"TimestampConverter does not support {type(value).__name__} as a timestamp")
+
+
+def parse_timestamp(date_format: JavaDateFormat, text: str) -> datetime:
+    """Raises DataError if the text does not match the format."""
+    try:
+        return date_format.parse(text)
+    except ValueError as error:
+        raise DataError(str(error)) from None

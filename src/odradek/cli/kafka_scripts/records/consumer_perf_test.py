@@ -7,12 +7,14 @@ import random
 import time
 from collections.abc import Collection
 from dataclasses import dataclass
+from datetime import datetime
 from typing import TYPE_CHECKING, Final, final
 
+from odradek.base.errors import SettingError
+from odradek.base.java_dates import JavaDateFormat
 from odradek.cli.kafka_scripts.common.client_counters import print_counters
 from odradek.cli.kafka_scripts.common.client_properties import pairs, renamed
 from odradek.cli.kafka_scripts.common.cluster_access import BOOTSTRAP, known_settings, properties_in
-from odradek.cli.kafka_scripts.common.java_dates import formatted
 from odradek.cli.kafka_scripts.common.script_options import OptionMistake, Options, OptionTable
 from odradek.cli.kafka_scripts.script import Script
 
@@ -114,8 +116,10 @@ class _Test:
         self._timeout_ms = options.number("timeout") or 10_000
         self._interval_s = (options.number("reporting-interval") or 5_000) / 1_000
         self._is_detailed = options.has("show-detailed-stats")
-        self._date_format = options.value("date-format") or DATE_FORMAT
-        formatted(self._date_format, 0)
+        try:
+            self._date_format = JavaDateFormat(options.value("date-format") or DATE_FORMAT)
+        except SettingError as error:
+            raise OptionMistake(str(error)) from None
         now_s = time.time()
         self._whole, self._span = _Span(now_s), _Span(now_s)
         # The start of the current rebalance, or None while the member has an assignment.
@@ -173,7 +177,7 @@ class _Test:
         self._waiting_since_s = time.time()
 
     def _date(self, moment_s: float) -> str:
-        return formatted(self._date_format, moment_s)
+        return self._date_format.format(datetime.fromtimestamp(moment_s).astimezone(), in_own_zone=True)
 
 
 SCRIPT: Final = Script(

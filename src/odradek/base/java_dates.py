@@ -1,4 +1,4 @@
-"""Formats and parses datetimes with Java's `SimpleDateFormat` patterns, in UTC and in English, as Connect uses them."""
+"""Formats and parses datetimes with Java's `SimpleDateFormat` patterns, in English."""
 
 from __future__ import annotations
 
@@ -8,7 +8,6 @@ from datetime import UTC, datetime, timedelta, timezone
 from typing import Final, NamedTuple, final
 
 from odradek.base.errors import SettingError
-from odradek.connect.data.errors import DataError
 
 _MONTHS: Final = (
     "January", "February", "March", "April", "May", "June", "July", "August", "September", "October", "November", "December",
@@ -69,20 +68,23 @@ class JavaDateFormat:
                 )
         self._parser, self._groups = _parser_of(self._tokens)
 
-    def format(self, moment: datetime) -> str:
-        """Format a datetime. A naive datetime is treated as UTC."""
-        in_utc = moment.astimezone(UTC) if moment.tzinfo is not None else moment
-        return "".join(_written(letter, width, in_utc) if width else letter for letter, width in self._tokens)
+    def format(self, moment: datetime, *, in_own_zone: bool = False) -> str:
+        """Format a datetime in UTC, or in its own time zone. A naive datetime is treated as UTC."""
+        if moment.tzinfo is None:
+            moment = moment.replace(tzinfo=UTC)
+        elif not in_own_zone:
+            moment = moment.astimezone(UTC)
+        return "".join(_written(letter, width, moment) if width else letter for letter, width in self._tokens)
 
     def parse(self, text: str) -> datetime:
-        """Parse the datetime at the start of the text. Raises DataError if the text does not match."""
+        """Parse the datetime at the start of the text. Raises ValueError if the text does not match."""
         found = self._parser.match(text)
         if found is not None:
             try:
                 return _moment_of(dict(zip(self._groups, found.groups(), strict=True)))
             except (ValueError, OverflowError):
                 pass  # an impossible date, such as May 40
-        raise DataError(f"Could not parse timestamp: value ({text}) does not match pattern ({self.pattern})")
+        raise ValueError(f"Could not parse timestamp: value ({text}) does not match pattern ({self.pattern})")
 
 
 def _written(letter: str, width: int, moment: datetime) -> str:
@@ -102,10 +104,14 @@ def _written(letter: str, width: int, moment: datetime) -> str:
         case "G":
             return "AD"
         case "z":
-            return "UTC" if width < 4 else "Coordinated Universal Time"
-        case "Z":
-            return "+0000"
-    return "Z"
+            name = moment.tzname() or "UTC"
+            return "Coordinated Universal Time" if name == "UTC" and width >= 4 else name
+    offset = moment.strftime("%z")
+    if letter == "Z":
+        return offset
+    if not moment.utcoffset():
+        return "Z"
+    return offset[:3] if width == 1 else offset if width == 2 else f"{offset[:3]}:{offset[3:]}"
 
 
 def _parser_of(tokens: Sequence[tuple[str, int]]) -> tuple[re.Pattern[str], list[str]]:
