@@ -93,7 +93,7 @@ def test_error_that_no_client_repeats_reaches_the_producer(kafka: Kafka, topic: 
 
 
 def test_fault_with_a_misspelt_name_names_the_nearest(kafka: Kafka) -> None:
-    with pytest.raises(ValueError, match=r"no API 'produce'; did you mean Produce\?"):
+    with pytest.raises(ValueError, match=r"unknown API 'produce'; did you mean Produce\?"):
         kafka.faults.fail("produce", "NONE")
     with pytest.raises(ValueError, match=r"did you mean REQUEST_TIMED_OUT\?"):
         kafka.faults.fail("Produce", "REQUEST_TIMEOUT")
