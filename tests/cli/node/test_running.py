@@ -211,7 +211,7 @@ def test_second_node_on_a_port_names_the_first(tmp_path: Path) -> None:
 
     assert second.returncode == 1
     assert f"process {process.pid} (" in second.stderr
-    assert f"a node with its data in {tmp_path / 'first'}, has it" in second.stderr
+    assert f"a node with its data in {tmp_path / 'first'}, is using it" in second.stderr
     assert "odradek up" in second.stderr
 
 
