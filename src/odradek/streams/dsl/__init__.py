@@ -1,0 +1,1 @@
+"""The DSL: streams, tables and their operators, which build a topology."""

@@ -1,0 +1,192 @@
+"""The entry points of the DSL: sources, stores, and the topology that results."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import replace
+from functools import partial
+from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
+
+from odradek.streams.dsl.graph import GlobalStoreStep, Graph, SourceStep, TableSourceStep
+from odradek.streams.dsl.handles import GlobalTable
+from odradek.streams.dsl.materialized import AnySerde, StoreLike, materialized, table_store
+from odradek.streams.dsl.optimization import optimize
+from odradek.streams.dsl.stream import Stream
+from odradek.streams.dsl.table import Table
+from odradek.streams.errors import TopologyError
+from odradek.streams.processors.api import Processor, StoreDefinition, custom_processor
+from odradek.streams.processors.functions import UserFunction
+from odradek.streams.processors.tables import TableSource
+from odradek.streams.serdes.inference import UNKNOWN, ClientSerde, SerdeLike, serde_or
+from odradek.streams.serdes.primitives import BYTES, STRING
+from odradek.streams.topology.description import describe
+from odradek.streams.topology.names import caller_location, checked_name
+from odradek.streams.topology.nodes import SourceNode, TimestampExtractor
+from odradek.streams.topology.topology import Topology
+
+if TYPE_CHECKING:
+    import typing_extensions
+
+    K = typing_extensions.TypeVar("K", default=str)
+    V = typing_extensions.TypeVar("V", default=Any)
+else:
+    K, V = TypeVar("K"), TypeVar("V")
+
+# Takes (value), (key, value) or (key, value, record), and returns milliseconds since the epoch.
+TimestampFunction: TypeAlias = Callable[..., int]
+_GENERATED_PART = re.compile(r"(K(STREAM|TABLE)-[A-Z-]+|STATE-STORE)-[0-9]{10}")
+
+
+class StreamsBuilder:
+    """Builds a topology. `default_key` and `default_value` apply wherever no type is given or annotated."""
+
+    def __init__(
+        self, application_id: str, settings: Mapping[str, Any] | None = None, *, default_key: AnySerde = None, default_value: AnySerde = None
+    ) -> None:
+        self.application_id = checked_name(application_id)
+        self.settings: dict[str, Any] = dict(settings or {})
+        self._default_key, self._default_value = serde_or(default_key, None), serde_or(default_value, None)
+        self.graph = Graph(application_id, self.settings, self._default_key or UNKNOWN, self._default_value or UNKNOWN, Stream, Table)
+        self._built: tuple[int, Topology] | None = None
+
+    def stream(
+        self,
+        topics: str | Iterable[str] | re.Pattern[str],
+        *,
+        key: SerdeLike[K] | ClientSerde | None = None,
+        value: SerdeLike[V] | ClientSerde | None = None,
+        timestamp: TimestampFunction | None = None,
+        offset_reset: str | None = None,
+        name: str | None = None,
+    ) -> Stream[K, V]:
+        """Read a topic, several topics, or the topics that match a compiled pattern. By default keys are str and values are bytes.
+
+        `timestamp` extracts the event time in milliseconds, which otherwise is the record's timestamp. A negative result drops the record.
+        """
+        source = self._source(self.graph.names.node("KSTREAM-SOURCE-", name), topics, key, value, timestamp, offset_reset)
+        step = self._step_with_same_topics(source, timestamp) or self.graph.add(self.graph.root, SourceStep(source.name, source))
+        return Stream(self.graph, step, source.key_serde, source.value_serde, frozenset([step.name]))
+
+    def _step_with_same_topics(self, source: SourceNode, timestamp: TimestampFunction | None) -> SourceStep | None:
+        """Streams of the same topics share one source node, so they must agree on how to read them."""
+        for step in self.graph.root.children:
+            if isinstance(step, SourceStep) and (set(step.source.topics), step.source.pattern) == (set(source.topics), source.pattern):
+                first = step.source
+                if (first.key_serde, first.value_serde, first.offset_reset) != (source.key_serde, source.value_serde, source.offset_reset) or (
+                    getattr(first.timestamp_extractor, "__wrapped__", None) is not timestamp
+                ):
+                    raise TopologyError(f"the same topics are read with other options at {first.location}; read them once and reuse the stream")
+                return step
+        return None
+
+    def table(
+        self,
+        topic: str,
+        store: StoreLike = None,
+        *,
+        key: SerdeLike[K] | ClientSerde | None = None,
+        value: SerdeLike[V] | ClientSerde | None = None,
+        timestamp: TimestampFunction | None = None,
+        offset_reset: str | None = None,
+        name: str | None = None,
+    ) -> Table[K, V]:
+        """Read a topic as a table. Each record replaces its key's value, a null value deletes the key, and a null key is dropped."""
+        source, operator, name = self._table_source(topic, store, key, value, timestamp, offset_reset, name)
+        step = TableSourceStep(name, source, operator, is_versioned=materialized(store).history is not None)
+        self.graph.add(self.graph.root, step)
+        return Table(self.graph, step, source.key_serde, source.value_serde, frozenset([source.name]), operator=operator)
+
+    def global_table(
+        self,
+        topic: str,
+        store: StoreLike = None,
+        *,
+        key: SerdeLike[K] | ClientSerde | None = None,
+        value: SerdeLike[V] | ClientSerde | None = None,
+        timestamp: TimestampFunction | None = None,
+        name: str | None = None,
+    ) -> GlobalTable[K, V]:
+        """Read all partitions of a topic into a table on every instance. It is loaded before processing starts."""
+        if materialized(store).history is not None:
+            raise TopologyError("a global table cannot be versioned")
+        source, operator, name = self._table_source(topic, store, key, value, timestamp, None, name)
+        lookup = operator.lookup()
+        assert operator.store is not None
+        operator.store.logging = False
+        self.graph.add(self.graph.root, GlobalStoreStep(name, source, operator, operator.store))
+        return GlobalTable(self.graph, lookup._replace(stores=()), materialized(store).name)
+
+    def add_store(self, store: StoreDefinition[Any]) -> None:
+        """Add a store that processors refer to by name. This is unnecessary if the definition itself is passed in `stores=`."""
+        self.graph.stores.append(store.spec)
+        self._built = None
+
+    def add_global_store(
+        self, store: StoreDefinition[Any], topic: str, supplier: Callable[[], Processor[Any, Any, Any, Any]], *, key: AnySerde = None, value: AnySerde = None, name: str | None = None
+    ) -> None:
+        """Add a store that a processor fills from all partitions of a topic. All other processors can read it."""
+        names, spec = self.graph.names, replace(store.spec, logging=False)
+        source_name = names.node("KSTREAM-SOURCE-", name, "-source")
+        source = self._source(source_name, topic, spec.key_serde if key is None else key, spec.value_serde if value is None else value, None, None)
+        operator = partial(custom_processor, supplier, False)
+        self.graph.add(self.graph.root, GlobalStoreStep(names.node("KTABLE-SOURCE-", name), source, operator, spec))
+
+    def topology(self) -> Topology:
+        if self._built is None or self._built[0] != self.graph.step_count:
+            optimize(self.graph)
+            topology = self.graph.write()
+            if str(self.settings.get("ensure.explicit.internal.resource.naming")).lower() == "true":
+                _check_explicit_names(topology)
+            self._built = self.graph.step_count, topology
+        return self._built[1]
+
+    def describe(self) -> str:
+        """Return the topology as text, in the format of Java's `Topology.describe()`."""
+        return describe(self.topology())
+
+    def _table_source(
+        self, topic: str, store: StoreLike, key: AnySerde, value: AnySerde, timestamp: TimestampFunction | None, offset_reset: str | None, name: str | None
+    ) -> tuple[SourceNode, TableSource, str]:
+        names, options = self.graph.names, materialized(store)
+        source = self._source("", checked_name(topic), options.key if key is None else key, options.value if value is None else value, timestamp, offset_reset)
+        spec = table_store(self.graph, options, topic + "-", source.key_serde, source.value_serde)
+        source.name = names.node("KSTREAM-SOURCE-", name, "-source")
+        return source, TableSource(spec), names.node("KTABLE-SOURCE-", name)
+
+    def _source(
+        self, name: str, topics: str | Iterable[str] | re.Pattern[str], key: AnySerde, value: AnySerde, timestamp: TimestampFunction | None, offset_reset: str | None
+    ) -> SourceNode:
+        if offset_reset is not None and not re.fullmatch(r"earliest|latest|none|by_duration:.+", offset_reset):
+            raise TopologyError(f"offset_reset must be 'earliest', 'latest', 'none' or 'by_duration:DURATION', not {offset_reset!r}")
+        source = SourceNode(
+            name=name,
+            location=caller_location(),
+            key_serde=serde_or(key, self._default_key) or STRING,
+            value_serde=serde_or(value, self._default_value) or BYTES,
+            timestamp_extractor=None if timestamp is None else _extractor(timestamp),
+            offset_reset=offset_reset,
+        )
+        if isinstance(topics, re.Pattern):
+            source.pattern = topics
+        else:
+            source.topics = tuple(dict.fromkeys(map(checked_name, [topics] if isinstance(topics, str) else topics)))
+            if not source.topics:
+                raise TopologyError("a stream needs at least one topic")
+        return source
+
+
+def _extractor(function: TimestampFunction) -> TimestampExtractor:
+    count = UserFunction(function).parameter_count
+
+    def extract(key: Any, value: Any, record: Any) -> int:
+        return function(value) if count == 1 else function(key, value) if count == 2 else function(key, value, record)
+
+    extract.__wrapped__ = function  # type: ignore[attr-defined]
+    return extract
+
+
+def _check_explicit_names(topology: Topology) -> None:
+    generated = [name for name in (*topology.stores, *topology.internal_topics) if _GENERATED_PART.search(name)]
+    if generated:
+        raise TopologyError(f"ensure.explicit.internal.resource.naming is true, but these stores and topics are unnamed: {', '.join(generated)}")

@@ -1,0 +1,82 @@
+"""The errors of a streams application, and the handlers that decide whether a failed record stops it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Literal, TypeAlias
+
+from odradek.base.errors import OdradekError
+from odradek.streams.records import RawRecord
+
+
+class StreamsError(OdradekError):
+    """The base class of all errors of `odradek.streams`."""
+
+
+class TopologyError(StreamsError):
+    """The topology is invalid."""
+
+
+class FatalError(StreamsError):
+    """A failure that no record caused. Error handlers never see it, because skipping the record would lose valid data."""
+
+
+class StoreError(FatalError):
+    """A state store's backend failed, or the store is full."""
+
+
+class RecordError(StreamsError):
+    """An operator failed on a record. `__cause__` is the original exception.
+
+    `record` is the raw input record, or None in a punctuator. `location` is the application's source line that added the operator.
+    """
+
+    action = "process"
+
+    def __init__(self, operator: str, location: str, task_id: str, record: RawRecord | None, cause: BaseException) -> None:
+        self.operator, self.location, self.task_id, self.record = operator, location, task_id, record
+        subject = "a punctuation" if record is None else f"the record at offset {record.offset} of {record.topic}-{record.partition}"
+        where = f" ({location})" if location else ""
+        super().__init__(f"operator {operator}{where} in task {task_id} failed to {self.action} {subject}: {type(cause).__name__}: {cause}")
+        self.__cause__ = cause
+
+
+class DeserializationError(RecordError):
+    """A source could not deserialize a record. `deserialization.exception.handler` decides what happens."""
+
+    action = "deserialize"
+
+
+class ProcessingError(RecordError):
+    """An operator raised an exception. `processing.exception.handler` decides what happens."""
+
+
+class SerializationError(RecordError):
+    """A sink could not serialize a result. `production.exception.handler` decides what happens."""
+
+    action = "serialize the result of"
+
+
+ErrorHandler: TypeAlias = Callable[[RecordError], Literal["fail", "continue"]]
+
+
+def fail(error: RecordError) -> Literal["fail"]:
+    """The default error handler: stop processing."""
+    return "fail"
+
+
+def skip(error: RecordError) -> Literal["continue"]:
+    """The error handler that drops the record, which is logged and counted, and continues."""
+    return "continue"
+
+
+def error_handler(setting: str, given: object) -> ErrorHandler:
+    """Return the handler for the value of a setting: `fail`, `continue`, the class name of Java's equivalent, or a function."""
+    if callable(given):
+        return given
+    name = str(given).rpartition(".")[2]
+    if name in ("fail", "DefaultProductionExceptionHandler", "LogAndFailExceptionHandler", "LogAndFailProcessingExceptionHandler"):
+        return fail
+    if name in ("continue", "LogAndContinueExceptionHandler", "LogAndContinueProcessingExceptionHandler"):
+        return skip
+    raise StreamsError(f"{setting} must be 'fail', 'continue' or a function that returns one of them, not {given!r}")

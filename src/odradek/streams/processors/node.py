@@ -1,0 +1,103 @@
+"""The interface between a task and its operators.
+
+An operator is a factory. Each task calls it once with a `NodeContext`, and it returns the function that processes a key and a value.
+Operators choose among specialized closures at that point, so that a record passes through no checks that the topology already decides.
+Between table operators the value is a `Change` tuple.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, TypeAlias
+
+from odradek.streams.context import TaskContext
+from odradek.streams.errors import ErrorHandler, FatalError, ProcessingError, RecordError, TopologyError, fail
+from odradek.streams.processors.punctuation import PunctuationQueue
+from odradek.streams.stores.backend import Backend, MemoryBackend
+from odradek.streams.stores.store import StateStore, StoreSpec
+
+Process: TypeAlias = Callable[[Any, Any], object]
+
+
+@dataclass(kw_only=True, slots=True)
+class TaskEnvironment:
+    """What a task gets from the runtime or the test driver."""
+
+    now_ms: Callable[[], int]
+    open_backend: Callable[[StoreSpec], Backend] = lambda spec: MemoryBackend()
+    # Called only for sinks with a custom partitioner or a windowed key.
+    partition_count: Callable[[str], int] = lambda topic: 1
+    global_stores: Mapping[str, StateStore] = field(default_factory=dict)
+    # Zero disables caching. `Task.cache_bytes_max` starts at this value and can change later.
+    cache_bytes_max: int = 10 * 1024 * 1024
+    # The minimum wall-clock time between two scans for closed windows.
+    emit_interval_ms: int = 1000
+    on_deserialization_error: ErrorHandler = fail
+    on_processing_error: ErrorHandler = fail
+    on_serialization_error: ErrorHandler = fail
+    settings: Mapping[str, Any] = field(default_factory=dict)
+
+
+@dataclass(slots=True)
+class NodeContext:
+    """One operator's view of its task."""
+
+    name: str
+    location: str
+    context: TaskContext
+    environment: TaskEnvironment
+    # The downstream operators by name, and a function that calls all of them in order.
+    children: Mapping[str, Process]
+    forward: Process
+    stores: Mapping[str, StateStore]
+    stream_time_punctuations: PunctuationQueue
+    wall_clock_punctuations: PunctuationQueue
+    # Returns the full name of a topic: internal topics get the application ID as a prefix.
+    topic_name: Callable[[str], str]
+    # An operator may set these. `on_start` runs after restoration. `on_drain` forwards buffered records: it runs after each batch of
+    # input, after punctuation and during a flush.
+    on_start: Callable[[], object] | None = None
+    on_drain: Callable[[], object] | None = None
+    on_close: Callable[[], object] | None = None
+
+    def store(self, name: str) -> Any:
+        """Return a store that is connected to this operator, or a global store."""
+        store = self.stores.get(name, self.environment.global_stores.get(name))
+        if store is None:
+            raise TopologyError(f"operator {self.name} ({self.location}) has no access to store {name!r}; list the store in stores=")
+        return store
+
+    def drop(self, reason: str) -> None:
+        """Count the record in process as dropped, for a reason such as `null-key`, `null-value` or `late`."""
+        self.context.drop(self.name, reason)
+
+    def handle(self, error: Exception, kind: type[RecordError] = ProcessingError, handler: ErrorHandler | None = None) -> None:
+        """Pass a failure to an error handler, by default the processing handler. Raises unless the handler skips the record."""
+        if isinstance(error, (RecordError, FatalError, TopologyError, MemoryError)):
+            raise error
+        failure = kind(self.name, self.location, self.context.task_id, self.context.record, error)
+        try:
+            response = (handler or self.environment.on_processing_error)(failure)
+        except Exception as handler_error:
+            raise FatalError(f"the error handler raised {handler_error!r} while it handled this error: {failure}") from handler_error
+        if response == "fail":
+            raise failure from error
+        if response != "continue":
+            raise FatalError(f"an error handler must return 'fail' or 'continue', but returned {response!r} for: {failure}") from error
+        self.context.drop(self.name, kind.__name__.removesuffix("Error").lower() + "-error", failure)
+
+
+Operator: TypeAlias = Callable[[NodeContext], Process]
+
+
+def fan_out(children: Sequence[Process]) -> Process:
+    """Return one function that calls each child in order."""
+    if len(children) == 1:
+        return children[0]
+
+    def forward(key: Any, value: Any) -> None:
+        for child in children:
+            child(key, value)
+
+    return forward

@@ -1,0 +1,157 @@
+"""Stateless stream operators. Each function takes its configuration and then the node; the DSL binds the first part with `partial`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from typing import Any
+
+from odradek.streams.context import SavedContext
+from odradek.streams.errors import StreamsError
+from odradek.streams.processors.functions import UserFunction
+from odradek.streams.processors.node import NodeContext, Process
+
+
+def pass_through(node: NodeContext) -> Process:
+    return node.forward
+
+
+def filter_records(predicate: UserFunction, node: NodeContext) -> Process:
+    forward, accepts_value, accepts = node.forward, predicate.function, predicate.with_key(node.context)
+
+    def by_value(key: Any, value: Any) -> None:
+        if accepts_value(value):
+            forward(key, value)
+
+    def by_key_and_value(key: Any, value: Any) -> None:
+        if accepts(key, value):
+            forward(key, value)
+
+    return by_value if predicate.omits_key else by_key_and_value
+
+
+def filter_not(predicate: UserFunction, node: NodeContext) -> Process:
+    forward, rejects = node.forward, predicate.with_key(node.context)
+
+    def process(key: Any, value: Any) -> None:
+        if not rejects(key, value):
+            forward(key, value)
+
+    return process
+
+
+def drop_null_keys(node: NodeContext) -> Process:
+    forward = node.forward
+
+    def process(key: Any, value: Any) -> None:
+        if key is None:
+            node.drop("null-key-repartition")
+        else:
+            forward(key, value)
+
+    return process
+
+
+def map_values(mapper: UserFunction, node: NodeContext) -> Process:
+    forward, of_value, of_both = node.forward, mapper.function, mapper.with_key(node.context)
+    if mapper.omits_key:
+        return lambda key, value: forward(key, of_value(value))
+    return lambda key, value: forward(key, of_both(key, value))
+
+
+def select_key(selector: UserFunction, node: NodeContext) -> Process:
+    forward, of_value, of_both = node.forward, selector.function, selector.with_key(node.context)
+    if selector.omits_key:
+        return lambda key, value: forward(of_value(value), value)
+    return lambda key, value: forward(of_both(key, value), value)
+
+
+def map_records(mapper: UserFunction, node: NodeContext) -> Process:
+    forward, function = node.forward, mapper.with_key(node.context)
+
+    def process(key: Any, value: Any) -> None:
+        new_key, new_value = function(key, value)
+        forward(new_key, new_value)
+
+    return process
+
+
+def flat_map_values(mapper: UserFunction, node: NodeContext) -> Process:
+    forward, function = node.forward, mapper.with_key(node.context)
+
+    def process(key: Any, value: Any) -> None:
+        for result in function(key, value):
+            forward(key, result)
+
+    return process
+
+
+def flat_map(mapper: UserFunction, node: NodeContext) -> Process:
+    forward, function = node.forward, mapper.with_key(node.context)
+
+    def process(key: Any, value: Any) -> None:
+        for new_key, new_value in function(key, value):
+            forward(new_key, new_value)
+
+    return process
+
+
+def peek(action: UserFunction, node: NodeContext) -> Process:
+    forward, function = node.forward, action.with_key(node.context)
+
+    def process(key: Any, value: Any) -> None:
+        function(key, value)
+        forward(key, value)
+
+    return process
+
+
+def branch(branches: Sequence[tuple[str, UserFunction | None]], node: NodeContext) -> Process:
+    """Forward to the first child whose predicate accepts the record. The default branch has no predicate."""
+    targets = [(None if predicate is None else predicate.with_key(node.context), node.children[name]) for name, predicate in branches]
+
+    def process(key: Any, value: Any) -> None:
+        for accepts, child in targets:
+            if accepts is None or accepts(key, value):
+                child(key, value)
+                return
+
+    return process
+
+
+def map_batches(mapper: Callable[[list[Any]], Iterable[Any]], size_max: int, node: NodeContext) -> Process:
+    """Buffer values until the task has processed its current batch of input, and map them with one call."""
+    context, forward = node.context, node.forward
+    pending: list[tuple[Any, Any, SavedContext]] = []
+
+    def apply(batch: list[tuple[Any, Any, SavedContext]]) -> None:
+        try:
+            results = list(mapper([value for _, value, _ in batch]))
+            if len(results) != len(batch):
+                raise ValueError(f"the function returned {len(results)} results for {len(batch)} values")
+        except Exception as error:
+            context.load(batch[0][2])
+            if len(batch) == 1 or isinstance(error, StreamsError):
+                node.handle(error)
+                return
+            # Halving finds the records at fault, so that the error names them and a handler skips no others.
+            apply(batch[: len(batch) // 2])
+            apply(batch[len(batch) // 2 :])
+        else:
+            for (key, _, saved), result in zip(batch, results, strict=True):
+                context.record, context.timestamp, context.headers = saved
+                forward(key, result)
+
+    def drain() -> None:
+        if pending:
+            batch, saved = pending.copy(), context.save()
+            pending.clear()
+            apply(batch)
+            context.load(saved)
+
+    def process(key: Any, value: Any) -> None:
+        pending.append((key, value, (context.record, context.timestamp, context.headers)))
+        if len(pending) >= size_max:
+            drain()
+
+    node.on_drain = drain
+    return process

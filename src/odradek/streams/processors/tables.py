@@ -1,0 +1,219 @@
+"""Table operators. They receive and forward `Change` tuples of (new value, old value, is latest)."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Callable
+from typing import Any, NamedTuple, Protocol, TypeAlias
+
+from odradek.streams.processors.functions import UserFunction
+from odradek.streams.processors.node import NodeContext, Process
+from odradek.streams.stores.store import Change, StoreSpec, TableStore
+
+
+class Getter(Protocol):
+    """Returns a key's value and timestamp, or None. Only a versioned table uses `as_of`."""
+
+    def __call__(self, key: Any, as_of: int | None = None, /) -> tuple[Any, int] | None: ...
+
+
+class Lookup(NamedTuple):
+    """How another operator reads a table: it connects to `stores` and calls `open` with its own node."""
+
+    stores: tuple[str, ...]
+    open: Callable[[NodeContext], Getter]
+
+
+# Takes the key, the new value, the old value and the timestamp.
+TableWriter: TypeAlias = Callable[[Any, Any, Any, int], None]
+
+
+class TableOperator(ABC):
+    """An operator whose output is a table. Operators that are added later can ask it for old values or for lookups."""
+
+    def __init__(self, store: StoreSpec | None) -> None:
+        self.store = store
+        self.sends_old = False
+
+    @abstractmethod
+    def __call__(self, node: NodeContext) -> Process: ...
+
+    def enable_old_values(self, force: bool) -> bool:
+        """Make changes include the old value, and return whether they will. `force` allows adding a store for that purpose."""
+        self.sends_old = True
+        return True
+
+    def lookup(self) -> Lookup:
+        assert self.store is not None
+        name = self.store.name
+        return Lookup((name,), lambda node: node.store(name).read)
+
+    def open_store(self, node: NodeContext) -> Any:
+        assert self.store is not None
+        return node.store(self.store.name)
+
+    def writer(self, node: NodeContext) -> TableWriter:
+        """Return a function that updates the store and forwards the change, either immediately or when the cache flushes."""
+        store: TableStore = self.open_store(node)
+        context, forward, write, sends_old = node.context, node.forward, store.write, self.sends_old
+
+        def write_cached(key: Any, new: Any, old: Any, timestamp: int) -> None:
+            write(key, new, timestamp)
+
+        def write_and_forward(key: Any, new: Any, old: Any, timestamp: int) -> None:
+            is_latest = write(key, new, timestamp)
+            if is_latest is not None:
+                input_timestamp, context.timestamp = context.timestamp, timestamp
+                forward(key, (new, old if sends_old else None, is_latest))
+                context.timestamp = input_timestamp
+
+        return write_cached if store.forward_on_flush(forward, sends_old) else write_and_forward
+
+
+class TableSource(TableOperator):
+    """Turns records into changes. It has a store only if the store is named or another operator needs it."""
+
+    def __init__(self, store: StoreSpec) -> None:
+        super().__init__(store if store.is_queryable else None)
+        self._store_if_needed = store
+
+    def enable_old_values(self, force: bool) -> bool:
+        if force or self.store is not None:
+            self.store, self.sends_old = self._store_if_needed, True
+        return self.sends_old
+
+    def lookup(self) -> Lookup:
+        self.store = self._store_if_needed
+        return super().lookup()
+
+    def __call__(self, node: NodeContext) -> Process:
+        context, forward = node.context, node.forward
+        if self.store is None:
+            return lambda key, value: node.drop("null-key") if key is None else forward(key, (value, None, True))
+        store, write = self.open_store(node), self.writer(node)
+        reads_old = self.sends_old and not store.forward_on_flush(forward, True)
+
+        def process(key: Any, value: Any) -> None:
+            if key is None:
+                node.drop("null-key")
+            else:
+                write(key, value, value_of(store.read(key)) if reads_old else None, context.timestamp)
+
+        return process
+
+
+class DerivedTable(TableOperator):
+    """Computes each row from the parent's row with the same key. Without a store, lookups repeat that computation."""
+
+    def __init__(self, parent: TableOperator, store: StoreSpec | None) -> None:
+        super().__init__(store)
+        self.parent = parent
+
+    @abstractmethod
+    def row_function(self, node: NodeContext) -> Callable[[Any, Any], Any]:
+        """Return the function from a key and a value that is not None to the new value."""
+
+    def skips_absent_rows(self) -> bool:
+        return False
+
+    def enable_old_values(self, force: bool) -> bool:
+        if self.store is not None or self.parent.enable_old_values(force):
+            self.sends_old = True
+        return self.sends_old
+
+    def lookup(self) -> Lookup:
+        if self.store is not None:
+            return super().lookup()
+        parent = self.parent.lookup()
+
+        def open_getter(node: NodeContext) -> Getter:
+            read, compute = parent.open(node), self.row_function(node)
+
+            def get(key: Any, as_of: int | None = None) -> tuple[Any, int] | None:
+                row = read(key, as_of)
+                value = None if row is None else compute(key, row[0])
+                return None if row is None or value is None else (value, row[1])
+
+            return get
+
+        return Lookup(parent.stores, open_getter)
+
+    def __call__(self, node: NodeContext) -> Process:
+        context, forward, compute, sends_old = node.context, node.forward, self.row_function(node), self.sends_old
+        skips_absent = sends_old and self.skips_absent_rows()
+
+        def unmaterialized(key: Any, change: Change) -> None:
+            new, old, is_latest = change
+            new = None if new is None else compute(key, new)
+            old = compute(key, old) if sends_old and old is not None else None
+            if new is not None or old is not None or not skips_absent:
+                forward(key, (new, old, is_latest))
+
+        if self.store is None:
+            return unmaterialized
+        read, write = self.open_store(node).read, self.writer(node)
+
+        def materialized(key: Any, change: Change) -> None:
+            new = None if change[0] is None else compute(key, change[0])
+            old = value_of(read(key)) if sends_old else None
+            if new is not None or old is not None or not skips_absent:
+                write(key, new, old, context.timestamp)
+
+        return materialized
+
+
+class TableFilter(DerivedTable):
+    """A row that stops matching becomes a deletion."""
+
+    def __init__(self, parent: TableOperator, store: StoreSpec | None, predicate: UserFunction, is_negated: bool, is_versioned: bool) -> None:
+        super().__init__(parent, store)
+        self._predicate, self._is_negated, self._is_versioned = predicate, is_negated, is_versioned
+        self.sends_old = parent.enable_old_values(False)
+
+    def row_function(self, node: NodeContext) -> Callable[[Any, Any], Any]:
+        accepts, is_negated = self._predicate.with_key(node.context), self._is_negated
+        return lambda key, value: value if bool(accepts(key, value)) is not is_negated else None
+
+    def skips_absent_rows(self) -> bool:
+        # In a versioned table, a repeated deletion is a new version.
+        return not self._is_versioned
+
+
+class TableMapValues(DerivedTable):
+    def __init__(self, parent: TableOperator, store: StoreSpec | None, mapper: UserFunction) -> None:
+        super().__init__(parent, store)
+        self._mapper = mapper
+
+    def row_function(self, node: NodeContext) -> Callable[[Any, Any], Any]:
+        return self._mapper.with_key(node.context)
+
+
+def to_stream(node: NodeContext) -> Process:
+    forward = node.forward
+    return lambda key, change: forward(key, change[0])
+
+
+def regroup(selector: UserFunction, is_versioned: bool, node: NodeContext) -> Process:
+    """Map a change to the groups of its old and new row. The old group's change comes first."""
+    forward, select = node.forward, selector.with_key(node.context)
+
+    def process(key: Any, change: Change) -> None:
+        new, old, is_latest = change
+        if is_versioned and not is_latest:
+            return
+        new_key, new = (None, None) if new is None else select(key, new) or (None, None)
+        old_key, old = (None, None) if old is None else select(key, old) or (None, None)
+        has_new, has_old = new_key is not None and new is not None, old_key is not None and old is not None
+        if has_new and has_old and new_key == old_key:
+            forward(old_key, (new, old, is_latest))
+            return
+        if has_old:
+            forward(old_key, (None, old, is_latest))
+        if has_new:
+            forward(new_key, (new, None, is_latest))
+
+    return process
+
+
+def value_of(row: tuple[Any, int] | None) -> Any:
+    return None if row is None else row[0]

@@ -1,0 +1,274 @@
+"""The task core: one partition of a sub-topology. Raw records go in, and results and changelog records come out."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from contextlib import ExitStack
+from functools import partial
+from operator import index
+from types import FunctionType
+from typing import Any
+
+from odradek.streams.context import TaskContext
+from odradek.streams.durations import TIME_MAX
+from odradek.streams.errors import DeserializationError, ProcessingError, StreamsError, fail
+from odradek.streams.processors.node import NodeContext, Process, TaskEnvironment, fan_out
+from odradek.streams.processors.punctuation import PunctuationQueue
+from odradek.streams.processors.sink import sink
+from odradek.streams.records import OutputRecord, RawRecord, RecordMetadata
+from odradek.streams.serdes.serde import SerdeUse
+from odradek.streams.stores.store import StateStore, StoreContext
+from odradek.streams.topology.nodes import ProcessorNode, SinkNode, SourceNode
+from odradek.streams.topology.topology import SubTopology, Topology
+
+
+class Task:
+    """Runs operators and stores without any I/O of its own.
+
+    The caller restores the stores, calls `start`, and then feeds records to `process`. To commit, it calls `flush`, sends
+    `take_output()`, and commits the offsets and the backends. A standby task is one that is never started. After an exception the
+    task's state is undefined, and the caller discards everything since the last commit.
+    """
+
+    def __init__(self, topology: Topology, sub_topology: SubTopology, partition: int, environment: TaskEnvironment) -> None:
+        self.topology, self.sub_topology, self.environment = topology, sub_topology, environment
+        self.context = TaskContext(topology.application_id, f"{sub_topology.id}_{partition}", partition, environment.now_ms)
+        self.cache_bytes_max = environment.cache_bytes_max
+        # The highest timestamp processed from each topic.
+        self.partition_times: dict[str, int] = {}
+        self.stores: dict[str, StateStore] = {name: self._open_store(name) for name in sub_topology.stores}
+        self.nodes: dict[str, NodeContext] = {}
+        self._stream_time_punctuations, self._wall_clock_punctuations = PunctuationQueue(), PunctuationQueue()
+        self._nodes_by_code: dict[int, tuple[object, NodeContext]] = {}
+        self._sources: dict[str, tuple[SourceNode, Callable[[bytes], Any], Callable[[bytes], Any]]] = {}
+        self._buffering: list[NodeContext] = []
+
+    def _open_store(self, name: str) -> StateStore:
+        spec, topology = self.sub_topology.stores[name], self.topology
+        is_cached = spec.caching and self.cache_bytes_max > 0 and not self.sub_topology.is_global
+        backend = self.environment.open_backend(spec)
+        return spec.open(StoreContext(self.context, backend, topology.changelog_topic(name), topology.is_logged(name), is_cached))
+
+    def restore(self, store: str, records: Iterable[RawRecord]) -> None:
+        self.stores[store].restore(records)
+
+    def set_partition_time(self, topic: str, timestamp: int) -> None:
+        """Continue from the partition time that was committed with the offset."""
+        self.partition_times[topic] = max(timestamp, self.partition_times.get(topic, -1))
+        self.context.stream_time = max(timestamp, self.context.stream_time)
+
+    def start(self) -> None:
+        """Create and initialize the operators. The stores and `context.offset_metadata` must be restored by now."""
+        self._connect_nodes()
+        for node in self.nodes.values():
+            if node.on_start is not None:
+                try:
+                    node.on_start()
+                except Exception as error:
+                    raise StreamsError(f"operator {node.name} ({node.location}) failed to initialize: {error!r}") from error
+        self._buffering = [node for node in self.nodes.values() if node.on_drain is not None]
+
+    def _connect_nodes(self) -> None:
+        """Build the operators from the sinks upward, because each one holds its children's functions."""
+        specs = self.sub_topology.nodes
+        child_names: dict[str, list[str]] = {spec.name: [] for spec in specs}
+        for spec in specs:
+            for parent in spec.parents:
+                child_names[parent].append(spec.name)
+        built: dict[str, Process] = {}
+        nodes: list[NodeContext] = []
+        for spec in reversed(specs):
+            node = NodeContext(
+                spec.name,
+                spec.location,
+                self.context,
+                self.environment,
+                {name: built[name] for name in child_names[spec.name]},
+                fan_out([built[name] for name in child_names[spec.name]]),
+                {name: self.stores[name] for name in spec.stores} if isinstance(spec, ProcessorNode) else {},
+                self._stream_time_punctuations,
+                self._wall_clock_punctuations,
+                self.topology.topic_name,
+            )
+            nodes.append(node)
+            if isinstance(spec, ProcessorNode | SinkNode):
+                process = spec.operator(node) if isinstance(spec, ProcessorNode) else sink(spec, node)
+                built[spec.name] = process if process is node.forward else self._instrumented(process, node)
+        self.nodes = {node.name: node for node in reversed(nodes)}
+
+    def _instrumented(self, process: Process, node: NodeContext) -> Process:
+        """Make failures attributable to the operator.
+
+        By default this costs nothing per record: the closure gets its own code object, which `_failed_node` finds in the traceback.
+        A handler that may continue needs a wrapper, so that the operator's siblings still get the record.
+        """
+        if self.environment.on_processing_error is fail and isinstance(process, FunctionType) and process.__closure__:
+            code = process.__code__.replace(co_name=node.name)
+            self._nodes_by_code[id(code)] = code, node
+            renamed = FunctionType(code, process.__globals__, node.name, process.__defaults__, process.__closure__)
+            renamed.__kwdefaults__ = process.__kwdefaults__
+            return renamed
+        context = self.context
+
+        def guarded(key: Any, value: Any) -> None:
+            record, timestamp, headers = context.record, context.timestamp, context.headers
+            try:
+                process(key, value)
+            except Exception as error:
+                self._failed_node(error, node).handle(error)
+                context.load((record, timestamp, headers))
+
+        return guarded
+
+    def _failed_node(self, error: Exception, outermost: NodeContext) -> NodeContext:
+        node, traceback = outermost, error.__traceback__
+        while traceback is not None:
+            node = self._nodes_by_code.get(id(traceback.tb_frame.f_code), (None, node))[1]
+            traceback = traceback.tb_next
+        return node
+
+    def _source(self, topic: str) -> tuple[SourceNode, Callable[[bytes], Any], Callable[[bytes], Any]]:
+        if topic not in self._sources:
+            spec = self.sub_topology.source_for(topic, self.topology)
+            if spec is None:
+                raise StreamsError(f"task {self.context.task_id} has no source for topic {topic!r}")
+            decode_key = spec.key_serde.decoder(SerdeUse(topic, True, self.context))
+            self._sources[topic] = spec, decode_key, spec.value_serde.decoder(SerdeUse(topic, False, self.context))
+        return self._sources[topic]
+
+    def has_timestamp_extractor(self, topic: str) -> bool:
+        return self._source(topic)[0].timestamp_extractor is not None
+
+    def timestamp_of(self, record: RawRecord) -> int:
+        """The timestamp by which to order a record. A record that will fail returns -1, so that `process` gets to report it."""
+        spec, decode_key, decode_value = self._source(record.topic)
+        if spec.timestamp_extractor is None:
+            return record.timestamp_ms
+        self.context.headers = record.headers
+        metadata = RecordMetadata(record.timestamp_ms, record.headers, record.topic, record.partition, record.offset)
+        try:
+            key = None if record.key is None else decode_key(record.key)
+            return index(spec.timestamp_extractor(key, None if record.value is None else decode_value(record.value), metadata))
+        except Exception:
+            return -1
+
+    def process(self, topic: str, records: Iterable[RawRecord]) -> None:
+        """Process consecutive records of one topic, and run the stream-time punctuators that become due."""
+        spec, decode_key, decode_value = self._source(topic)
+        context, node, extract = self.context, self.nodes[spec.name], spec.timestamp_extractor
+        forward, partition_time = node.forward, self.partition_times.get(topic, -1)
+        for record in records:
+            context.record = record
+            context.headers = record.headers
+            context.timestamp = timestamp = record.timestamp_ms
+            key: Any = record.key
+            value: Any = record.value
+            try:
+                if key is not None:
+                    key = decode_key(key)
+                if value is not None:
+                    value = decode_value(value)
+            except Exception as error:
+                node.handle(error, DeserializationError, self.environment.on_deserialization_error)
+                continue
+            try:
+                if extract is not None:
+                    context.timestamp = timestamp = index(extract(key, value, context.metadata()))
+                    if timestamp > TIME_MAX:
+                        raise ValueError(f"the timestamp {timestamp} does not fit in 64 bits")
+                if timestamp > partition_time:
+                    partition_time = timestamp
+                    if timestamp > context.stream_time:
+                        context.stream_time = timestamp
+                elif timestamp < 0:
+                    if extract is None:
+                        raise ValueError("the record has no timestamp; pass timestamp= to the source to extract one from its value")
+                    node.drop("negative-timestamp")
+                    continue
+                forward(key, value)
+            except Exception as error:
+                self._failed_node(error, node).handle(error)
+            if context.stream_time >= context.next_stream_punctuation:
+                self._punctuate(self._stream_time_punctuations, context.stream_time)
+        self.partition_times[topic] = partition_time
+        self._drain()
+        self.limit_cache()
+
+    def punctuate_wall_clock(self) -> bool:
+        """Run the wall-clock punctuators that are due. Returns whether any ran."""
+        now = self.context.now_ms()
+        if now < self.next_wall_clock_punctuation():
+            return False
+        self._punctuate(self._wall_clock_punctuations, now)
+        self.limit_cache()
+        return True
+
+    def next_wall_clock_punctuation(self) -> int:
+        return self._wall_clock_punctuations.next_due()
+
+    def _punctuate(self, queue: PunctuationQueue, now: int) -> None:
+        self._drain()
+        for schedule in queue.take_due(now):
+            self.context.load((None, now, ()))
+            self.run(self.nodes[schedule.operator], partial(schedule.callback, now))
+        self.context.next_stream_punctuation = self._stream_time_punctuations.next_due()
+        self._drain()
+
+    def run(self, node: NodeContext, action: Callable[[], object]) -> None:
+        """Run code that forwards records outside `process`, with the same error handling."""
+        try:
+            action()
+        except Exception as error:
+            self._failed_node(error, node).handle(error)
+
+    def _drain(self) -> None:
+        for node in self._buffering:
+            assert node.on_drain is not None
+            self.run(node, node.on_drain)
+
+    def flush(self) -> None:
+        """Flush all caches, which emits results and changelog records. Call this before each commit."""
+        self._drain()
+        # Flushing one store can update another one that was already flushed.
+        while any([self._in_store(store, store.flush) for store in self.stores.values()]):  # noqa: C419
+            pass
+        self.context.commit_requested = False
+        self.limit_cache()
+
+    def cache_bytes(self) -> int:
+        return sum(store.cache_bytes() for store in self.stores.values())
+
+    def limit_cache(self) -> None:
+        """Evict from the largest caches until all fit in `cache_bytes_max`. This can emit records."""
+        while self.cache_bytes() > self.cache_bytes_max:
+            store = max(self.stores.values(), key=lambda each: each.cache_bytes())
+            self._in_store(store, store.evict)
+
+    def _in_store(self, store: StateStore, action: Callable[[], object]) -> object:
+        """Run a flush. An error that gets here interrupted it, so no handler may skip it."""
+        try:
+            result = action()
+        except StreamsError:
+            raise
+        except Exception as error:
+            owner = next((node for node in self.nodes.values() if store.name in node.stores), None)
+            if owner is None:
+                raise
+            node = self._failed_node(error, owner)
+            raise ProcessingError(node.name, node.location, self.context.task_id, self.context.record, error) from error
+        self._drain()
+        return result
+
+    def take_output(self) -> list[OutputRecord]:
+        """Remove and return the results and changelog records produced so far."""
+        output = self.context.output.copy()
+        self.context.output.clear()
+        return output
+
+    def close(self) -> None:
+        """Close the operators, without flushing. All are closed even if one fails."""
+        nodes, self.nodes, self._buffering = self.nodes, {}, []
+        with ExitStack() as stack:
+            for node in reversed(nodes.values()):
+                if node.on_close is not None:
+                    stack.callback(node.on_close)

@@ -1,0 +1,1 @@
+"""Serdes convert keys and values to bytes and back."""

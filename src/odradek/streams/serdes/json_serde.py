@@ -1,0 +1,88 @@
+"""JSON without a schema registry, for dicts, lists, dataclasses, msgspec structs and pydantic models."""
+
+from __future__ import annotations
+
+import dataclasses
+import datetime
+import decimal
+import enum
+import sys
+import types
+import typing
+import uuid
+from collections.abc import Callable
+from typing import Any, TypeVar
+
+import msgspec
+
+from odradek.streams.serdes.serde import Serde
+
+T = TypeVar("T")
+
+_SCALARS = (str, int, float, bool, bytes, type(None), decimal.Decimal, uuid.UUID, datetime.date, datetime.time, datetime.timedelta, enum.Enum)
+
+
+def json(kind: type[T]) -> Serde[T]:
+    """Return a serde that writes `kind` as JSON and validates what it reads. `json(int)` writes `42`, whereas `int` is Java's Long."""
+    if _is_pydantic_model(kind):
+        model: Any = kind
+        write = model.__pydantic_serializer__.to_json
+        return Serde.of(lambda value: write(value, by_alias=True, round_trip=True), model.model_validate_json, is_immutable=_is_immutable(kind))
+    decode: Callable[[bytes], T] = msgspec.json.Decoder(kind, dec_hook=_decode_custom).decode
+    return Serde.of(encode_json, decode, is_immutable=_is_immutable(kind))
+
+
+def is_json_type(kind: Any) -> bool:
+    """Whether JSON can represent the type, so that a serde for it reads back what it wrote."""
+    try:
+        return _is_pydantic_model(kind) or not isinstance(msgspec.inspect.type_info(kind), msgspec.inspect.CustomType)
+    except (TypeError, NameError):
+        return False
+
+
+def _is_pydantic_model(kind: Any) -> bool:
+    pydantic = sys.modules.get("pydantic")
+    return pydantic is not None and isinstance(kind, type) and issubclass(kind, pydantic.BaseModel)
+
+
+def _encode_custom(value: Any) -> Any:
+    if _is_pydantic_model(type(value)):
+        return value.model_dump(mode="json", by_alias=True, round_trip=True)
+    raise TypeError(f"{type(value).__name__} cannot be written as JSON; use a dataclass, or pass a Serde as key= or value=")
+
+
+def _decode_custom(kind: Any, value: Any) -> Any:
+    if _is_pydantic_model(kind):
+        return kind.model_validate_json(encode_json(value))
+    raise TypeError(f"{kind} cannot be read from JSON; use a dataclass, or pass a Serde as key= or value=")
+
+
+encode_json: Callable[[Any], bytes] = msgspec.json.Encoder(enc_hook=_encode_custom).encode
+
+
+def _is_immutable(kind: Any, enclosing: tuple[Any, ...] = ()) -> bool:
+    """Whether neither an instance nor anything that it contains can be modified."""
+    origin = typing.get_origin(kind)
+    if origin is typing.Literal or kind in enclosing:
+        return True
+    if origin in (tuple, frozenset, typing.Union, types.UnionType):
+        return all(part is ... or _is_immutable(part, enclosing) for part in typing.get_args(kind))
+    if origin is not None or not isinstance(kind, type):
+        return False
+    if issubclass(kind, _SCALARS):
+        return True
+    fields = _frozen_field_types(kind)
+    return fields is not None and all(_is_immutable(field, (*enclosing, kind)) for field in fields)
+
+
+def _frozen_field_types(kind: Any) -> list[Any] | None:
+    if _is_pydantic_model(kind):
+        is_closed = kind.model_config.get("frozen") and kind.model_config.get("extra") != "allow"
+        return [field.annotation for field in kind.model_fields.values()] if is_closed else None
+    if issubclass(kind, msgspec.Struct):
+        is_frozen = kind.__struct_config__.frozen
+    elif dataclasses.is_dataclass(kind):
+        is_frozen = getattr(kind, "__dataclass_params__").frozen  # noqa: B009
+    else:
+        is_frozen = issubclass(kind, tuple) and hasattr(kind, "_fields") and bool(kind.__annotations__)
+    return list(typing.get_type_hints(kind).values()) if is_frozen else None

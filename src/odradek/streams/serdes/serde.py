@@ -1,0 +1,55 @@
+"""The serde interface."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Callable
+from typing import Generic, NamedTuple, TypeVar
+
+from odradek.streams.context import TaskContext
+
+T = TypeVar("T")
+
+
+class SerdeUse(NamedTuple):
+    """Where a serde is used. For a store, the topic is the changelog topic. `context` is None if the data has no headers."""
+
+    topic: str
+    is_key: bool
+    context: TaskContext | None = None
+
+
+class Serde(ABC, Generic[T]):
+    """Creates the functions that serialize and deserialize one type. The functions never receive None, which is always a null."""
+
+    # True if values are never modified in place. A store then caches the objects and serializes them once per commit.
+    # Other values are serialized on each write and deserialized on each read, so that no caller shares an object with the store.
+    is_immutable = False
+    # The number of trailing key bytes that a sink ignores when it chooses the partition.
+    window_suffix_bytes = 0
+
+    @abstractmethod
+    def encoder(self, use: SerdeUse) -> Callable[[T], bytes]: ...
+
+    @abstractmethod
+    def decoder(self, use: SerdeUse) -> Callable[[bytes], T]: ...
+
+    def for_sink(self) -> Serde[T]:
+        """The serde for an output topic, which the application does not have to read back."""
+        return self
+
+    @staticmethod
+    def of(encode: Callable[[T], bytes], decode: Callable[[bytes], T], *, is_immutable: bool = False) -> Serde[T]:
+        """Make a serde from two functions."""
+        return _FunctionSerde(encode, decode, is_immutable)
+
+
+class _FunctionSerde(Serde[T]):
+    def __init__(self, encode: Callable[[T], bytes], decode: Callable[[bytes], T], is_immutable: bool) -> None:
+        self._encode, self._decode, self.is_immutable = encode, decode, is_immutable
+
+    def encoder(self, use: SerdeUse) -> Callable[[T], bytes]:
+        return self._encode
+
+    def decoder(self, use: SerdeUse) -> Callable[[bytes], T]:
+        return self._decode

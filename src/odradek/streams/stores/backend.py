@@ -1,0 +1,83 @@
+"""The byte-level storage under a state store, and its in-memory implementation."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from itertools import islice
+from typing import Protocol
+
+from sortedcontainers import SortedDict  # type: ignore[import-untyped]
+
+_FIRST_PAGE_ENTRIES = 16
+_PAGE_ENTRIES_MAX = 1024
+
+
+class Backend(Protocol):
+    """A map of bytes, sorted by unsigned byte order. Reads see all earlier writes. A failure raises `StoreError`.
+
+    Durability is not part of this interface: the runtime commits its backends together with the changelog offsets.
+    """
+
+    def get(self, key: bytes, /) -> bytes | None: ...
+
+    def put(self, key: bytes, value: bytes | None, /) -> None:
+        """Set a key. None deletes it."""
+
+    def write(self, entries: Iterable[tuple[bytes, bytes | None]], /) -> None:
+        """Apply several puts in order."""
+
+    def scan(self, start: bytes, end: bytes | None, limit: int, reverse: bool = False, /) -> list[tuple[bytes, bytes]]:
+        """Return the first `limit` entries with start <= key < end, or the last ones in descending order. None is unbounded."""
+
+    def delete_range(self, start: bytes, end: bytes, /) -> None:
+        """Delete the entries with start <= key < end."""
+
+
+def iterate(backend: Backend, start: bytes, end: bytes | None, reverse: bool = False) -> Iterator[tuple[bytes, bytes]]:
+    """Iterate over start <= key < end in pages. The caller may write meanwhile; later pages reflect those writes."""
+    limit = _FIRST_PAGE_ENTRIES
+    while True:
+        page = backend.scan(start, end, limit, reverse)
+        yield from page
+        if len(page) < limit:
+            return
+        if reverse:
+            end = page[-1][0]
+        else:
+            start = page[-1][0] + b"\0"
+        limit = min(limit * 4, _PAGE_ENTRIES_MAX)
+
+
+def prefix_end(prefix: bytes) -> bytes | None:
+    """The smallest key that is greater than all keys with this prefix, or None if there is none."""
+    stem = prefix.rstrip(b"\xff")
+    return stem[:-1] + bytes([stem[-1] + 1]) if stem else None
+
+
+class MemoryBackend:
+    """A backend that keeps everything in memory."""
+
+    def __init__(self) -> None:
+        self._entries = SortedDict()
+
+    def get(self, key: bytes) -> bytes | None:
+        value: bytes | None = self._entries.get(key)
+        return value
+
+    def put(self, key: bytes, value: bytes | None) -> None:
+        if value is None:
+            self._entries.pop(key, None)
+        else:
+            self._entries[key] = value
+
+    def write(self, entries: Iterable[tuple[bytes, bytes | None]]) -> None:
+        for key, value in entries:
+            self.put(key, value)
+
+    def scan(self, start: bytes, end: bytes | None, limit: int, reverse: bool = False) -> list[tuple[bytes, bytes]]:
+        entries = self._entries
+        return [(key, entries[key]) for key in islice(entries.irange(start, end, (True, False), reverse), limit)]
+
+    def delete_range(self, start: bytes, end: bytes) -> None:
+        for key in list(self._entries.irange(start, end, (True, False))):
+            del self._entries[key]

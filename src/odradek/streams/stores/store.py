@@ -1,0 +1,98 @@
+"""What all state stores have in common: the specification in a topology, and the interface that a task uses."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, ClassVar, Protocol, TypeAlias
+
+from odradek.records.record import Header
+from odradek.streams.context import TaskContext
+from odradek.streams.records import RawRecord
+from odradek.streams.serdes.serde import Serde, SerdeUse
+from odradek.streams.stores.backend import Backend
+
+# The new value, the old value (None unless a downstream operator needs it), and whether this is the latest version of the key.
+Change: TypeAlias = tuple[Any, Any, bool]
+FlushListener: TypeAlias = Callable[[Any, Change], object]
+
+
+@dataclass(frozen=True, slots=True)
+class StoreContext:
+    """What a store gets from its task."""
+
+    task: TaskContext
+    backend: Backend
+    # The changelog topic, or the source topic that replaces it. Serdes see this name even if logging is disabled.
+    topic: str
+    is_logged: bool
+    is_cached: bool
+
+    def serde_use(self, *, is_key: bool) -> SerdeUse:
+        return SerdeUse(self.topic, is_key)
+
+    def log(self, key: bytes, value: bytes | None, timestamp: int, headers: Sequence[Header] = ()) -> None:
+        """Append a record to the changelog, if the store has one."""
+        if self.is_logged:
+            task = self.task
+            task.output.append((self.topic, task.partition, key, value, timestamp, headers, None))
+
+
+class StateStore(ABC):
+    """One task's instance of a store."""
+
+    def __init__(self, name: str) -> None:
+        self.name = name
+
+    @abstractmethod
+    def restore(self, records: Iterable[RawRecord]) -> None:
+        """Apply changelog records, without logging or forwarding them."""
+
+    def flush(self) -> bool:
+        """Write cached updates to the backend and the changelog, and forward them. Returns whether there were any."""
+        return False
+
+    def cache_bytes(self) -> int:
+        """The approximate memory that `evict` can release."""
+        return 0
+
+    def evict(self) -> None:  # noqa: B027
+        """Release part of the cache. This may flush."""
+
+
+class TableStore(Protocol):
+    """What table operators need from a store. Key-value stores and versioned stores implement it."""
+
+    def read(self, key: Any, as_of: int | None = None, /) -> tuple[Any, int] | None:
+        """Return the value and its timestamp. Only a versioned store uses `as_of`."""
+
+    def write(self, key: Any, value: Any, timestamp: int, /) -> bool | None:
+        """Return whether the value is the latest version of the key, or None if the store rejected it as too old."""
+
+    def forward_on_flush(self, listener: FlushListener, sends_old: bool, /) -> bool:
+        """If the store caches updates, make it pass them to `listener` when it flushes, and return True."""
+
+
+@dataclass(kw_only=True, eq=False)
+class StoreSpec(ABC):
+    """Describes a store in a topology. Each task opens its own instance."""
+
+    kind: ClassVar[str]
+
+    name: str
+    key_serde: Serde[Any]
+    value_serde: Serde[Any]
+    logging: bool = True
+    caching: bool = False
+    in_memory: bool = False
+    # False if the name was generated.
+    is_queryable: bool = True
+    topic_settings: Mapping[str, str] = field(default_factory=dict)
+
+    @abstractmethod
+    def open(self, context: StoreContext) -> StateStore: ...
+
+    def changelog_defaults(self, additional_retention_ms: int) -> dict[str, str]:
+        """The changelog topic's settings, which the application's `topic.*` settings and then `topic_settings` override."""
+        return {"cleanup.policy": "compact"}

@@ -1,0 +1,1 @@
+"""The topology model: nodes, stores, sub-topologies and internal topics."""

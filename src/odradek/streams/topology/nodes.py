@@ -1,0 +1,53 @@
+"""The nodes of a topology."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, field
+from typing import Any, TypeAlias
+
+from odradek.streams.processors.node import Operator
+from odradek.streams.records import RecordMetadata
+from odradek.streams.serdes.serde import Serde
+
+# Takes the key, the value and the record's metadata. A negative result drops the record.
+TimestampExtractor: TypeAlias = Callable[[Any, Any, RecordMetadata], int]
+TopicExtractor: TypeAlias = Callable[[Any, Any, RecordMetadata], str]
+# Takes the topic, the key, the value and the partition count. Returns a partition, several, or None for the default partitioner.
+Partitioner: TypeAlias = Callable[[str, Any, Any, int], int | Iterable[int] | None]
+
+
+@dataclass(kw_only=True, eq=False)
+class Node:
+    name: str
+    parents: tuple[str, ...] = ()
+    # The application's source line that added the node.
+    location: str = ""
+
+
+@dataclass(kw_only=True, eq=False)
+class SourceNode(Node):
+    """Reads either `topics` or the topics that match `pattern`. Internal topics are named without the application ID."""
+
+    topics: tuple[str, ...] = ()
+    pattern: re.Pattern[str] | None = None
+    key_serde: Serde[Any]
+    value_serde: Serde[Any]
+    timestamp_extractor: TimestampExtractor | None = None
+    # Overrides `auto.offset.reset` for these topics.
+    offset_reset: str | None = None
+
+
+@dataclass(kw_only=True, eq=False)
+class ProcessorNode(Node):
+    operator: Operator
+    stores: list[str] = field(default_factory=list)
+
+
+@dataclass(kw_only=True, eq=False)
+class SinkNode(Node):
+    topic: str | TopicExtractor
+    key_serde: Serde[Any]
+    value_serde: Serde[Any]
+    partitioner: Partitioner | None = None
