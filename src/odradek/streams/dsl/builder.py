@@ -42,7 +42,12 @@ class StreamsBuilder:
     """Builds a topology. `default_key` and `default_value` apply wherever no type is given or annotated."""
 
     def __init__(
-        self, application_id: str, settings: Mapping[str, Any] | None = None, *, default_key: AnySerde = None, default_value: AnySerde = None
+        self,
+        application_id: str,
+        settings: Mapping[str, Any] | None = None,
+        *,
+        default_key: AnySerde = None,
+        default_value: AnySerde = None,
     ) -> None:
         self.application_id = checked_name(application_id)
         self.settings: dict[str, Any] = dict(settings or {})
@@ -73,10 +78,14 @@ class StreamsBuilder:
         for step in self.graph.root.children:
             if isinstance(step, SourceStep) and (set(step.source.topics), step.source.pattern) == (set(source.topics), source.pattern):
                 first = step.source
-                if (first.key_serde, first.value_serde, first.offset_reset) != (source.key_serde, source.value_serde, source.offset_reset) or (
-                    getattr(first.timestamp_extractor, "__wrapped__", None) is not timestamp
-                ):
-                    raise TopologyError(f"the same topics are read with other options at {first.location}; read them once and reuse the stream")
+                if (first.key_serde, first.value_serde, first.offset_reset) != (
+                    source.key_serde,
+                    source.value_serde,
+                    source.offset_reset,
+                ) or (getattr(first.timestamp_extractor, "__wrapped__", None) is not timestamp):
+                    raise TopologyError(
+                        f"the same topics are read with other options at {first.location}; read them once and reuse the stream"
+                    )
                 return step
         return None
 
@@ -123,12 +132,21 @@ class StreamsBuilder:
         self._built = None
 
     def add_global_store(
-        self, store: StoreDefinition[Any], topic: str, supplier: Callable[[], Processor[Any, Any, Any, Any]], *, key: AnySerde = None, value: AnySerde = None, name: str | None = None
+        self,
+        store: StoreDefinition[Any],
+        topic: str,
+        supplier: Callable[[], Processor[Any, Any, Any, Any]],
+        *,
+        key: AnySerde = None,
+        value: AnySerde = None,
+        name: str | None = None,
     ) -> None:
         """Add a store that a processor fills from all partitions of a topic. All other processors can read it."""
         names, spec = self.graph.names, replace(store.spec, logging=False)
         source_name = names.node("KSTREAM-SOURCE-", name, "-source")
-        source = self._source(source_name, topic, spec.key_serde if key is None else key, spec.value_serde if value is None else value, None, None)
+        source = self._source(
+            source_name, topic, spec.key_serde if key is None else key, spec.value_serde if value is None else value, None, None
+        )
         operator = partial(custom_processor, supplier, False)
         self.graph.add(self.graph.root, GlobalStoreStep(names.node("KTABLE-SOURCE-", name), source, operator, spec))
 
@@ -146,16 +164,31 @@ class StreamsBuilder:
         return describe(self.topology())
 
     def _table_source(
-        self, topic: str, store: StoreLike, key: AnySerde, value: AnySerde, timestamp: TimestampFunction | None, offset_reset: str | None, name: str | None
+        self,
+        topic: str,
+        store: StoreLike,
+        key: AnySerde,
+        value: AnySerde,
+        timestamp: TimestampFunction | None,
+        offset_reset: str | None,
+        name: str | None,
     ) -> tuple[SourceNode, TableSource, str]:
         names, options = self.graph.names, materialized(store)
-        source = self._source("", checked_name(topic), options.key if key is None else key, options.value if value is None else value, timestamp, offset_reset)
+        source = self._source(
+            "", checked_name(topic), options.key if key is None else key, options.value if value is None else value, timestamp, offset_reset
+        )
         spec = table_store(self.graph, options, topic + "-", source.key_serde, source.value_serde)
         source.name = names.node("KSTREAM-SOURCE-", name, "-source")
         return source, TableSource(spec), names.node("KTABLE-SOURCE-", name)
 
     def _source(
-        self, name: str, topics: str | Iterable[str] | re.Pattern[str], key: AnySerde, value: AnySerde, timestamp: TimestampFunction | None, offset_reset: str | None
+        self,
+        name: str,
+        topics: str | Iterable[str] | re.Pattern[str],
+        key: AnySerde,
+        value: AnySerde,
+        timestamp: TimestampFunction | None,
+        offset_reset: str | None,
     ) -> SourceNode:
         if offset_reset is not None and not re.fullmatch(r"earliest|latest|none|by_duration:.+", offset_reset):
             raise TopologyError(f"offset_reset must be 'earliest', 'latest', 'none' or 'by_duration:DURATION', not {offset_reset!r}")
@@ -189,4 +222,6 @@ def _extractor(function: TimestampFunction) -> TimestampExtractor:
 def _check_explicit_names(topology: Topology) -> None:
     generated = [name for name in (*topology.stores, *topology.internal_topics) if _GENERATED_PART.search(name)]
     if generated:
-        raise TopologyError(f"ensure.explicit.internal.resource.naming is true, but these stores and topics are unnamed: {', '.join(generated)}")
+        raise TopologyError(
+            f"ensure.explicit.internal.resource.naming is true, but these stores and topics are unnamed: {', '.join(generated)}"
+        )

@@ -80,7 +80,9 @@ class ProcessorStep(GraphNode):
             if isinstance(store, StoreSpec):
                 topology.add_store(store)
         names = list(dict.fromkeys(store if isinstance(store, str) else store.name for store in stores))
-        topology.add(ProcessorNode(name=self.name, parents=self.parent_names(), location=self.location, operator=self.operator, stores=names))
+        topology.add(
+            ProcessorNode(name=self.name, parents=self.parent_names(), location=self.location, operator=self.operator, stores=names)
+        )
 
 
 @dataclass(eq=False)
@@ -100,7 +102,9 @@ class TableSourceStep(GraphNode):
             if self.reuses_source_topic:
                 topology.source_changelogs[store.name] = self.source.topics[0]
         stores = [] if store is None else [store.name]
-        topology.add(ProcessorNode(name=self.name, parents=(self.source.name,), location=self.location, operator=self.operator, stores=stores))
+        topology.add(
+            ProcessorNode(name=self.name, parents=(self.source.name,), location=self.location, operator=self.operator, stores=stores)
+        )
 
 
 @dataclass(eq=False)
@@ -180,7 +184,9 @@ class Graph:
         topic = prefix if prefix.endswith("-repartition") else prefix + "-repartition"
         names = [self.names.node(f"KSTREAM-{kind}-") for kind in ("SINK", "FILTER", "SOURCE")]
         sink, null_filter, source = names if _GENERATED_NAME.fullmatch(prefix) else (f"{topic}-sink", f"{topic}-filter", f"{topic}-source")
-        return RepartitionStep(source, topic, sink, null_filter, key_serde or self.default_key_serde, value_serde or self.default_value_serde)
+        return RepartitionStep(
+            source, topic, sink, null_filter, key_serde or self.default_key_serde, value_serde or self.default_value_serde
+        )
 
     def write(self) -> Topology:
         topology = Topology(self.application_id)

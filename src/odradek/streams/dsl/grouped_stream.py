@@ -34,14 +34,40 @@ class GroupedStream(Generic[K, V]):
         return self._aggregate("KSTREAM-REDUCE-", Aggregation.reduce(reducer), materialized(store), self._stream.value_serde, name)
 
     @overload
-    def aggregate(self, initializer: Callable[[], A], aggregator: Callable[[V, A], A], store: StoreLike = None, *, value: AnySerde = None, name: str | None = None) -> Table[K, A]: ...
+    def aggregate(
+        self,
+        initializer: Callable[[], A],
+        aggregator: Callable[[V, A], A],
+        store: StoreLike = None,
+        *,
+        value: AnySerde = None,
+        name: str | None = None,
+    ) -> Table[K, A]: ...
     @overload
-    def aggregate(self, initializer: Callable[[], A], aggregator: Callable[[K, V, A], A], store: StoreLike = None, *, value: AnySerde = None, name: str | None = None) -> Table[K, A]: ...
-    def aggregate(self, initializer: Callable[[], Any], aggregator: Callable[..., Any], store: StoreLike = None, *, value: AnySerde = None, name: str | None = None) -> Any:
+    def aggregate(
+        self,
+        initializer: Callable[[], A],
+        aggregator: Callable[[K, V, A], A],
+        store: StoreLike = None,
+        *,
+        value: AnySerde = None,
+        name: str | None = None,
+    ) -> Table[K, A]: ...
+    def aggregate(
+        self,
+        initializer: Callable[[], Any],
+        aggregator: Callable[..., Any],
+        store: StoreLike = None,
+        *,
+        value: AnySerde = None,
+        name: str | None = None,
+    ) -> Any:
         options, aggregation = materialized(store, None, value), Aggregation(initializer, UserFunction(aggregator, 2))
         return self._aggregate("KSTREAM-AGGREGATE-", aggregation, options, aggregate_serde(self._stream.graph, options, aggregation), name)
 
-    def _aggregate(self, prefix: str, aggregation: Aggregation, options: Materialized, value_serde: Serde[Any] | None, name: str | None) -> Table[K, Any]:
+    def _aggregate(
+        self, prefix: str, aggregation: Aggregation, options: Materialized, value_serde: Serde[Any] | None, name: str | None
+    ) -> Table[K, Any]:
         stream, graph = self._stream, self._stream.graph
         store = table_store(graph, options, prefix, stream.key_serde, value_serde)
         operator = StreamAggregate(store, aggregation)

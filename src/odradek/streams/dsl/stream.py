@@ -121,7 +121,9 @@ class Stream(StreamJoins[K, V], AsyncOperators[K, V]):
         if size_max < 1:
             raise TopologyError(f"size_max must be at least 1, not {size_max}")
         operator = partial(stateless.map_batches, UserFunction(mapper).function, size_max)
-        stream: Stream[K, V2] = self._apply("KSTREAM-MAPVALUES-", name, operator, value_serde=inferred_serde(element_type(result_type(mapper))))
+        stream: Stream[K, V2] = self._apply(
+            "KSTREAM-MAPVALUES-", name, operator, value_serde=inferred_serde(element_type(result_type(mapper)))
+        )
         return stream
 
     @overload
@@ -221,11 +223,17 @@ class Stream(StreamJoins[K, V], AsyncOperators[K, V]):
         return GroupedStream(stream, None if name is None else checked_name(name))
 
     @overload
-    def group_by(self, selector: Callable[[V], K2], *, key: AnySerde = None, value: AnySerde = None, name: str | None = None) -> GroupedStream[K2, V]: ...
+    def group_by(
+        self, selector: Callable[[V], K2], *, key: AnySerde = None, value: AnySerde = None, name: str | None = None
+    ) -> GroupedStream[K2, V]: ...
     @overload
-    def group_by(self, selector: Callable[[K, V], K2], *, key: AnySerde = None, value: AnySerde = None, name: str | None = None) -> GroupedStream[K2, V]: ...
+    def group_by(
+        self, selector: Callable[[K, V], K2], *, key: AnySerde = None, value: AnySerde = None, name: str | None = None
+    ) -> GroupedStream[K2, V]: ...
     @overload
-    def group_by(self, selector: Callable[[K, V, RecordMetadata], K2], *, key: AnySerde = None, value: AnySerde = None, name: str | None = None) -> GroupedStream[K2, V]: ...
+    def group_by(
+        self, selector: Callable[[K, V, RecordMetadata], K2], *, key: AnySerde = None, value: AnySerde = None, name: str | None = None
+    ) -> GroupedStream[K2, V]: ...
     def group_by(self, selector: Callable[..., Any], *, key: AnySerde = None, value: AnySerde = None, name: str | None = None) -> Any:
         """Prepare an aggregation by a new key. The records pass through a repartition topic."""
         return self.select_key(selector, name=name).group_by_key(key=key, value=value, name=name)

@@ -43,7 +43,9 @@ class Table(TableJoins[K, V]):
     @overload
     def filter(self, predicate: Callable[[K, V], object], store: StoreLike = None, *, name: str | None = None) -> Table[K, V]: ...
     @overload
-    def filter(self, predicate: Callable[[K, V, RecordMetadata], object], store: StoreLike = None, *, name: str | None = None) -> Table[K, V]: ...
+    def filter(
+        self, predicate: Callable[[K, V, RecordMetadata], object], store: StoreLike = None, *, name: str | None = None
+    ) -> Table[K, V]: ...
     def filter(self, predicate: Callable[..., object], store: StoreLike = None, *, name: str | None = None) -> Table[K, V]:
         """Keep the rows for which the predicate is true. A row that stops matching is deleted."""
         return self._filter(UserFunction(predicate), False, store, name)
@@ -53,7 +55,9 @@ class Table(TableJoins[K, V]):
     @overload
     def filter_not(self, predicate: Callable[[K, V], object], store: StoreLike = None, *, name: str | None = None) -> Table[K, V]: ...
     @overload
-    def filter_not(self, predicate: Callable[[K, V, RecordMetadata], object], store: StoreLike = None, *, name: str | None = None) -> Table[K, V]: ...
+    def filter_not(
+        self, predicate: Callable[[K, V, RecordMetadata], object], store: StoreLike = None, *, name: str | None = None
+    ) -> Table[K, V]: ...
     def filter_not(self, predicate: Callable[..., object], store: StoreLike = None, *, name: str | None = None) -> Table[K, V]:
         """Keep the rows for which the predicate is false."""
         return self._filter(UserFunction(predicate), True, store, name)
@@ -65,11 +69,17 @@ class Table(TableJoins[K, V]):
         return self._derive("KTABLE-FILTER-", name, operator, options, self.value_serde)
 
     @overload
-    def map_values(self, mapper: Callable[[V], V2], store: StoreLike = None, *, value: AnySerde = None, name: str | None = None) -> Table[K, V2]: ...
+    def map_values(
+        self, mapper: Callable[[V], V2], store: StoreLike = None, *, value: AnySerde = None, name: str | None = None
+    ) -> Table[K, V2]: ...
     @overload
-    def map_values(self, mapper: Callable[[K, V], V2], store: StoreLike = None, *, value: AnySerde = None, name: str | None = None) -> Table[K, V2]: ...
+    def map_values(
+        self, mapper: Callable[[K, V], V2], store: StoreLike = None, *, value: AnySerde = None, name: str | None = None
+    ) -> Table[K, V2]: ...
     @overload
-    def map_values(self, mapper: Callable[[K, V, RecordMetadata], V2], store: StoreLike = None, *, value: AnySerde = None, name: str | None = None) -> Table[K, V2]: ...
+    def map_values(
+        self, mapper: Callable[[K, V, RecordMetadata], V2], store: StoreLike = None, *, value: AnySerde = None, name: str | None = None
+    ) -> Table[K, V2]: ...
     def map_values(self, mapper: Callable[..., Any], store: StoreLike = None, *, value: AnySerde = None, name: str | None = None) -> Any:
         """Replace each value. Without a store, the function also runs for old values and for lookups by joins."""
         options, inferred = materialized(store, None, value), inferred_serde(result_type(mapper))
@@ -101,11 +111,22 @@ class Table(TableJoins[K, V]):
         self.to_stream().to(topic, key=key, value=value, partitioner=partitioner)
 
     @overload
-    def group_by(self, selector: Callable[[V], tuple[K2, V2]], *, key: AnySerde = None, value: AnySerde = None, name: str | None = None) -> GroupedTable[K2, V2]: ...
+    def group_by(
+        self, selector: Callable[[V], tuple[K2, V2]], *, key: AnySerde = None, value: AnySerde = None, name: str | None = None
+    ) -> GroupedTable[K2, V2]: ...
     @overload
-    def group_by(self, selector: Callable[[K, V], tuple[K2, V2]], *, key: AnySerde = None, value: AnySerde = None, name: str | None = None) -> GroupedTable[K2, V2]: ...
+    def group_by(
+        self, selector: Callable[[K, V], tuple[K2, V2]], *, key: AnySerde = None, value: AnySerde = None, name: str | None = None
+    ) -> GroupedTable[K2, V2]: ...
     @overload
-    def group_by(self, selector: Callable[[K, V, RecordMetadata], tuple[K2, V2]], *, key: AnySerde = None, value: AnySerde = None, name: str | None = None) -> GroupedTable[K2, V2]: ...
+    def group_by(
+        self,
+        selector: Callable[[K, V, RecordMetadata], tuple[K2, V2]],
+        *,
+        key: AnySerde = None,
+        value: AnySerde = None,
+        name: str | None = None,
+    ) -> GroupedTable[K2, V2]: ...
     def group_by(self, selector: Callable[..., Any], *, key: AnySerde = None, value: AnySerde = None, name: str | None = None) -> Any:
         """Prepare an aggregation of the rows. The selector returns the group's key and the value to aggregate."""
         operator = partial(tables.regroup, UserFunction(selector), self.step.output_is_versioned())
@@ -130,15 +151,47 @@ class GroupedTable(Generic[K, V]):
         self, adder: Callable[[V, V], V], subtractor: Callable[[V, V], V], store: StoreLike = None, *, name: str | None = None
     ) -> Table[K, V]:
         """Both functions take the result so far and a value."""
-        return self._aggregate("KTABLE-REDUCE-", Aggregation.reduce(adder, subtractor), materialized(store), self._selected.value_serde, name)
+        return self._aggregate(
+            "KTABLE-REDUCE-", Aggregation.reduce(adder, subtractor), materialized(store), self._selected.value_serde, name
+        )
 
     @overload
-    def aggregate(self, initializer: Callable[[], V2], adder: Callable[[V, V2], V2], subtractor: Callable[[V, V2], V2], store: StoreLike = None, *, value: AnySerde = None, name: str | None = None) -> Table[K, V2]: ...
+    def aggregate(
+        self,
+        initializer: Callable[[], V2],
+        adder: Callable[[V, V2], V2],
+        subtractor: Callable[[V, V2], V2],
+        store: StoreLike = None,
+        *,
+        value: AnySerde = None,
+        name: str | None = None,
+    ) -> Table[K, V2]: ...
     @overload
-    def aggregate(self, initializer: Callable[[], V2], adder: Callable[[K, V, V2], V2], subtractor: Callable[[K, V, V2], V2], store: StoreLike = None, *, value: AnySerde = None, name: str | None = None) -> Table[K, V2]: ...
-    def aggregate(self, initializer: Callable[[], Any], adder: Callable[..., Any], subtractor: Callable[..., Any], store: StoreLike = None, *, value: AnySerde = None, name: str | None = None) -> Any:
+    def aggregate(
+        self,
+        initializer: Callable[[], V2],
+        adder: Callable[[K, V, V2], V2],
+        subtractor: Callable[[K, V, V2], V2],
+        store: StoreLike = None,
+        *,
+        value: AnySerde = None,
+        name: str | None = None,
+    ) -> Table[K, V2]: ...
+    def aggregate(
+        self,
+        initializer: Callable[[], Any],
+        adder: Callable[..., Any],
+        subtractor: Callable[..., Any],
+        store: StoreLike = None,
+        *,
+        value: AnySerde = None,
+        name: str | None = None,
+    ) -> Any:
         """Both functions take (value, aggregate) or (key, value, aggregate), and return the new aggregate."""
-        options, aggregation = materialized(store, None, value), Aggregation(initializer, UserFunction(adder, 2), UserFunction(subtractor, 2))
+        options, aggregation = (
+            materialized(store, None, value),
+            Aggregation(initializer, UserFunction(adder, 2), UserFunction(subtractor, 2)),
+        )
         return self._aggregate("KTABLE-AGGREGATE-", aggregation, options, aggregate_serde(self._selected.graph, options, aggregation), name)
 
     def _aggregate(
@@ -153,5 +206,7 @@ class GroupedTable(Generic[K, V]):
             self._repartition = RepartitionStep(source_name, topic, sink_name, None, *serdes, is_optimizable=False)
         graph.add(selected.step, self._repartition)
         operator = TableAggregate(store, aggregation)
-        step = graph.add(self._repartition, ProcessorStep(graph.names.node(prefix, name), operator, is_versioned=options.history is not None))
+        step = graph.add(
+            self._repartition, ProcessorStep(graph.names.node(prefix, name), operator, is_versioned=options.history is not None)
+        )
         return Table(graph, step, store.key_serde, store.value_serde, frozenset([self._repartition.name]), operator=operator)

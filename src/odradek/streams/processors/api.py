@@ -69,7 +69,9 @@ class ProcessorContext(Generic[KOut, VOut]):
         """Return a store that was passed to the operator in `stores=`, or a global store."""
         return self._node.store(store if isinstance(store, str) else store.spec.name)
 
-    def schedule(self, interval: Duration, callback: Callable[[int], object], *, wall_clock: bool = False, start: int | None = None) -> Schedule:
+    def schedule(
+        self, interval: Duration, callback: Callable[[int], object], *, wall_clock: bool = False, start: int | None = None
+    ) -> Schedule:
         """Call `callback` with the current time once per interval of stream time, or of wall-clock time.
 
         Stream time advances only when records arrive. The first call happens with the first record, or after one interval of

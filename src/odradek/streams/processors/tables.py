@@ -165,7 +165,9 @@ class DerivedTable(TableOperator):
 class TableFilter(DerivedTable):
     """A row that stops matching becomes a deletion."""
 
-    def __init__(self, parent: TableOperator, store: StoreSpec | None, predicate: UserFunction, is_negated: bool, is_versioned: bool) -> None:
+    def __init__(
+        self, parent: TableOperator, store: StoreSpec | None, predicate: UserFunction, is_negated: bool, is_versioned: bool
+    ) -> None:
         super().__init__(parent, store)
         self._predicate, self._is_negated, self._is_versioned = predicate, is_negated, is_versioned
         self.sends_old = parent.enable_old_values(False)

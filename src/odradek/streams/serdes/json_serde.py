@@ -19,7 +19,20 @@ from odradek.streams.serdes.serde import Serde
 
 T = TypeVar("T")
 
-_SCALARS = (str, int, float, bool, bytes, type(None), decimal.Decimal, uuid.UUID, datetime.date, datetime.time, datetime.timedelta, enum.Enum)
+_SCALARS = (
+    str,
+    int,
+    float,
+    bool,
+    bytes,
+    type(None),
+    decimal.Decimal,
+    uuid.UUID,
+    datetime.date,
+    datetime.time,
+    datetime.timedelta,
+    enum.Enum,
+)
 
 
 def json(kind: type[T]) -> Serde[T]:
@@ -27,7 +40,9 @@ def json(kind: type[T]) -> Serde[T]:
     if _is_pydantic_model(kind):
         model: Any = kind
         write = model.__pydantic_serializer__.to_json
-        return Serde.of(lambda value: write(value, by_alias=True, round_trip=True), model.model_validate_json, is_immutable=_is_immutable(kind))
+        return Serde.of(
+            lambda value: write(value, by_alias=True, round_trip=True), model.model_validate_json, is_immutable=_is_immutable(kind)
+        )
     decode: Callable[[bytes], T] = msgspec.json.Decoder(kind, dec_hook=_decode_custom).decode
     return Serde.of(encode_json, decode, is_immutable=_is_immutable(kind))
 

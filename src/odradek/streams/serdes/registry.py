@@ -29,7 +29,7 @@ def json_schema(kind: type[T], registry: RegistryClient | str, settings: Mapping
 def protobuf(kind: type[T], registry: RegistryClient | str, settings: Mapping[str, Any] | None = None) -> Serde[T]:
     """Protobuf with a generated message class."""
     message_class: Any = kind
-    return RegistrySerde(odradek.serde.ProtobufSerde(registry, message_class, settings))
+    return RegistrySerde(odradek.serde.ProtobufSerde(registry, message_class, settings=settings))
 
 
 class RegistrySerde(Serde[T]):

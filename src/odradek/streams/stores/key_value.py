@@ -56,7 +56,9 @@ class KeyValueStore(StateStore, Generic[K, V]):
 
     def range(self, start: K | None = None, end: K | None = None, *, reverse: bool = False) -> Iterator[tuple[K, V]]:
         """Iterate over the entries from `start` to `end`, both inclusive. The store may be modified meanwhile."""
-        return self._entries(b"" if start is None else self.encode_key(start), None if end is None else self.encode_key(end) + b"\0", reverse)
+        return self._entries(
+            b"" if start is None else self.encode_key(start), None if end is None else self.encode_key(end) + b"\0", reverse
+        )
 
     def items(self) -> Iterator[tuple[K, V]]:
         return self.range()

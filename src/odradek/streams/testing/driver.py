@@ -91,7 +91,9 @@ class TestDriver:
         value_bytes = None if value is None else source.value_serde.encoder(SerdeUse(topic, False, context))(value)
         self.send_raw(topic, value_bytes, key=key_bytes, timestamp=timestamp, headers=context.headers)
 
-    def send_raw(self, topic: str, value: bytes | None, *, key: bytes | None = None, timestamp: int | None = None, headers: Headers = ()) -> None:
+    def send_raw(
+        self, topic: str, value: bytes | None, *, key: bytes | None = None, timestamp: int | None = None, headers: Headers = ()
+    ) -> None:
         """Process a record that is already serialized, such as a malformed one."""
         self._source(topic)
         self._deliver(self._append(topic, key, value, self.now_ms if timestamp is None else timestamp, _header_list(headers)))

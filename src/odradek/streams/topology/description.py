@@ -50,7 +50,9 @@ def _describe_node(node: Node, successors: list[str], predecessors: list[str]) -
     if isinstance(node, ProcessorNode):
         return f"Processor: {node.name} (stores: {_java_set(node.stores)}){below}{above}"
     assert isinstance(node, SinkNode)
-    target = f"topic: {node.topic}" if isinstance(node.topic, str) else f"extractor class: {getattr(node.topic, '__qualname__', 'function')}"
+    target = (
+        f"topic: {node.topic}" if isinstance(node.topic, str) else f"extractor class: {getattr(node.topic, '__qualname__', 'function')}"
+    )
     return f"Sink: {node.name} ({target}){above}"
 
 
