@@ -20,7 +20,7 @@ ifdef ROOM
 # Every folder below tests that has tests in it or below it.
 ROOMS := $(shell cd tests && find . -name 'test_*.py' | awk -F/ '{ room = $$2; for (i = 3; i <= NF; i++) { print room; room = room "/" $$i } }' | sort -u)
 endif
-GENERATORS := tools.generate_protocol tools.generate_compatibility tools.generate_settings tools.generate_connectors
+GENERATORS := tools.generate_protocol tools.generate_compatibility tools.generate_settings tools.generate_connectors tools.generate_reference
 # The slowest comes first, so that `make -j2` runs the others alongside it.
 CHECKS := check-types check-layers check-generated check-format check-lint
 

@@ -5,7 +5,7 @@ from pathlib import Path
 
 from tests.support.odradek_node import free_port
 from tests.support.shell_line import run_line
-from tests.system.integration.test_up_cluster import cluster
+from tests.system.integration.cluster.test_up_cluster import cluster
 
 PAGE = Path(__file__).resolve().parents[2] / "docs" / "concepts.md"
 

@@ -88,7 +88,7 @@ def test_page_explains_every_error_that_a_client_can_get(page: str, modules: tup
 
 @pytest.mark.parametrize("page", [GROUPS, TRANSACTIONS])
 def test_files_settings_and_links_of_the_page_exist(page: str) -> None:
-    text = text_of(page)
+    text = text_of(page) + text_of({GROUPS: "internals/groups.md", TRANSACTIONS: "internals/transactions.md"}[page]).replace("](../", "](")
     files = re.findall(r"`((?:src|tests|docs)/[\w/.]+)`", text)
     room = {GROUPS: "group", TRANSACTIONS: "transaction"}[page]
     modules = [f"src/odradek/coordinator/{room}/{name}" for name in re.findall(r"`((?!src/|tests/)[\w/]+\.py)`", text)]

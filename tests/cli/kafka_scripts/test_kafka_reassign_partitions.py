@@ -13,7 +13,7 @@ import pytest
 from odradek.cli.main import main
 from odradek.testing import KafkaCluster
 from tests.support.odradek_node import OdradekNode
-from tests.system.integration.test_up_cluster import until
+from tests.system.integration.cluster.test_up_cluster import until
 
 
 def test_proposed_plan_is_carried_out_when_it_is_executed(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

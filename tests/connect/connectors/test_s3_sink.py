@@ -27,7 +27,7 @@ from odradek.connect.plugin.settings import settings_from
 from tests.connect.scripted_http import Answer, ScriptedServer
 from tests.connect.worker_server import WorkerServer, until
 from tests.support.certificates import Authority
-from tests.system.integration.test_s3_store import options as options
+from tests.system.integration.remote_stores.test_s3_store import options as options
 
 HOUR_MS = 3_600_000
 

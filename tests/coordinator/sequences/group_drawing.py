@@ -35,7 +35,7 @@ class GroupDrawing:
     def join(self, name: str, *, protocols: Sequence[tuple[str, bytes]] = (("range", b"meta"),), instance_id: str | None = None) -> None:
         """JoinGroup, with the member id that `name` was given, if it was."""
         known = self.id_of(name)
-        said = ", with its id" if known else f", instance {instance_id}" if instance_id else ""
+        said = ", with member id" if known else f", instance {instance_id}" if instance_id else ""
         self.diagram.message(name, COORDINATOR, f"JoinGroup{said}")
         ticket = self.scenario.join(known or "", protocols=protocols, instance_id=instance_id, client_id=name)
         self._note(ticket, name, "JoinGroup")
@@ -103,18 +103,18 @@ class GroupDrawing:
             return response.code.name
         code = ErrorCode(getattr(response, "error_code", 0))
         if code is ErrorCode.MEMBER_ID_REQUIRED:
-            return f"{code.name}, and an id"
+            return f"{code.name}, new member id"
         if code is not ErrorCode.NONE:
             return code.name
         match response:
             case JoinGroupResponse() if response.members:
                 members = ", ".join(sorted(self._names.get(member.member_id, "?") for member in response.members))
-                return f"generation {response.generation_id}, you lead {members}"
+                return f"generation {response.generation_id}, leader of {members}"
             case JoinGroupResponse():
                 leader = self._names.get(response.leader)
                 return f"generation {response.generation_id}" + (f", {leader} leads" if leader else "")
             case SyncGroupResponse():
-                return f"you have {_assigned(response.assignment)}"
+                return f"assigned {_assigned(response.assignment)}"
             case ConsumerGroupHeartbeatResponse() if response.member_epoch < 0:
                 return "ok"
             case ConsumerGroupHeartbeatResponse():
@@ -130,7 +130,7 @@ class GroupDrawing:
         partitions = [
             f"{self.scenario.name_of(entry.topic_id)} {_numbers(entry.partitions)}" for entry in response.assignment.topic_partitions
         ]
-        return f", you have {', '.join(partitions) or 'nothing'}"
+        return f", assigned {', '.join(partitions) or 'nothing'}"
 
 
 def _numbers(indexes: Sequence[int]) -> str:

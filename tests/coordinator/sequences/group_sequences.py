@@ -1,4 +1,4 @@
-"""The paths of the group protocols, each as a drawing; docs/consumer-groups.md shows them."""
+"""The paths of the group protocols, each as a drawing; docs/internals/groups.md shows them."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def classic_join() -> Diagram:
     drawing.join("alice")
     drawing.join("bob")
     drawing.join("bob")
-    drawing.wait(DELAY_MS * 2, "a moment for others to come: group.initial.rebalance.delay.ms")
+    drawing.wait(DELAY_MS * 2, "the coordinator waits for group.initial.rebalance.delay.ms")
     drawing.sync("bob", 1)
     drawing.sync("alice", 1, {"alice": b"0 1", "bob": b"2 3"})
     drawing.heartbeat("alice", 1)
@@ -36,7 +36,7 @@ def classic_rebalance() -> Diagram:
     drawing = GroupDrawing("alice", COORDINATOR, "bob")
     drawing.join("alice")
     drawing.join("alice")
-    drawing.wait(DELAY_MS * 2, "alice is alone")
+    drawing.wait(DELAY_MS * 2, "alice is the only member")
     drawing.sync("alice", 1, {"alice": b"0 1 2 3"})
     drawing.join("bob")
     drawing.join("bob")
@@ -59,9 +59,9 @@ def classic_rebalance() -> Diagram:
 def classic_static_restart() -> Diagram:
     drawing = GroupDrawing("alice", COORDINATOR, "alice (old)")
     drawing.join("alice (old)", instance_id="a")
-    drawing.wait(DELAY_MS * 2, "she is alone")
+    drawing.wait(DELAY_MS * 2, "alice is the only member")
     drawing.sync("alice (old)", 1, {"alice (old)": b"0 1 2 3"}, instance_id="a")
-    drawing.diagram.note("her process is started anew, and the old one is still there somewhere")
+    drawing.diagram.note("alice restarts while her old process is still running")
     drawing.join("alice", instance_id="a")
     drawing.sync("alice", 1, instance_id="a")
     drawing.heartbeat("alice (old)", 1, instance_id="a")
@@ -86,7 +86,7 @@ class Modern:
             subscribed_topic_regex=regex,
             topic_partitions=[],
         )
-        self._beat(f"joins, reads {regex or ' '.join(topics)}", request)
+        self._beat(f"joins, subscribes to {regex or ' '.join(topics)}", request)
 
     def beat(self, said: str = "") -> None:
         """Say what it has, or nothing where nothing has changed."""
@@ -95,7 +95,7 @@ class Modern:
     def give_up(self, *kept: int) -> None:
         self.has = {"orders": list(kept)}
         drawing = " ".join(str(index) for index in kept)
-        self._beat(f"epoch {self._epoch}, has only {drawing}", self._request(self.has))
+        self._beat(f"epoch {self._epoch}, owns {drawing}", self._request(self.has))
 
     def leave(self) -> None:
         request = ConsumerGroupHeartbeatRequest(group_id=GROUP, member_id=self._name, member_epoch=-1)
@@ -148,7 +148,7 @@ def consumer_regex() -> Diagram:
     drawing = GroupDrawing("alice", COORDINATOR, topics={"orders": 2, "bills": 1})
     alice = Modern(drawing, "alice")
     alice.join(regex="orders.*")
-    drawing.diagram.note("somebody creates the topic orders-eu with one partition")
+    drawing.diagram.note("the topic orders-eu is created with one partition")
     drawing.scenario.create_topic("orders-eu", 1)
     drawing.scenario.consumer_group.metadata_deadline_ms = 0
     alice.beat()
@@ -160,9 +160,9 @@ def migration() -> Diagram:
     protocols = (("range", subscription_bytes(["orders"], {})),)
     drawing.join("alice", protocols=protocols)
     drawing.join("alice", protocols=protocols)
-    drawing.wait(DELAY_MS * 2, "alice is alone, and her client is an old one")
+    drawing.wait(DELAY_MS * 2, "alice is the only member, and uses the classic protocol")
     drawing.sync("alice", 1, {"alice": _assignment(0, 1, 2, 3)})
-    drawing.diagram.note("bob has group.protocol=consumer: with him the group goes over to KIP-848")
+    drawing.diagram.note("bob has group.protocol=consumer, so the group is upgraded")
     bob = Modern(drawing, "bob")
     bob.join()
     drawing.heartbeat("alice", 1)
@@ -170,7 +170,7 @@ def migration() -> Diagram:
     drawing.sync("alice", 2)
     bob.beat()
     bob.leave()
-    drawing.diagram.note("only alice is left: the group is a classic one again")
+    drawing.diagram.note("only alice is left, so the group is downgraded")
     drawing.heartbeat("alice", 2)
     drawing.join("alice", protocols=protocols)
     drawing.sync("alice", 3, {"alice": _assignment(0, 1, 2, 3)})

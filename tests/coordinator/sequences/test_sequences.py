@@ -17,8 +17,8 @@ from tests.coordinator.sequences.transaction_sequences import TRANSACTION_SEQUEN
 
 _DOCS: Final = Path(__file__).resolve().parents[3] / "docs"
 _SEQUENCES: Final = {
-    "consumer-groups.md": GROUP_SEQUENCES,
-    "transactions.md": TRANSACTION_SEQUENCES,
+    "internals/groups.md": GROUP_SEQUENCES,
+    "internals/transactions.md": TRANSACTION_SEQUENCES,
 }
 _DIAGRAM: Final = re.compile(r"(<!-- sequence: (\w+) -->\n```text\n)(.*?)(?=```\n)", re.DOTALL)
 

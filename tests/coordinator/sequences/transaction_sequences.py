@@ -1,4 +1,4 @@
-"""The paths of transactions, each as a drawing; docs/transactions.md shows them.
+"""The paths of transactions, each as a drawing; docs/internals/transactions.md shows them.
 
 The coordinator is the real one. A partition does what it does in a node: it asks the coordinator before it writes, and gets
 the outcome by a marker.
@@ -119,17 +119,17 @@ def new_protocol_abort() -> Diagram:
 
 
 def fence() -> Diagram:
-    drawing = TransactionDrawing("elder", COORDINATOR, "younger", PARTITION, client_version=0, column_width=46)
-    elder = drawing.init("elder")
-    drawing.announce("elder", elder)
-    drawing.diagram.note("elder hangs, and its supervisor starts another process with the same transactional.id")
-    drawing.init("younger")
+    drawing = TransactionDrawing("zombie", COORDINATOR, "successor", PARTITION, client_version=0, column_width=46)
+    zombie = drawing.init("zombie")
+    drawing.announce("zombie", zombie)
+    drawing.diagram.note("zombie hangs, and its supervisor starts another process with the same transactional.id")
+    drawing.init("successor")
     drawing.write_marker()
-    younger = drawing.init("younger")
-    drawing.announce("younger", younger)
-    drawing.diagram.note("elder resumes")
-    drawing.announce("elder", elder)
-    drawing.end("elder", elder, is_commit=True)
+    successor = drawing.init("successor")
+    drawing.announce("successor", successor)
+    drawing.diagram.note("zombie resumes")
+    drawing.announce("zombie", zombie)
+    drawing.end("zombie", zombie, is_commit=True)
     return drawing.diagram
 
 

@@ -20,7 +20,7 @@ import httpx
 from confluent_kafka import Producer
 
 from tests.support.odradek_node import free_port
-from tests.system.integration.test_up_cluster import until
+from tests.system.integration.cluster.test_up_cluster import until
 
 PLATFORM_RELEASES = Path(__file__).parent / "releases" / "platform"
 # Iceberg metadata holds absolute paths. This one leads to the working directory wherever the archive is unpacked.

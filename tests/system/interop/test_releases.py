@@ -14,7 +14,7 @@ import pytest
 
 from odradek.cli.main import main
 from tests.support.odradek_node import SOURCE, OdradekNode, free_port
-from tests.system.integration.test_up_cluster import START_S_MAX, running_up, until
+from tests.system.integration.cluster.test_up_cluster import START_S_MAX, running_up, until
 from tests.system.interop.keep_release import METRICS_SETTING, OFFERED, RELEASES, SHOWN, shown_by
 from tests.system.interop.offered import offered_by
 from tests.system.interop.rich_scenario import LASTING_SETTINGS

@@ -12,7 +12,7 @@ from odradek.cli.node.cluster_folder import format_nodes
 from odradek.cli.problems import ExitCode
 from tests.cli.node.test_cluster_folder import settings_in
 from tests.support.odradek_node import free_port
-from tests.system.integration.test_up_cluster import RECORDS, START_S_MAX, consumed, produced, running_up, until
+from tests.system.integration.cluster.test_up_cluster import RECORDS, START_S_MAX, consumed, produced, running_up, until
 
 
 @pytest.mark.timeout(5 * START_S_MAX)

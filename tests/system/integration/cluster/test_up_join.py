@@ -11,7 +11,7 @@ import pytest
 
 from odradek.cli.main import main
 from tests.support.odradek_node import free_port
-from tests.system.integration.test_up_cluster import RECORDS, START_S_MAX, consumed, produced, running_up, until
+from tests.system.integration.cluster.test_up_cluster import RECORDS, START_S_MAX, consumed, produced, running_up, until
 
 
 @pytest.mark.timeout(5 * START_S_MAX)

@@ -20,7 +20,7 @@ from tests.support.tool_server import ToolServer
 from tests.system.conformance.kafka_scripts.runs import run_again, with_apache_kafka, with_ours
 from tests.system.conformance.kafka_scripts.transcript import Step, read_steps, written
 
-_DIRECTORY: Final = Path(__file__).with_name("kafka_scripts")
+_DIRECTORY: Final = Path(__file__).parents[1] / "kafka_scripts"
 _TRANSCRIPTS: Final = sorted(_DIRECTORY.glob("transcripts/*.txt"))
 # For `kafka-acls`; everybody else may do everything, as without one.
 _AUTHORIZER: Final = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:ANONYMOUS"}

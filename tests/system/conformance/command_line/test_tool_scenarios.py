@@ -18,7 +18,7 @@ from tests.system.conformance.tool_scenarios import groups, transactions
 from tests.system.conformance.tool_scenarios.scenario import SCENARIOS, Scenario
 from tests.system.conformance.tool_scenarios.transcript import ToolTranscript
 
-_TRANSCRIPTS: Final = Path(__file__).with_name("tool_scenarios") / "transcripts"
+_TRANSCRIPTS: Final = Path(__file__).parents[1] / "tool_scenarios" / "transcripts"
 
 # Importing a collection registers its scenarios.
 COLLECTIONS: Final = (groups, transactions)

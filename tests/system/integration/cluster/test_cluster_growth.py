@@ -9,7 +9,7 @@ from confluent_kafka import Consumer, TopicPartition
 
 from odradek.cli.main import main
 from tests.support.odradek_node import free_port
-from tests.system.integration.test_up_cluster import START_S_MAX, running_up, until
+from tests.system.integration.cluster.test_up_cluster import START_S_MAX, running_up, until
 
 FEW_PARTITIONS = ("--set", "offsets.topic.num.partitions=2")
 # The first node lowers this value while it is alone, so the growth has to restore it.

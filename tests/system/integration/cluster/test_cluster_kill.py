@@ -17,7 +17,7 @@ SCENARIO_SECONDS_MAX = 300
 ACKNOWLEDGED_MIN = 1000
 # Its first round is one with a cable.
 SEED_OF_A_PULL = 3
-PROJECT = Path(__file__).resolve().parents[3]
+PROJECT = Path(__file__).resolve().parents[4]
 
 
 @pytest.mark.sampled(one_in=2)
