@@ -64,28 +64,30 @@ class ExtractNewRecordState:
         value = record.value
         if value is None:
             # A tombstone follows each delete event.
-            return None if self._is_dropping_tombstones else record
+            return None if self._is_dropping_tombstones else self._with_headers(record, {"op": "d"}, only="op")
         if not isinstance(value, dict) or not value.keys() >= _PARTS:
             return record
-        if self._settings.add_headers:
-            added = [
-                ConnectHeader(self._name(path, self._settings.add_headers_prefix), _part(value, path))
-                for path in self._settings.add_headers
-            ]
-            record = record.with_headers([*record.headers, *added])
+        record = self._with_headers(record, value)
         if value["op"] in ("t", "m"):
             return None  # a truncation or a logical decoding message has no row
         is_deleted = value["op"] == "d" or value["after"] is None
+        row = dict((value["before"] if is_deleted else value["after"]) or {})
         if is_deleted and not self._mode.startswith("rewrite"):
             # The delete event itself becomes the tombstone, because none follows it with tombstones.on.delete=false.
-            return None if self._mode == "drop" else record.with_value(None)
-        row = dict(value["before"] if is_deleted else value["after"])
+            return None if self._mode == "drop" else self._routed(record.with_value(None), row)
         row |= {self._name(path, self._settings.add_fields_prefix): _part(value, path) for path in self._settings.add_fields}
         if self._mode.startswith("rewrite"):
             row[DELETED] = "true" if is_deleted else "false"
+        return self._routed(record.with_value(row, None if record.value_schema is None else self._schemas[record.value_schema]), row)
+
+    def _routed(self, record: ConnectRecord, row: Mapping[str, Any]) -> ConnectRecord:
         topic = row.get(self._settings.route_by_field) if self._settings.route_by_field else None
-        found = record.with_value(row, None if record.value_schema is None else self._schemas[record.value_schema])
-        return found.with_topic(str(topic)) if topic else found
+        return record.with_topic(str(topic)) if topic else record
+
+    def _with_headers(self, record: ConnectRecord, value: Mapping[str, Any], only: str | None = None) -> ConnectRecord:
+        paths = [path for path in self._settings.add_headers if only in (None, path.partition(":")[0])]
+        added = [ConnectHeader(self._name(path, self._settings.add_headers_prefix), _part(value, path)) for path in paths]
+        return record.with_headers([*record.headers, *added]) if added else record
 
     def _name(self, path: str, prefix: str) -> str:
         return prefix + path.rpartition(":")[2].replace(".", "_")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
@@ -12,10 +12,9 @@ from typing import Any, ClassVar, Final, NamedTuple, final
 from odradek.base.errors import SettingError
 from odradek.connect.converters.json_text import parsed_json
 from odradek.connect.data.errors import DataError
-from odradek.connect.data.inference import inferred_schema
 from odradek.connect.data.logical_types import milliseconds_of
 from odradek.connect.data.record import ConnectHeader, ConnectRecord
-from odradek.connect.data.schema import Schema, replace_schema, struct_of
+from odradek.connect.data.schema import BOOLEAN, FLOAT64, INT32, INT64, STRING, Schema, array_of, replace_schema, struct_of
 from odradek.connect.plugin.settings import setting
 from odradek.connect.transforms.part import Part
 from odradek.connect.transforms.routing import RegexRouter, RegexRouterSettings
@@ -80,7 +79,8 @@ class EventRouter:
             self._on_update(record.topic)
         if change["op"] not in ("c", "r"):
             return None
-        schemas = {} if record.value_schema is None else record.value_schema.by_name["after"].by_name
+        row_schema = None if record.value_schema is None else record.value_schema.by_name["after"]
+        schemas = {} if row_schema is None else row_schema.by_name
         row = {name: Part(value, schemas.get(name)) for name, value in change["after"].items()}
         if (route := _column(row, settings.route_by_field).value) is None:
             raise DataError(f"the outbox column {settings.route_by_field} is null, so the event has no topic")
@@ -91,12 +91,15 @@ class EventRouter:
         ]
         headers = [ConnectHeader("id", *_column(row, settings.table_field_event_id))]
         headers += [ConnectHeader(one.alias, *part) for one, part in placed if one.place == "header"]
-        value = self._value(row, {one.alias: part for one, part in placed if one.place == "envelope"}, str(route))
+        namespace, dot, name = ((row_schema and row_schema.name) or "Value").rpartition(".")
+        envelope = {one.alias: part for one, part in placed if one.place == "envelope"}
+        value = self._value(row, envelope, f"{namespace}{dot}{route}.{name}")
         event = record.with_topic(str(route)).with_key(*_column(row, settings.table_field_event_key)).with_value(*value)
         event.headers = [*record.headers, *headers]
         event.partition = next((int(part.value) for one, part in placed if one.place == "partition" and part.value is not None), None)
         timestamp = settings.table_field_event_timestamp
-        event.timestamp = _milliseconds(_column(row, timestamp)) if timestamp else change.get("ts_ms")
+        time_ms = _milliseconds(_column(row, timestamp)) if timestamp else None
+        event.timestamp = change.get("ts_ms") if time_ms is None else time_ms
         return self._router.apply(event)
 
     def _on_update(self, topic: str) -> None:
@@ -107,23 +110,24 @@ class EventRouter:
             logging.ERROR if behavior == "error" else logging.WARNING, "an update of an outbox table was skipped", extra={"topic": topic}
         )
 
-    def _value(self, row: Mapping[str, Part], envelope: Mapping[str, Part], route: str) -> Part:
+    def _value(self, row: Mapping[str, Part], envelope: Mapping[str, Part], schema_name: str) -> Part:
         settings = self._settings
         payload = _column(row, settings.table_field_event_payload)
-        if settings.route_tombstone_on_empty_payload and payload.value in (None, ""):
+        if settings.route_tombstone_on_empty_payload and (payload.value is None or not str(payload.value).strip()):
             return Part(None)
         if settings.table_expand_json_payload and isinstance(payload.value, str):
-            # As in Debezium, a payload that is not a JSON object stays a string.
-            with suppress(DataError):
+            # As in Debezium, a payload that is not a JSON object, or has an array of mixed types, stays a string.
+            with suppress(DataError, RecursionError):
                 if isinstance(parsed := parsed_json(payload.value.encode()), dict):
                     parsed = _without_nulls(parsed) if settings.table_json_payload_null_behavior.lower() == "ignore" else parsed
-                    payload = Part(parsed, payload.schema and inferred_schema(parsed))
+                    inferred = payload.schema and _json_schema(settings.table_field_event_payload, [parsed])
+                    payload = Part(parsed if inferred is None else _with_all_fields(parsed, inferred), inferred)
         if not envelope:
             return payload
         parts = {"payload": payload, **envelope}
         schema: Schema | None = None
         if payload.schema is not None:
-            schema = struct_of({name: part.schema for name, part in parts.items() if part.schema is not None}, name=f"{route}.Value")
+            schema = struct_of({name: part.schema for name, part in parts.items() if part.schema is not None}, name=schema_name)
             if settings.table_field_event_schema_version:
                 schema = replace_schema(schema, version=_column(row, settings.table_field_event_schema_version).value)
         return Part({name: part.value for name, part in parts.items()}, schema)
@@ -150,6 +154,36 @@ def _milliseconds(part: Part) -> int | None:
         return None if value is None else int(value) // _UNITS_PER_MS.get(part.schema and part.schema.name, 1)
     except (ValueError, TypeError):
         raise DataError("the column of table.field.event.timestamp does not hold a timestamp") from None
+
+
+def _json_schema(name: str, values: Sequence[Any]) -> Schema:
+    """The optional schema of all values at one path of a payload. Objects contribute all their fields, and are named after the path."""
+    values = [one for one in values if one is not None]
+    kinds = {type(one) for one in values}
+    if kinds == {dict}:
+        by_field: dict[str, list[Any]] = {}
+        for one in values:
+            for field, value in one.items():
+                by_field.setdefault(field, []).append(value)
+        return struct_of({field: _json_schema(f"{name}.{field}", found) for field, found in by_field.items()}, name=name, is_optional=True)
+    if kinds == {list}:
+        return array_of(_json_schema(name, [item for one in values for item in one]), is_optional=True)
+    if kinds == {int}:
+        bits = max((~one if one < 0 else one).bit_length() for one in values)
+        if bits >= 64:
+            raise DataError(f"{name} has an integer that does not fit 64 bits")
+        return (INT32 if bits < 32 else INT64).as_optional()
+    for allowed, schema in (({str}, STRING), ({bool}, BOOLEAN), ({int, float}, FLOAT64)):
+        if kinds <= allowed:
+            return schema.as_optional()
+    raise DataError(f"{name} has values of several types")
+
+
+def _with_all_fields(value: Any, schema: Schema) -> Any:
+    """The value with null for the fields that only other objects of its array have."""
+    if isinstance(value, dict):
+        return {name: _with_all_fields(value.get(name), one) for name, one in schema.by_name.items()}
+    return [_with_all_fields(one, schema.items) for one in value] if isinstance(value, list) and schema.items is not None else value
 
 
 def _without_nulls(value: Any) -> Any:

@@ -112,6 +112,10 @@ class ChangeEvents:
         """Whether an update moves a row to another key, which is published as a delete and a create."""
         return before is not None and after is not None and any(before[one.position] != after[one.position] for one in self._keys)
 
+    def lacks_key(self, row: Values) -> bool:
+        """Whether a column of the record key is null."""
+        return any(row[one.position] is None for one in self._keys)
+
     def _struct(self, fields: Sequence[EventField], values: Values | None) -> dict[str, Any] | None:
         return None if values is None else {field.name: self._value(field, values[field.position]) for field in fields}
 

@@ -52,6 +52,17 @@ class Idle(NamedTuple):
 
 
 @final
+class _NameFilter:
+    """Acts as the library's list of tables or of databases."""
+
+    def __init__(self, accepts: Callable[[str], bool]) -> None:
+        self._accepts = accepts
+
+    def __contains__(self, name: str) -> bool:
+        return self._accepts(name)
+
+
+@final
 class Binlog:
     """One replication connection. `position` is the start of the current transaction, and moves when `read` has seen its end."""
 
@@ -65,13 +76,24 @@ class Binlog:
         # The captured tables by name, with the columns of their last table maps.
         self._tables: dict[Table, tuple[object, BinlogTable]] = {}
         self._connections: list[Any] = []
+        self._table_name: str | None = None
         self._timeout_s = settings.connect_timeout_ms / 1_000
         start = {"auto_position": position.gtids, "is_mariadb": server.is_mariadb} if position.gtids else {}
         self._reader = BinLogStreamReader(
             {}, settings.database_server_id, resume_stream=True, blocking=True, log_file=position.file, log_pos=position.pos,
             only_events=_EVENTS, filter_non_implemented_events=False, pymysql_wrapper=self._connect, enable_logging=False,
             slave_heartbeat=min(settings.poll_interval_ms / 1_000, HEARTBEAT_S_MAX), **start,
+            only_tables=_NameFilter(self._note_table), only_schemas=_NameFilter(self._has_noted_table),
         )  # fmt: skip
+
+    def _note_table(self, name: str) -> bool:
+        self._table_name = name
+        return True
+
+    def _has_noted_table(self, database: str) -> bool:
+        """The library checks a table's name and then its database. It must skip other tables, because it fails on some column types."""
+        name, self._table_name = self._table_name, None
+        return name is None or self._is_captured(Table(0, database, name))
 
     def _connect(self, **options: Any) -> Any:
         # The library opens one connection for events and one for queries. If it reconnected, it would repeat events without notice.
@@ -92,7 +114,13 @@ class Binlog:
         if self._has_ended:
             self._end_transaction()
             return None
-        event = self._reader.fetchone()
+        try:
+            event = self._reader.fetchone()
+        except (ValueError, IndexError) as error:
+            raise ConnectError(
+                f"cannot decode the binlog after {self.position.file}:{self.position.pos}: {error}. "
+                "If a captured table has a COMPRESSED or VECTOR column, add it to table.exclude.list."
+            ) from error
         if event is None:
             raise ConnectionError("the server ended the binlog stream")
         if isinstance(event, events.HeartbeatLogEvent):

@@ -1,7 +1,8 @@
 """Decodes the rows of one table from the binlog, using the column definitions that `binlog_row_metadata=FULL` writes before them.
 
 The library's own conversions lose data for some types: negative fractional times, UTF-16 text, the order of set members and JSON's null.
-For those, the column is redeclared as a bit field or as bytes, so that the library returns the stored value, which is decoded here.
+It also fails on an invalid date. For those, the column is redeclared as a bit field or as bytes, so that the library returns the stored
+value, which is decoded here.
 """
 
 from __future__ import annotations
@@ -9,7 +10,7 @@ from __future__ import annotations
 import codecs
 import re
 from collections.abc import Callable, Mapping
-from datetime import timedelta
+from datetime import date, datetime, timedelta
 from decimal import Decimal
 from typing import Any, Final, final
 
@@ -32,7 +33,7 @@ _NAMES: Final = {
 }  # fmt: skip
 _CODECS: Final = {
     "utf8mb3": "utf8", "utf8mb4": "utf8", "ucs2": "utf-16-be", "utf16": "utf-16-be", "utf16le": "utf-16-le", "utf32": "utf-32-be",
-    "koi8r": "koi8-r", "koi8u": "koi8-u", "latin7": "iso8859-13",
+    "koi8r": "koi8-r", "koi8u": "koi8-u", "latin7": "iso8859-13", "euckr": "cp949", "macce": "mac-latin2",
 }  # fmt: skip
 # MySQL's latin1 is cp1252, with the five undefined bytes mapped to control characters.
 _LATIN1: Final = "".join(bytes([byte]).decode("cp1252", "ignore") or chr(byte) for byte in range(256))
@@ -83,8 +84,10 @@ class BinlogTable:
                 return kind._replace(precision=column.bits), lambda bits: int(bits, 2)
             case "time":
                 return kind, _time
+            case "date":
+                return kind, lambda bits: _date(bits) or zero_date(kind)
             case "timestamp":
-                return kind, lambda value: zero_date(kind) if value == EPOCH else value
+                return kind, lambda value: zero_date(kind) if value == EPOCH else _unsigned_timestamp(value)
             case "year":
                 return kind, lambda year: 0 if year == _ZERO_YEAR else year
             case "json":
@@ -100,7 +103,7 @@ class BinlogTable:
     def _labelled(self, kind: ColumnType, column: Any, current: ColumnType | None) -> tuple[ColumnType, Decode]:
         labels = tuple(column.enum_values[1:] if kind.name == "enum" else column.set_values)
         # The library decodes labels as UTF-8, and returns an empty label if that fails.
-        if not column.character_set_name.startswith("utf8") and not all(one and one.isascii() and one.isprintable() for one in labels):
+        if not _charset(column, current).startswith("utf8") and not all(one and one.isascii() and one.isprintable() for one in labels):
             if current is None or len(current.labels) < len(labels):
                 raise ConnectError(f"the labels of {self._name}.{column.name} are not in UTF-8, and the column has changed since")
             labels = current.labels[: len(labels)]
@@ -115,7 +118,7 @@ class BinlogTable:
         return kind._replace(labels=labels), decode
 
     def _string(self, kind: ColumnType, column: Any, current: ColumnType | None) -> tuple[ColumnType, Decode]:
-        charset = column.character_set_name
+        charset = _charset(column, current)
         if charset == "binary":
             # The binlog omits the trailing zeros of BINARY(n).
             size = column.max_length if column.type == FIELD_TYPE.STRING else 0
@@ -137,9 +140,32 @@ def redeclare_columns(event: Any) -> None:
         column.character_set_name = "binary"
         if column.type == FIELD_TYPE.JSON:
             column.type = FIELD_TYPE.BLOB
+        elif column.type == FIELD_TYPE.DATE:
+            column.type, column.bytes, column.bits = FIELD_TYPE.BIT, 3, 24
         elif column.type in (FIELD_TYPE.TIME2, FIELD_TYPE.ENUM, FIELD_TYPE.SET):
             column.bytes = 3 + (column.fsp + 1) // 2 if column.type == FIELD_TYPE.TIME2 else column.size
             column.type, column.bits = FIELD_TYPE.BIT, column.bytes * 8
+
+
+def _charset(column: Any, current: ColumnType | None) -> str:
+    """The library assumes UTF-8 for a collation that it does not know, such as MariaDB's uca1400 collations."""
+    if column.collation_name is None and current is not None and current.charset:
+        return current.charset
+    return str(column.character_set_name)
+
+
+def _date(bits: str) -> date | None:
+    """DATE has 15 bits for the year, 4 for the month and 5 for the day. None for a date that does not exist."""
+    number = int.from_bytes(int(bits, 2).to_bytes(3), "little")
+    try:
+        return date(number >> 9, number >> 5 & 15, number & 31)
+    except ValueError:
+        return None
+
+
+def _unsigned_timestamp(value: datetime) -> datetime:
+    """The library reads the seconds as a signed number, but TIMESTAMP extends to 2106 since MariaDB 11.5."""
+    return value + timedelta(seconds=1 << 32) if value < EPOCH else value
 
 
 def _time(bits: str) -> timedelta:

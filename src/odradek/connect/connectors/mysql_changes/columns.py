@@ -41,6 +41,7 @@ class ColumnType(NamedTuple):
     scale: int = 0
     labels: tuple[str, ...] = ()
     length_max: int | None = None
+    charset: str | None = None
 
 
 def column_of(kind: ColumnType, settings: MySqlSettings) -> Column:

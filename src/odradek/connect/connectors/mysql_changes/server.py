@@ -41,10 +41,10 @@ _TYPE_NAMES: Final = {
 }
 _NUMBERS: Final = frozenset({*INTEGER_BITS, "decimal", "year"})
 # These types sort as their values compare, so a snapshot can resume after a key.
-_RESUMABLE: Final = _NUMBERS | {"text", "bytes", "date", "datetime", "timestamp"}
+_RESUMABLE: Final = _NUMBERS | {"text", "bytes", "date", "datetime", "timestamp", "uuid"}
 _COLUMNS: Final = """
     SELECT COLUMN_NAME, DATA_TYPE, COLUMN_TYPE, IS_NULLABLE, NUMERIC_PRECISION, COALESCE(NUMERIC_SCALE, DATETIME_PRECISION),
-        CHARACTER_MAXIMUM_LENGTH, COLUMN_KEY
+        CHARACTER_MAXIMUM_LENGTH, CHARACTER_SET_NAME, COLUMN_KEY
     FROM information_schema.COLUMNS WHERE TABLE_SCHEMA = %s AND TABLE_NAME = %s ORDER BY ORDINAL_POSITION"""
 _PRIMARY_KEY: Final = """
     SELECT COLUMN_NAME FROM information_schema.STATISTICS WHERE TABLE_SCHEMA = %s AND TABLE_NAME = %s AND INDEX_NAME = 'PRIMARY'
@@ -207,12 +207,12 @@ def _query(connection: Any, sql: str, parameters: Sequence[Any] | None = None) -
 def _definition(connection: Any, table: Table) -> Definition:
     rows = _query(connection, _COLUMNS, (table.schema, table.name))
     columns = {}
-    for name, data_type, declared, nullable, precision, scale, length, _ in rows:
+    for name, data_type, declared, nullable, precision, scale, length, charset, _ in rows:
         kind = _TYPE_NAMES.get(data_type, data_type)
         labels = re.findall(r"'((?:[^']|'')*)'", declared) if kind in ("enum", "set") else ()
         unescaped = tuple(label.replace("''", "'").replace("\\\\", "\\") for label in labels)
         columns[name] = ColumnType(
-            kind, nullable == "YES", " unsigned" in declared, int(precision or 0), int(scale or 0), unescaped, length
+            kind, nullable == "YES", " unsigned" in declared, int(precision or 0), int(scale or 0), unescaped, length, charset
         )
     key = [name for (name,) in _query(connection, _PRIMARY_KEY, (table.schema, table.name))]
     # Without a primary key, the server promotes a unique index on non-null columns, in the binlog too.

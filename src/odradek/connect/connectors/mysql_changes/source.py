@@ -2,7 +2,8 @@
 
 The task notes the binlog position, takes a snapshot of the existing rows, and then streams from that position. A row that changes during
 the snapshot appears in both, the change last, so the topic ends with the current state. A snapshot offset has the last primary key, and a
-streaming offset has the start of the transaction and the number of its records that were delivered, so neither repeats a record.
+streaming offset has the start of the transaction and how far each of its tables was delivered, so neither repeats a record.
+The counts are per table, so that they stay valid if the set of captured tables changes in between.
 """
 
 from __future__ import annotations
@@ -39,6 +40,8 @@ T = TypeVar("T")
 POLL_S_MAX: Final = 1.0
 # The server cannot send the binlog from the requested position.
 _POSITION_LOST: Final = 1236
+# Stands for the statements of a transaction among the names of its tables.
+_STATEMENTS: Final = ""
 _SNAPSHOT_MODES: Final = ("initial", "initial_only", "always", "when_needed")
 
 
@@ -206,32 +209,37 @@ class MySqlChanges(SourceConnector[MySqlSettings]):
     def _read_binlog(self) -> list[ConnectRecord]:
         if self._binlog is None:
             self._binlog = self._events.Binlog(self.settings, self._server, Position.of(self._offset), self._is_captured)
-            # The current transaction, and the number of its records so far.
-            self._transaction, self._count = "", 0
+            # The current transaction, and for each table the number of its changes so far and of the records of the last one.
+            self._transaction, self._counts = "", dict[str, list[int]]()
         binlog, records = self._binlog, list[ConnectRecord]()
         end_s = time.monotonic() + POLL_S_MAX
         while len(records) < self.settings.max_batch_size and time.monotonic() < end_s:
             event = binlog.read()
             if isinstance(event, self._events.Idle):
                 break
-            if event is not None:
-                made = self._row_records(event, binlog) if isinstance(event, self._events.Rows) else self._statement_records(event, binlog)
-                records += self._undelivered(made, binlog)
+            if isinstance(event, self._events.Rows):
+                records += self._row_records(event, binlog)
+            elif event is not None:
+                records += self._undelivered(_STATEMENTS, self._statement_records(event, binlog), binlog)
         if records and Position.of(records[-1].source_offset or {}) != binlog.position:
             # The last record's transaction has ended, so a restart does not need that part of the binlog.
             records[-1].source_offset = binlog.position.as_offset()
         return records or self._due_heartbeat(binlog)
 
-    def _undelivered(self, records: Sequence[ConnectRecord], binlog: Binlog) -> list[ConnectRecord]:
-        """Set the offsets, and drop the records that were delivered before the connection started."""
+    def _undelivered(self, table: str, records: Sequence[ConnectRecord], binlog: Binlog) -> list[ConnectRecord]:
+        """Set the offsets of one change's records, and drop those that were delivered before the connection started."""
         transaction = _transaction_id(binlog)
         if transaction != self._transaction:
-            self._transaction, self._count = transaction, 0
-        delivered = self._offset.get("records", 0) if self._offset.get("transaction") == transaction else 0
-        first, self._count = self._count, self._count + len(records)
-        for count, record in enumerate(records, first + 1):
-            record.source_offset = binlog.position.as_offset() | {"transaction": transaction, "records": count}
-        return list(records[max(delivered - first, 0) :])
+            self._transaction, self._counts = transaction, {}
+        delivered = self._offset.get("delivered", {}).get(table, []) if self._offset.get("transaction") == transaction else []
+        change, found = self._counts.get(table, [0])[0] + 1, []
+        self._counts = self._counts | {table: [change, 0]}
+        for count, record in enumerate(records, 1):
+            self._counts = self._counts | {table: [change, count]}
+            if [change, count] > list(delivered):
+                record.source_offset = binlog.position.as_offset() | {"transaction": transaction, "delivered": self._counts}
+                found.append(record)
+        return found
 
     def _due_heartbeat(self, binlog: Binlog) -> list[ConnectRecord]:
         interval_s = self.settings.heartbeat_interval_ms / 1_000
@@ -251,11 +259,11 @@ class MySqlChanges(SourceConnector[MySqlSettings]):
     def _row_records(self, rows: Rows, binlog: Binlog) -> list[ConnectRecord]:
         table, now_ms = rows.table, _now_ms()
         builder = self._records.of_table(table, rows.decoder.definition)
-        return [
-            record
-            for index, (before, after) in enumerate(rows.changes)
-            for record in builder.change(rows.operation, before, after, self._source(table.schema, table.name, binlog, index), now_ms)
-        ]
+        records = []
+        for index, (before, after) in enumerate(rows.changes):
+            made = builder.change(rows.operation, before, after, self._source(table.schema, table.name, binlog, index), now_ms)
+            records += self._undelivered(str(table), made, binlog)
+        return records
 
     def _statement_records(self, statement: Statement, binlog: Binlog) -> list[ConnectRecord]:
         ddl = ddl_of(statement.sql, statement.database)

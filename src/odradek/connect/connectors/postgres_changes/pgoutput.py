@@ -63,12 +63,13 @@ class Commit:
 @final
 @dataclass(frozen=True, slots=True)
 class Change:
-    """A row that was created (`c`), updated (`u`) or deleted (`d`). `before` has the whole old row only with REPLICA IDENTITY FULL."""
+    """A row that was created (`c`), updated (`u`) or deleted (`d`). Without REPLICA IDENTITY FULL, `before` `is_partial`."""
 
     operation: str
     relation_id: int
     before: Values | None
     after: Values | None
+    is_partial: bool = False
 
 
 @final
@@ -111,11 +112,11 @@ def _read(data: bytes) -> Message | None:
             if before is not None:
                 # The old row has the unchanged TOASTed values of the replica identity's columns. Its other columns are null.
                 after = tuple(old if new is UNCHANGED and old is not None else new for old, new in zip(before, after, strict=True))
-            return Change("u", struct.unpack_from(">I", data, 1)[0], before, after)
+            return Change("u", struct.unpack_from(">I", data, 1)[0], before, after, data[5:6] == b"K")
         case b"T":
             return Truncate(struct.unpack_from(f">{struct.unpack_from('>i', data, 1)[0]}I", data, 6))
         case b"D":
-            return Change("d", struct.unpack_from(">I", data, 1)[0], _values(data, 6)[0], None)
+            return Change("d", struct.unpack_from(">I", data, 1)[0], _values(data, 6)[0], None, data[5:6] == b"K")
     return None
 
 

@@ -1,7 +1,8 @@
 """Manages the publication and the replication slot of a connector with plain SQL. Every call blocks. Needs PostgreSQL 12 or newer.
 
 A slot retains the WAL until it is advanced. Reading a slot advances it, so changes are read from a temporary copy, which ends with its
-connection. The slot itself advances only after the records are stored in Kafka.
+connection. The slot itself advances only after the records are stored in Kafka. The server therefore never sees it as active, and an
+advisory lock keeps a second connector from advancing it past changes that the first has not read.
 
 A slot that replaces a lost one is created under a pending name. It gets its real name only after an offset of the new snapshot is stored.
 Otherwise a crash in between would leave the old offset with a slot that looks intact, and the gap would go unnoticed.
@@ -10,6 +11,7 @@ Otherwise a crash in between would leave the old offset with a slot that looks i
 from __future__ import annotations
 
 import logging
+import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from hashlib import sha256
@@ -31,6 +33,9 @@ log = logging.getLogger("odradek.connect")
 
 # The text of a timestamptz range, for example, must not depend on the server's time zone.
 _UTC: Final = "SET timezone = 'UTC'"
+# The session of a previous task, or of a lost connection, may need this long to end.
+SLOT_WAIT_S: Final = 3.0
+_SLOT_RETRY_S: Final = 0.1
 
 
 def lsn_text(lsn: int) -> str:
@@ -59,9 +64,19 @@ class Replication:
         """The shared connection, in autocommit mode."""
         if self._connection is None:
             connection = self._database.engine.connect().execution_options(isolation_level="AUTOCOMMIT")
-            connection.exec_driver_sql(_UTC)
             self._connection = connection
+            connection.exec_driver_sql(_UTC)
+            self._lock_slot()
         return self._connection
+
+    def _lock_slot(self) -> None:
+        name, end_s = self._settings.slot_name, time.monotonic() + SLOT_WAIT_S
+        key = int.from_bytes(sha256(f"odradek slot {name}".encode()).digest()[:8], signed=True)
+        while not self._run("SELECT pg_try_advisory_lock(CAST(%s AS bigint))", key)[0][0]:
+            if time.monotonic() >= end_s:
+                self.disconnect()
+                raise ConnectError(f"the replication slot {name} is in use by another task: give each connector its own slot.name")
+            time.sleep(_SLOT_RETRY_S)
 
     @contextmanager
     def snapshot_connection(self) -> Iterator[Connection]:
@@ -141,6 +156,11 @@ class Replication:
                 self._settings.slot_name,
             )
         )
+
+    def wal_end(self) -> int:
+        """The end of the WAL on this server."""
+        text = "SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_insert_lsn() END - '0/0'::pg_lsn"
+        return int(self._run(text)[0][0])
 
     def create_slot(self, *, is_pending: bool) -> None:
         """Create the slot, replacing an invalidated one. A pending slot needs `confirm_slot`."""

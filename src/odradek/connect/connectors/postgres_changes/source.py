@@ -13,6 +13,7 @@ import logging
 import threading
 import time
 from collections.abc import Callable, Generator, Mapping, Sequence
+from contextlib import suppress
 from typing import Any, ClassVar, Final, NamedTuple, TypeVar, final
 
 from odradek.base.errors import SettingError
@@ -26,7 +27,7 @@ from odradek.connect.connectors.postgres_changes.tables import Tables
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.plugin.compatibility import Unsupported
 from odradek.connect.plugin.connector import SourceConnector, SourceOffset, SourcePartition
-from odradek.connect.plugin.errors import ConnectError
+from odradek.connect.plugin.errors import ConnectError, RetriableError
 
 log = logging.getLogger("odradek.connect")
 
@@ -51,7 +52,7 @@ class _Position(NamedTuple):
 
     @classmethod
     def of(cls, offset: SourceOffset) -> _Position:
-        return cls(*(int(offset.get(name, 0)) for name in cls._fields))
+        return cls(*(int(offset.get(name) or 0) for name in cls._fields))
 
     def as_offset(self) -> dict[str, int]:
         return {"lsn_commit": self.lsn_commit, "event": self.event} | ({"truncation": self.truncation} if self.truncation else {})
@@ -104,7 +105,7 @@ class PostgresChanges(SourceConnector[ChangesSettings]):
         self._builders: dict[int, TableRecords | None] = {}
         self._advanced_s = time.monotonic()
         mode = self.settings.snapshot_mode.lower()
-        needs_snapshot = mode == "always" or (mode in ("initial", "when_needed") and (not stored or stored.get(SNAPSHOT) is True))
+        needs_snapshot = mode == "always" or (mode in ("initial", "when_needed") and (not stored or _is_in_snapshot(stored)))
         self._reached: SourceOffset = {} if mode == "always" else stored
         self._rows = self._snapshot() if needs_snapshot else None
 
@@ -114,10 +115,17 @@ class PostgresChanges(SourceConnector[ChangesSettings]):
         # The snapshot must use the topics that the changes will go to.
         self._tables.selection.prefers_root |= replication.publishes_via_root()
         replication.prepare_publication(self._tables.captured(replication.connection))
-        if replication.has_slot():
+        # After a restore or an upgrade the WAL has other positions, and every change before the stored one would be skipped.
+        is_foreign = _Position.of(stored).lsn_commit > replication.wal_end()
+        if replication.has_slot() and not is_foreign:
             return False
         mode = settings.snapshot_mode.lower()
-        restarts = mode in ("always", "when_needed") or (mode == "initial" and stored.get(SNAPSHOT) is True)
+        restarts = mode in ("always", "when_needed") or (mode == "initial" and _is_in_snapshot(stored))
+        if is_foreign and not restarts:
+            raise ConnectError(
+                "the stored offset is past the end of the WAL, so it comes from another server or from before a restore. "
+                "Set snapshot.mode=when_needed to take a new snapshot, or reset the connector's offsets."
+            )
         if stored and not restarts and not settings.slot_drop_on_stop:
             raise ConnectError(
                 f"the replication slot {settings.slot_name} is missing or invalidated, so the changes since the stored offset are lost. "
@@ -164,7 +172,9 @@ class PostgresChanges(SourceConnector[ChangesSettings]):
         """Advance the slot past the changes that are stored in Kafka."""
         if offsets:
             self._stored = dict(offsets[-1][1])
-            await self._in_thread(self._advance)
+            # The next offset, or the idle advance, catches up after an outage.
+            with suppress(RetriableError):
+                await self._in_thread(self._advance)
 
     def _advance(self) -> None:
         if self._has_emitted:
@@ -176,6 +186,7 @@ class PostgresChanges(SourceConnector[ChangesSettings]):
         """Advance the slot while only other tables fill the WAL, which the server would otherwise retain."""
         if time.monotonic() - self._advanced_s >= IDLE_ADVANCE_S and self._emitted == self._stored:
             self._advanced_s = time.monotonic()
+            self._advance()
             self._replication.advance_slot(self._replication.read_until())
 
     async def _in_thread(self, call: Callable[[], T]) -> T:
@@ -266,7 +277,20 @@ class PostgresChanges(SourceConnector[ChangesSettings]):
             builders = [builder for one in event.relation_ids if (builder := self._builders.get(one)) and builder.table.id == one]
             return [builder.record("t", None, None, builder.source(origin), now_ms) for builder in builders]
         table = self._builders.get(event.relation_id)
-        return [] if table is None else table.change(event.operation, event.before, event.after, table.source(origin), now_ms)
+        if table is None:
+            return []
+        before = event.before
+        if event.is_partial and before is not None and table.lacks_key(before):
+            if event.operation == "u":
+                before = None  # its null key would look like a key change
+            else:
+                log.warning("a delete has no record key", extra={"table": str(table.table)})
+        return table.change(event.operation, before, event.after, table.source(origin), now_ms)
+
+
+def _is_in_snapshot(offset: SourceOffset) -> bool:
+    """Debezium stores the kind of its snapshot, and marks its end with other fields."""
+    return offset.get(SNAPSHOT) in (True, "INITIAL") and not (offset.get("snapshot_completed") or offset.get("last_snapshot_record"))
 
 
 def _require_primary_keys(layouts: Sequence[TableLayout]) -> None:

@@ -25,9 +25,12 @@ _LINEAGES: Final = """
 _ANCESTORS: Final = """
     SELECT c.oid::bigint, n.nspname, c.relname FROM pg_partition_ancestors(CAST(%s AS regclass)) WITH ORDINALITY a (relid, depth)
     JOIN pg_class c ON c.oid = a.relid JOIN pg_namespace n ON n.oid = c.relnamespace WHERE a.depth > 1 ORDER BY a.depth"""
+# Without a primary key, the index of the replica identity identifies a row.
 _PRIMARY_KEY: Final = """
     SELECT a.attname FROM pg_index i, unnest(i.indkey::int2[]) WITH ORDINALITY k (attnum, position), pg_attribute a
-    WHERE i.indrelid = %s AND i.indisprimary AND k.position <= i.indnkeyatts AND a.attrelid = i.indrelid AND a.attnum = k.attnum
+    WHERE i.indexrelid = (
+            SELECT indexrelid FROM pg_index WHERE indrelid = %s AND (indisprimary OR indisreplident) ORDER BY indisprimary DESC LIMIT 1
+        ) AND k.position <= i.indnkeyatts AND a.attrelid = i.indrelid AND a.attnum = k.attnum
     ORDER BY k.position"""
 
 

@@ -1,0 +1,43 @@
+"""ExtractNewRecordState and EventRouter, where Debezium's source defines the result."""
+
+import json
+
+from odradek.connect.data.record import ConnectRecord
+from odradek.connect.data.schema import INT32, INT64, STRING, struct_of
+from odradek.connect.transforms.chain import transformation_of
+
+ROW = {"id": "1", "aggregatetype": "order", "aggregateid": "7", "payload": "{}", "at": None}
+
+
+def applied(name, record, **settings):
+    return transformation_of(name, {name.replace("_", "."): text for name, text in settings.items()}, "").apply(record)
+
+
+def routed(payload, **settings):
+    row = struct_of(dict.fromkeys(ROW, STRING) | {"at": INT64.as_optional()}, name="db.public.outbox.Value")
+    value = {"op": "c", "after": ROW | {"payload": payload}, "ts_ms": 5}
+    return applied("EventRouter", ConnectRecord("t", value, value_schema=struct_of({"after": row})), **settings)
+
+
+def test_a_delete_is_routed_to_the_topic_of_its_row():
+    delete = ConnectRecord("t", {"op": "d", "before": {"id": 1, "to": "eu"}, "after": None}, {"id": 1})
+    tombstone = applied("ExtractNewRecordState", delete, route_by_field="to")
+    assert (tombstone.topic, tombstone.value) == ("eu", None)
+
+
+def test_a_tombstone_gets_the_operation_header():
+    settings = {"delete_tombstone_handling_mode": "rewrite-with-tombstone", "add_headers": "op,table"}
+    assert [one[:2] for one in applied("ExtractNewRecordState", ConnectRecord("t", None), **settings).headers] == [("__op", "d")]
+
+
+def test_objects_of_an_array_may_have_different_fields():
+    event = routed(json.dumps({"lines": [{"id": 1}, {"id": 2, "note": "x"}]}), table_expand_json_payload="true")
+    assert event.value == {"lines": [{"id": 1, "note": None}, {"id": 2, "note": "x"}]}
+    fields = {"id": INT32.as_optional(), "note": STRING.as_optional()}
+    assert event.value_schema.by_name["lines"].items == struct_of(fields, name="payload.lines", is_optional=True)
+
+
+def test_outbox_defaults():
+    assert routed("{}", table_field_event_timestamp="at").timestamp == 5
+    assert routed(" ", route_tombstone_on_empty_payload="true").value is None
+    assert routed("{}", table_fields_additional_placement="id:envelope").value_schema.name == "db.public.outbox.order.Value"
