@@ -1,6 +1,7 @@
-"""CDC sources against real servers, when the configuration, the server or the table is not what the stored offset expects."""
+"""CDC sources against real servers: incremental snapshots, and recovery when the server or the configuration has changed."""
 
 import asyncio
+import json
 from contextlib import ExitStack, closing, contextmanager
 from decimal import Decimal
 from functools import cache
@@ -10,9 +11,10 @@ import pg8000.dbapi
 import pymysql
 import pytest
 
+from odradek.client.producer.producer import Producer
 from odradek.connect.connectors.mysql_changes.source import MySqlChanges
 from odradek.connect.connectors.postgres_changes.source import PostgresChanges
-from odradek.connect.plugin.errors import ConnectError
+from odradek.connect.plugin.errors import ConnectError, RetriableError
 from odradek.connect.plugin.harness import SourceRun, try_source
 from odradek.connect.plugin.settings import settings_from
 from tests.support.database_server import DatabaseServer, missing_reason
@@ -84,6 +86,7 @@ class Shop:
         with asyncio.Runner() as runner:
             try:
                 runner.run(source.open())
+                self.source = source
                 yield lambda: runner.run(source.poll())
             finally:
                 runner.run(source.close())
@@ -181,7 +184,9 @@ def test_excluding_a_table_inside_a_transaction_loses_no_rows_of_other_tables(sh
     ],
 )  # fmt: skip
 def test_the_binlog_and_a_snapshot_agree(shop, kind, literal, expected):
-    shop.sql("SET sql_mode = 'ALLOW_INVALID_DATES'", f"CREATE TABLE t (id INT PRIMARY KEY, a {kind})", f"INSERT INTO t VALUES (1, {literal})")
+    shop.sql(
+        "SET sql_mode = 'ALLOW_INVALID_DATES'", f"CREATE TABLE t (id INT PRIMARY KEY, a {kind})", f"INSERT INTO t VALUES (1, {literal})"
+    )
     records = shop.read(1)
     shop.sql(f"INSERT INTO t VALUES (2, {literal})")
     assert [one.value["after"]["a"] for one in records + shop.read(1)] == [expected, expected]
@@ -189,7 +194,192 @@ def test_the_binlog_and_a_snapshot_agree(shop, kind, literal, expected):
 
 @only_mariadb
 def test_an_unsupported_column_in_another_table_does_not_stop_the_stream(shop):
-    shop.sql("CREATE TABLE t (id INT PRIMARY KEY)", "CREATE TABLE other (a TEXT COMPRESSED, b VARCHAR(9) COMPRESSED, c CHAR(3), d ENUM('x'))")
+    shop.sql(
+        "CREATE TABLE t (id INT PRIMARY KEY)", "CREATE TABLE other (a TEXT COMPRESSED, b VARCHAR(9) COMPRESSED, c CHAR(3), d ENUM('x'))"
+    )
     shop.read(1)
     shop.sql("INSERT INTO other VALUES ('a', 'b', 'c', 'x')", "INSERT INTO t VALUES (1)")
     assert events(shop.read(1)) == [("c", {"id": 1})]
+
+
+@only_mariadb
+def test_heartbeats_that_queued_up_do_not_delay_a_change(shop):
+    shop.sql("CREATE TABLE t (id INT PRIMARY KEY)")
+    shop.read(1)
+    with shop.running() as poll:
+        poll()
+        shop.sql("DO SLEEP(0.5)", "INSERT INTO t VALUES (1)")
+        assert events([record for _ in range(10) for record in poll()]) == [("c", {"id": 1})]
+
+
+def with_signals(shop, *statements, **config):
+    """Start streaming after the statements, so that their rows can only come from an incremental snapshot."""
+    shop.sql("CREATE TABLE signals (id VARCHAR(42) PRIMARY KEY, type VARCHAR(32) NOT NULL, data VARCHAR(2048))", *statements)
+    shop.configure(signal_data_collection=f"{shop.name}.signals", snapshot_mode="no_data", incremental_snapshot_chunk_size="3", **config)
+    shop.read(0 if shop.is_postgres else 1)
+
+
+def signal(shop, kind="execute-snapshot", tables=("t",), **fields):
+    data = {"data-collections": [f"{shop.name}.{one}" for one in tables]} | {name.replace("_", "-"): one for name, one in fields.items()}
+    text = json.dumps(data).replace("'", "''")
+    shop.sql(f"INSERT INTO signals VALUES ('{next(numbers)}', '{kind}', '{text}')")
+
+
+def rows(records):
+    return [one for one in records if not one.topic.endswith(".signals")]
+
+
+def is_finished(records):
+    return bool(records) and "incremental_snapshot" not in records[-1].source_offset
+
+
+def numbered(table, count):
+    values = ", ".join(f"({n}, 'old')" for n in range(1, count + 1))
+    return f"CREATE TABLE {table} (id INT PRIMARY KEY, a TEXT)", f"INSERT INTO {table} VALUES {values}"
+
+
+def hold_chunk_with(shop, *statements):
+    """Run the statements after the next chunk was read, and before its closing watermark is written."""
+    chunks = shop.source._incremental._source
+    read = chunks.read
+
+    def read_and_change(request, keys):
+        found = read(request, keys)
+        if not keys.is_descending:
+            chunks.read = read
+            shop.sql(*statements)
+        return found
+
+    chunks.read = read_and_change
+
+
+@both
+@pytest.mark.parametrize("strategy", ["insert_insert", "insert_delete"])
+def test_an_incremental_snapshot_survives_a_crash_after_any_record(shop, strategy):
+    keys = [(s, n) for s in ("a", "b") for n in (9, 10)]
+    create = "CREATE TABLE t (s VARCHAR(5), n INT, PRIMARY KEY (s, n))", f"INSERT INTO t VALUES {', '.join(map(str, keys))}"
+    with_signals(shop, *create, *numbered("u", 1), incremental_snapshot_watermarking_strategy=strategy)
+    signal(shop, tables=["[tu]"])
+    records = shop.read(1, keep=1)
+    while not is_finished(records):
+        # The task crashes after the first row, which follows the watermarks that earlier tasks have left.
+        with shop.running() as poll:
+            found = polled(poll, lambda found: rows(found) or is_finished(found))
+        records += found[: found.index(rows(found)[0]) + 1] if rows(found) else found
+        shop.offsets = json.loads(json.dumps(SourceRun({}, (), records).next_offsets))
+    assert [tuple(one.key.values()) for one in rows(records)] == [*keys, (1,)]
+    source = rows(records)[0].value["source"]
+    assert (rows(records)[0].value["op"], source["snapshot"], source["table"]) == ("r", "incremental", "t")
+
+
+@both
+@pytest.mark.parametrize(
+    ("skipped", "statements", "expected"),
+    [
+        ("t", ["UPDATE t SET a = 'new' WHERE id = 1", "DELETE FROM t WHERE id = 2", "INSERT INTO t VALUES (9, 'new')"],
+         [("u", 1, "new"), ("d", 2, None), ("c", 9, "new"), ("r", 3, "old"), ("r", 4, "old")]),
+        ("u,d", ["UPDATE t SET a = 'new' WHERE id = 1", "DELETE FROM t WHERE id = 2"], [("r", 1, "new"), ("r", 3, "old"), ("r", 4, "old")]),
+        ("t", ["TRUNCATE t"], []),
+    ],
+)  # fmt: skip
+def test_a_change_replaces_the_row_of_a_held_chunk(shop, skipped, statements, expected):
+    with_signals(shop, *numbered("t", 4), skipped_operations=skipped, tombstones_on_delete="false")
+    signal(shop)
+    with shop.running() as poll:
+        hold_chunk_with(shop, *statements)
+        records = rows(polled(poll, is_finished))
+    assert [(one.value["op"], one.key["id"], (one.value["after"] or {}).get("a")) for one in records] == expected
+
+
+@only_postgres
+def test_an_update_without_its_toasted_value_does_not_replace_the_row(shop):
+    create = "CREATE TABLE t (id INT PRIMARY KEY, n INT, a TEXT)", "ALTER TABLE t ALTER a SET STORAGE EXTERNAL"
+    with_signals(shop, *create, "INSERT INTO t VALUES (1, 1, repeat('x', 9000))")
+    signal(shop)
+    with shop.running() as poll:
+        hold_chunk_with(shop, "UPDATE t SET n = 2")
+        assert events(rows(polled(poll, is_finished)))[-1] == ("r", {"id": 1, "n": 2, "a": "x" * 9_000})
+
+
+@both
+def test_signals_pause_resume_and_stop_a_snapshot(shop):
+    with_signals(shop, *numbered("t", 30), *numbered("u", 2))
+    signal(shop, tables=["t", "u"])
+    with shop.running() as poll:
+        records = polled(poll, rows)
+        signal(shop, "pause-snapshot")
+        records += polled(poll, lambda found: found and found[-1].source_offset["incremental_snapshot"]["is_paused"])
+        assert rows([*poll(), *poll(), *poll()]) == []
+        signal(shop, "stop-snapshot")
+        signal(shop, "resume-snapshot")
+        assert len(rows(records)) < 30
+        assert [(one.topic[-1], one.key["id"]) for one in rows(polled(poll, is_finished))] == [("u", 1), ("u", 2)]
+
+
+@both
+def test_conditions_surrogate_keys_and_bad_signals(shop, caplog):
+    with_signals(shop, *numbered("t", 9), "CREATE TABLE u (id INT, a INT, b INT)", "INSERT INTO u VALUES (1, 0, NULL), (2, 0, 1)")
+    shop.sql("INSERT INTO signals VALUES ('x', 'execute-snapshot', '[')")
+    signal(shop, tables=["other"])
+    signal(shop, type="blocking")
+    signal(shop, additional_condition="no_such_column = 1")
+    signal(shop, additional_condition="TRUE); DELETE FROM t; SELECT (1")
+    for column in ("", "a", "b", "missing", "id"):
+        signal(shop, tables=["u"], surrogate_key=column)
+    signal(shop, additional_conditions=[{"data-collection": ".*t", "filter": "id % 4 = 1 AND a LIKE 'o%'"}])
+    with shop.running() as poll:
+        records = polled(poll, lambda found: len(rows(found)) >= 5 and is_finished(found))
+    assert [(one.topic[-1], one.value["after"]["id"]) for one in rows(records)] == [("u", 1), ("u", 2), ("t", 1), ("t", 5), ("t", 9)]
+    assert (caplog.messages.count("a signal was skipped"), caplog.messages.count("an incremental snapshot skipped a table")) == (3, 6)
+
+
+@both
+def test_a_lost_connection_repeats_the_held_chunk(shop):
+    with_signals(shop, *numbered("t", 7))
+    signal(shop)
+    with shop.running() as poll:
+        records = polled(poll, rows)
+        chunks = shop.source._incremental._source
+        insert = chunks.insert_signal
+
+        def insert_and_fail(watermark):
+            insert(watermark)
+            if watermark.id.endswith("close"):
+                chunks.insert_signal = insert
+                raise ConnectionResetError
+
+        chunks.insert_signal = insert_and_fail
+        with pytest.raises(RetriableError):
+            poll()
+        records += polled(poll, is_finished)
+    assert [one.key["id"] for one in rows(records)] == list(range(1, 8))
+
+
+@both
+def test_a_signal_in_a_topic_is_applied_once(shop, broker):
+    channel = {"signal_enabled_channels": "kafka", "signal_kafka_topic": shop.name, "signal_kafka_bootstrap_servers": broker.bootstrap}
+    with_signals(shop, *numbered("t", 1), *numbered("u", 1), **channel)
+
+    async def send(key, table):
+        value = {"type": "execute-snapshot", "data": {"data-collections": [f"{shop.name}.{table}"], "type": "INCREMENTAL"}}
+        async with Producer(broker.bootstrap) as producer:
+            await producer.send(shop.name, json.dumps(value).encode(), key=key)
+
+    asyncio.run(send(b"another connector", "u"))
+    for table in "tu":
+        asyncio.run(send(b"db", table))
+        with shop.running() as poll:
+            records = polled(poll, is_finished)
+        shop.offsets = SourceRun({}, (), records).next_offsets
+        assert [one.topic[-1] for one in rows(records)] == [table]
+
+
+def test_signal_settings_are_validated():
+    config = {"database.hostname": "h", "database.user": "u", "database.dbname": "d", "topic.prefix": "p"}
+    for setting, given in (
+        ("signal.data.collection", {"signal.data.collection": "signals"}),
+        ("read.only", {"signal.data.collection": "a.b", "read.only": "true"}),
+        ("signal.enabled.channels", {"signal.enabled.channels": "source,jmx"}),
+        ("signal.kafka.topic", {"signal.data.collection": "a.b", "signal.enabled.channels": "kafka"}),
+    ):
+        assert list(settings_from(PostgresChanges.settings_class, config | given).problems()) == [setting]

@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 import sqlalchemy
 
+from odradek.connect.connectors.cdc.incremental import KeyRange
 from odradek.connect.connectors.jdbc.database import Database
 from odradek.connect.connectors.postgres_changes.replication import Replication
 from odradek.connect.connectors.postgres_changes.settings import ChangesSettings
@@ -173,7 +174,7 @@ def test_connection_is_made_anew_and_quietly_when_the_server_has_ended_it(
         tables = Tables(settings_from(ChangesSettings, config))
         (table,) = tables.captured(replication.connection)
         with replication.snapshot_connection() as connection:
-            reading = tables.rows(connection, table, tables.snapshot_layout(connection, table), ())
+            reading = tables.rows(connection, table, tables.snapshot_layout(connection, table), KeyRange(()))
             assert next(reading)[0] == ("1",)
             # Only this test's sessions: the pools of other tests would log their loss here.
             run(database, "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE pid <> pg_backend_pid() AND query LIKE '%cut%'")

@@ -56,6 +56,9 @@ class ChangeEvents:
         """Raises ConnectError if a mask cannot be applied."""
         self._settings = settings
         self.table = layout.target
+        self.is_signal_table = selection.is_signal_table(layout.target)
+        # The index of each column in a row.
+        self.positions = {name: position for position, name in enumerate(layout.columns)}
         parts = (settings.topic_prefix, layout.target.schema, layout.target.name)
         self.topic = topic_name(settings.topic_delimiter.join(parts))
         rank = {name: index for index, name in enumerate(layout.field_order)}
@@ -81,7 +84,7 @@ class ChangeEvents:
             "before": row, "after": row, "source": source_schema, "op": STRING, "ts_ms": _OPTIONAL_INT64, "ts_us": _OPTIONAL_INT64,
             "ts_ns": _OPTIONAL_INT64,
         }  # fmt: skip
-        self._schema = struct_of(envelope, name=f"{namespace}.Envelope", version=1)
+        self.schema = struct_of(envelope, name=f"{namespace}.Envelope", version=1)
 
     def record(self, operation: str, before: Values | None, after: Values | None, source: Mapping[str, Any], now_ms: int) -> ConnectRecord:
         """One change event. Raises ConnectError if a value cannot be converted."""
@@ -90,13 +93,14 @@ class ChangeEvents:
             "ts_ms": now_ms, "ts_us": now_ms * 1_000, "ts_ns": now_ms * 1_000_000,
         }  # fmt: skip
         key = self._struct(self._keys, after or before) if self._keys else None
-        return ConnectRecord(self.topic, value, key, key_schema=self._key_schema if key else None, value_schema=self._schema)
+        return ConnectRecord(self.topic, value, key, key_schema=self._key_schema if key else None, value_schema=self.schema)
 
     def change(
         self, operation: str, before: Values | None, after: Values | None, source: Mapping[str, Any], now_ms: int
     ) -> list[ConnectRecord]:
         """The records of one changed row, with the tombstone of a delete. Raises ConnectError if a value cannot be converted."""
-        if operation in self._settings.skipped_operations:
+        # The records of the signal table carry the progress of incremental snapshots.
+        if operation in self._settings.skipped_operations and not self.is_signal_table:
             return []
         is_moved = self.key_has_changed(before, after)
         if operation != "d" and not is_moved:

@@ -54,6 +54,7 @@ class Selection:
     def __init__(self, settings: CdcSettings, *, prefers_root: bool = False) -> None:
         """Raises InvalidSelection."""
         self.prefers_root = prefers_root
+        self._signal_table = settings.signal_table
         included, excluded = settings.schema_filter
         self._schemas = _compiled(f"{settings.schema_noun}.include.list", included or (".*",))
         self._excluded_schemas = _compiled(f"{settings.schema_noun}.exclude.list", excluded)
@@ -69,10 +70,16 @@ class Selection:
 
     def target(self, lineage: Sequence[Table]) -> Table | None:
         """The table whose topic receives the rows of `lineage[0]`; None if they are not captured."""
+        if self.is_signal_table(lineage[0]):
+            return lineage[0]
         if any(self._excluded_schemas.fullmatch(one.schema) or self._excluded_tables.fullmatch(str(one)) for one in lineage):
             return None
         included = [one for one in lineage if self._schemas.fullmatch(one.schema) and self._tables.fullmatch(str(one))]
         return included[-1 if self.prefers_root else 0] if included else None
+
+    def is_signal_table(self, table: Table) -> bool:
+        """Whether the table is `signal.data.collection`, which is captured whatever the patterns are."""
+        return (table.schema, table.name) == self._signal_table
 
     def has_schema(self, schema: str) -> bool:
         """Whether tables of this schema can be captured."""
@@ -80,11 +87,12 @@ class Selection:
 
     def is_in_snapshot(self, lineage: Sequence[Table]) -> bool:
         """Whether a snapshot reads a table that is captured."""
-        return any(self._snapshot_tables.fullmatch(str(one)) for one in lineage)
+        return not self.is_signal_table(lineage[0]) and any(self._snapshot_tables.fullmatch(str(one)) for one in lineage)
 
     def has_column(self, lineage: Sequence[Table], column: str) -> bool:
         """Whether record values contain the column. A rule for a partitioned table applies to its partitions."""
-        return _matches(self._columns, lineage, column) and not _matches(self._excluded_columns, lineage, column)
+        is_included = self.is_signal_table(lineage[0]) or _matches(self._columns, lineage, column)
+        return is_included and not _matches(self._excluded_columns, lineage, column)
 
     def mask(self, lineage: Sequence[Table], column: str) -> Mask | None:
         """The first mask that applies to the column."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import ClassVar, Final
@@ -11,6 +12,8 @@ from odradek.connect.connectors.tls import TlsSettings
 from odradek.connect.plugin.settings import setting, setting_family
 
 _ADJUSTMENTS: Final = ("none", "avro", "avro_unicode")
+_NAME: Final = r'("[^"]+"|`[^`]+`|[^.,"`]+)'
+_QUALIFIED_NAME: Final = re.compile(rf"{_NAME}\.{_NAME}")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -65,6 +68,21 @@ class CdcSettings(ExactSourceSettings, TlsSettings):
     tombstones_on_delete: bool = setting("Whether a tombstone follows each delete event.", default=True)
     poll_interval_ms: int = setting("How often to poll for changes.", default=500, minimum=1)
     max_batch_size: int = setting("The number of changes per poll. A PostgreSQL transaction is never split.", default=2_048, minimum=1)
+    signal_data_collection: str = setting(
+        "The signal table, as SCHEMA.TABLE. It enables [incremental snapshots](#incremental-snapshots), and is always captured.", default=""
+    )
+    signal_enabled_channels: tuple[str, ...] = setting(
+        "Where signals come from: source (the signal table), kafka, or both.", default=("source",)
+    )
+    signal_kafka_topic: str = setting("The signal topic of the kafka channel. Only its partition 0 is read.", default="")
+    signal_kafka_bootstrap_servers: str = setting("The cluster of the signal topic.", default="")
+    signal_consumer: Mapping[str, str] = setting_family("Settings of the signal topic's consumer.", name="signal.consumer.*")
+    incremental_snapshot_chunk_size: int = setting("The number of rows that an incremental snapshot holds.", default=1_024, minimum=1)
+    incremental_snapshot_watermarking_strategy: str = setting(
+        "Whether each chunk leaves two rows in the signal table, or inserts one and deletes it.",
+        default="insert_insert", one_of=("insert_insert", "insert_delete"),
+    )  # fmt: skip
+    read_only: bool = setting("Forbid the writes to the signal table that an incremental snapshot needs.", default=False)
     database_server_name: str = setting("Debezium 1's name for topic.prefix.", default="")
     table_whitelist: tuple[str, ...] = setting("Debezium 1's name for table.include.list.", default=())
     table_blacklist: tuple[str, ...] = setting("Debezium 1's name for table.exclude.list.", default=())
@@ -87,9 +105,35 @@ class CdcSettings(ExactSourceSettings, TlsSettings):
         """The patterns of the schemas to capture, and of those to skip."""
         raise NotImplementedError
 
+    @property
+    def signal_table(self) -> tuple[str, str] | None:
+        """The schema and the name of the signal table; None if it is not set or not valid."""
+        found = _QUALIFIED_NAME.fullmatch(self.signal_data_collection.strip())
+        return None if found is None else (found[1].strip('"`'), found[2].strip('"`'))
+
+    @property
+    def signal_channels(self) -> set[str]:
+        """The enabled channels, in lower case."""
+        return {one.lower() for one in self.signal_enabled_channels}
+
+    def _signal_problems(self) -> dict[str, str]:
+        problems = {}
+        uses_topic = "kafka" in self.signal_channels
+        if (self.signal_data_collection or uses_topic) and self.signal_table is None:
+            problems["signal.data.collection"] = (
+                f"signal.data.collection must name one table as {self.schema_noun.upper()}.TABLE, for the watermarks of snapshots"
+            )
+        if self.signal_table and self.read_only:
+            problems["read.only"] = "incremental snapshots write to the signal table, which read.only=true forbids"
+        if unknown := self.signal_channels - {"source", "kafka"}:
+            problems["signal.enabled.channels"] = f"signal.enabled.channels accepts source and kafka, but not {', '.join(sorted(unknown))}"
+        if uses_topic and not (self.signal_kafka_topic and self.signal_kafka_bootstrap_servers):
+            problems["signal.kafka.topic"] = "the kafka channel needs signal.kafka.topic and signal.kafka.bootstrap.servers"
+        return problems
+
     def problems(self) -> dict[str, str]:
         """Validation errors in the shared settings, by setting name."""
-        problems = {}
+        problems = self._signal_problems()
         if not self.topic_prefix:
             problems["topic.prefix"] = 'Missing required configuration "topic.prefix" which has no default value.'
         if unknown := set(self.skipped_operations) - {"c", "u", "d", "t", "none"}:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import time
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple, final
 
@@ -48,7 +49,9 @@ class Statement(NamedTuple):
 
 
 class Idle(NamedTuple):
-    """The server has no more events."""
+    """The server had no more events. If the heartbeat `is_queued`, that was some time ago, and more events may follow it."""
+
+    is_queued: bool
 
 
 @final
@@ -78,11 +81,12 @@ class Binlog:
         self._connections: list[Any] = []
         self._table_name: str | None = None
         self._timeout_s = settings.connect_timeout_ms / 1_000
+        self._heartbeat_s = min(settings.poll_interval_ms / 1_000, HEARTBEAT_S_MAX)
         start = {"auto_position": position.gtids, "is_mariadb": server.is_mariadb} if position.gtids else {}
         self._reader = BinLogStreamReader(
             {}, settings.database_server_id, resume_stream=True, blocking=True, log_file=position.file, log_pos=position.pos,
             only_events=_EVENTS, filter_non_implemented_events=False, pymysql_wrapper=self._connect, enable_logging=False,
-            slave_heartbeat=min(settings.poll_interval_ms / 1_000, HEARTBEAT_S_MAX), **start,
+            slave_heartbeat=self._heartbeat_s, **start,
             only_tables=_NameFilter(self._note_table), only_schemas=_NameFilter(self._has_noted_table),
         )  # fmt: skip
 
@@ -114,6 +118,7 @@ class Binlog:
         if self._has_ended:
             self._end_transaction()
             return None
+        started_s = time.monotonic()
         try:
             event = self._reader.fetchone()
         except (ValueError, IndexError) as error:
@@ -124,7 +129,7 @@ class Binlog:
         if event is None:
             raise ConnectionError("the server ended the binlog stream")
         if isinstance(event, events.HeartbeatLogEvent):
-            return Idle()
+            return Idle(is_queued=time.monotonic() - started_s < self._heartbeat_s / 2)
         self.time_ms, self.server_id = event.timestamp * 1_000, event.packet.server_id
         match event:
             case events.MariadbGtidEvent():

@@ -10,6 +10,7 @@ from typing import Any, Final, NamedTuple, final
 
 from odradek.base.errors import Misuse
 from odradek.base.install_hint import install_command
+from odradek.connect.connectors.cdc.incremental import KeyRange, UnreadableTable
 from odradek.connect.connectors.cdc.selection import Table
 from odradek.connect.connectors.jdbc.address import MYSQL_DRIVER
 from odradek.connect.connectors.jdbc.connecting import tls_attempts, tls_failure
@@ -63,7 +64,11 @@ class Definition(NamedTuple):
     @property
     def is_resumable(self) -> bool:
         """Whether an interrupted snapshot can continue after the last key."""
-        return bool(self.primary_key) and all(self.columns[name].name in _RESUMABLE for name in self.primary_key)
+        return self.is_ordered_by(self.primary_key)
+
+    def is_ordered_by(self, key: Sequence[str]) -> bool:
+        """Whether the columns exist, and sort as their values compare."""
+        return bool(key) and all(name in self.columns and self.columns[name].name in _RESUMABLE for name in key)
 
 
 @final
@@ -165,27 +170,34 @@ class Server:
         with closing(self.connect()) as connection:
             return _definition(connection, table)
 
-    def snapshot(self, table: Table, key_columns: Sequence[str], after: Sequence[str]) -> Iterator[tuple[Definition, list[Any], list[str]]]:
+    def execute(self, sql: str, parameters: Sequence[Any]) -> None:
+        """Run and commit one statement."""
+        with closing(self.connect()) as connection:
+            _query(connection, sql, parameters)
+
+    def snapshot(self, table: Table, keys: KeyRange, *, is_chunk: bool = False) -> Iterator[tuple[Definition, list[Any], list[str]]]:
         """The rows in key order, each with its definition and its key as text.
 
-        It starts past the key `after`, unless the primary key is no longer `key_columns`.
+        A whole table is read by its primary key, and from its start if that is no longer `keys.key`. A chunk raises UnreadableTable if
+        its key does not order the rows.
         """
         with closing(self.connect()) as connection:
-            name = f"{_quoted(table.schema)}.{_quoted(table.name)}"
+            name = f"{quoted(table.schema)}.{quoted(table.name)}"
             # The transaction's metadata lock keeps the definition valid while the rows are read.
             _query(connection, "START TRANSACTION READ ONLY")
             _query(connection, f"SELECT 1 FROM {name} LIMIT 1", ())
             definition = _definition(connection, table)
-            key = definition.primary_key if definition.is_resumable else ()
+            if is_chunk and not definition.is_ordered_by(keys.key):
+                raise UnreadableTable(f"{', '.join(keys.key)} is not a column of numbers, strings or dates")
+            key = keys.key if is_chunk else definition.primary_key if definition.is_resumable else ()
             kinds = list(definition.columns.values())
             selected = [_expression(*one) for one in definition.columns.items()]
             selected += [
-                f"HEX({_quoted(one)})" if definition.columns[one].name == "bytes" else f"CAST({_quoted(one)} AS CHAR)" for one in key
+                f"HEX({quoted(one)})" if definition.columns[one].name == "bytes" else f"CAST({quoted(one)} AS CHAR)" for one in key
             ]
-            condition, parameters = _past(definition, after) if key and list(key) == list(key_columns) else ("TRUE", [])
-            order = f" ORDER BY {', '.join(f't.{_quoted(one)}' for one in key)}" if key else ""
+            clauses, parameters = _clauses(definition, keys if key and list(key) == list(keys.key) else KeyRange(key))
             cursor = connection.cursor(pymysql.cursors.SSCursor)
-            cursor.execute(f"SELECT {', '.join(selected)} FROM {name} t WHERE {condition}{order}", parameters)
+            cursor.execute(f"SELECT {', '.join(selected)} FROM {name} t {clauses}", parameters)
             try:
                 for row in cursor:
                     yield definition, [_snapshot_value(*one) for one in zip(row, kinds, strict=False)], list(row[len(kinds) :])
@@ -219,25 +231,41 @@ def _definition(connection: Any, table: Table) -> Definition:
     return Definition(columns, key or [row[0] for row in rows if row[-1] == "PRI"])
 
 
-def _quoted(name: str) -> str:
+def quoted(name: str) -> str:
     """An identifier for a statement with parameters."""
     return "`" + name.replace("`", "``").replace("%", "%%") + "`"
 
 
 def _expression(name: str, kind: ColumnType) -> str:
     if kind.name in FIXED_BINARY_SIZES:
-        return f"CAST({_quoted(name)} AS BINARY({FIXED_BINARY_SIZES[kind.name]}))"
+        return f"CAST({quoted(name)} AS BINARY({FIXED_BINARY_SIZES[kind.name]}))"
     # The server prints a FLOAT with only six digits.
-    return f"{_quoted(name)} + 0e0" if kind.name == "float" else _quoted(name)
+    return f"{quoted(name)} + 0e0" if kind.name == "float" else quoted(name)
 
 
-def _past(definition: Definition, after: Sequence[str]) -> tuple[str, list[Any]]:
+def _clauses(definition: Definition, keys: KeyRange) -> tuple[str, list[Any]]:
+    """The part of a query from WHERE, with its parameters."""
+    conditions, parameters = ["TRUE"], []
+    for template, bound in (("({})", keys.after), ("({}) IS NOT TRUE", keys.until)):
+        if bound:
+            condition, values = _past(definition, keys.key, bound)
+            # A null surrogate key must stay in the range, so that it is reported.
+            conditions.append(template.format(condition))
+            parameters += values
+    if keys.condition:
+        conditions.append(f"({keys.condition.replace('%', '%%')}\n)")
+    order = ", ".join(f"t.{quoted(one)}{' DESC' * keys.is_descending}" for one in keys.key)
+    limit = "" if keys.limit is None else f" LIMIT {keys.limit}"
+    return f"WHERE {' AND '.join(conditions)}{order and f' ORDER BY {order}'}{limit}", parameters
+
+
+def _past(definition: Definition, key: Sequence[str], after: Sequence[str]) -> tuple[str, list[Any]]:
     """The condition for rows past a key. MariaDB would not use the index for a row comparison."""
-    key, values = definition.primary_key, list[Any]()
+    values = list[Any]()
     for name, text in zip(key, after, strict=True):
         kind = definition.columns[name].name
         values.append(Decimal(text) if kind in _NUMBERS else bytes.fromhex(text) if kind == "bytes" else text)
-    terms = [" AND ".join([*(f"{_quoted(one)} = %s" for one in key[:index]), f"{_quoted(key[index])} > %s"]) for index in range(len(key))]
+    terms = [" AND ".join([*(f"{quoted(one)} = %s" for one in key[:index]), f"{quoted(key[index])} > %s"]) for index in range(len(key))]
     return " OR ".join(f"({term})" for term in terms), [value for index in range(len(key)) for value in values[: index + 1]]
 
 

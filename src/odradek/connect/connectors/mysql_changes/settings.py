@@ -100,8 +100,11 @@ IGNORED: Final[Mapping[str, str]] = {
         "a snapshot starts immediately and reads one table at a time, in name order",
     ),
     **each(
-        "incremental.snapshot.* read.only signal.kafka.* signal.consumer.* signal.poll.interval.ms topic.transaction "
-        "notification.sink.topic.name gtid.source.filter.dml.events",
+        "incremental.snapshot.* signal.poll.interval.ms signal.emit.* signal.kafka.*",
+        "signals are read with each poll, and their position and the progress of a snapshot are part of the source offset",
+    ),
+    **each(
+        "topic.transaction notification.sink.topic.name gtid.source.filter.dml.events",
         "it configures a feature that is not supported",
     ),
     **each("database.allowPublicKeyRetrieval database.protocol database.jdbc.driver connector.adapter", "it configures the Java driver"),
@@ -115,7 +118,6 @@ IGNORED: Final[Mapping[str, str]] = {
     "table.ignore.builtin": "system databases are never captured",
 }
 _JAVA: Final = "it names a Java class"
-_SIGNALS: Final = "signals and incremental snapshots are not implemented"
 UNSUPPORTED: Final[Mapping[str, Unsupported]] = {
     "column.mask.*": Unsupported("the masks are column.mask.with.N.chars and column.mask.hash.ALGORITHM.with.salt.SALT"),
     **each("converters post.processors sourceinfo.struct.maker", Unsupported(_JAVA)),
@@ -124,8 +126,6 @@ UNSUPPORTED: Final[Mapping[str, Unsupported]] = {
     **each("database.useSSL database.requireSSL database.sslMode", Unsupported("use database.ssl.mode", ("false", "disabled"))),
     "snapshot.select.statement.overrides*": Unsupported("a snapshot reads all rows of a table"),
     "snapshot.query.mode": Unsupported("a snapshot reads all rows of a table", ("select_all",)),
-    "signal.data.collection": Unsupported(_SIGNALS),
-    "signal.enabled.channels": Unsupported(_SIGNALS, ("source",)),
     "notification.enabled.channels": Unsupported("notifications are not implemented"),
     "provide.transaction.metadata": Unsupported("transaction boundary events are not implemented", ("false",)),
     "skip.messages.without.change": Unsupported("every update is published", ("false",)),

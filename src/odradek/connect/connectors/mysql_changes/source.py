@@ -18,7 +18,10 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final, TypeVar, final
 
 from odradek.base.errors import Misuse, SettingError
 from odradek.base.install_hint import install_command
+from odradek.connect.connectors.cdc.incremental import IncrementalSnapshot, KeyRange
 from odradek.connect.connectors.cdc.selection import InvalidSelection, Selection, Table
+from odradek.connect.connectors.cdc.signal_topic import SignalTopic
+from odradek.connect.connectors.mysql_changes.chunks import MySqlChunks
 from odradek.connect.connectors.mysql_changes.position import Position
 from odradek.connect.connectors.mysql_changes.records import Records
 from odradek.connect.connectors.mysql_changes.server import Server, pymysql
@@ -98,14 +101,22 @@ class MySqlChanges(SourceConnector[MySqlSettings]):
         self._offset = {} if self._mode == "always" else dict(await self.context.offset(self._partition) or {})
         if not self._offset and self._mode.endswith("recovery"):
             raise ConnectError(f"snapshot.mode={self._mode} resumes at a stored offset, but the connector has none")
+        chunks = MySqlChunks(self.settings, self._server, self._records, self._captured_tables)
+        self._incremental = IncrementalSnapshot(self.settings, self._selection, chunks, lambda _: False)
         await self._in_thread(self._prepare)
+        self._signal_topic = SignalTopic(self.settings, self._offset)
+        await self._signal_topic.open()
 
     def _prepare(self) -> None:
         self._server.check_configuration()
-        self._captured_tables()
+        captured = self._captured_tables()
+        if self.settings.signal_table and not any(map(self._selection.is_signal_table, captured)):
+            log.warning("the signal table does not exist", extra={"table": self.settings.signal_data_collection})
 
     async def close(self) -> None:
         """Close the connections."""
+        if hasattr(self, "_signal_topic"):
+            await self._signal_topic.close()
         if hasattr(self, "_lock"):
             await self._in_thread(self._disconnect)
 
@@ -123,6 +134,7 @@ class MySqlChanges(SourceConnector[MySqlSettings]):
             await asyncio.sleep(self.settings.poll_interval_ms / 1_000)
             return []
         else:
+            self._incremental.add_topic_signals(await self._signal_topic.read())
             records = await self._in_thread(self._changes)
         for record in records:
             record.source_partition = self._partition
@@ -174,7 +186,7 @@ class MySqlChanges(SourceConnector[MySqlSettings]):
             if name < started:
                 continue
             after = reached.get("after", ()) if name == started else ()
-            for definition, row, key in server.snapshot(table, reached.get("key_columns", ()) if after else (), after):
+            for definition, row, key in server.snapshot(table, KeyRange(reached.get("key_columns", ()), after)):
                 if held is not None:
                     yield held
                 now_ms = _now_ms()
@@ -211,35 +223,46 @@ class MySqlChanges(SourceConnector[MySqlSettings]):
             self._binlog = self._events.Binlog(self.settings, self._server, Position.of(self._offset), self._is_captured)
             # The current transaction, and for each table the number of its changes so far and of the records of the last one.
             self._transaction, self._counts = "", dict[str, list[int]]()
+            self._incremental.restore(self._offset)
+        self._incremental.read_chunk()
         binlog, records = self._binlog, list[ConnectRecord]()
         end_s = time.monotonic() + POLL_S_MAX
-        while len(records) < self.settings.max_batch_size and time.monotonic() < end_s:
+        while len(records) < self.settings.max_batch_size and time.monotonic() < end_s and not self._incremental.is_due:
             event = binlog.read()
             if isinstance(event, self._events.Idle):
-                break
-            if isinstance(event, self._events.Rows):
+                # The worker pauses after an empty poll, so one heartbeat per poll could be slower than they arrive.
+                if records or not event.is_queued:
+                    break
+            elif isinstance(event, self._events.Rows):
                 records += self._row_records(event, binlog)
             elif event is not None:
                 records += self._undelivered(_STATEMENTS, self._statement_records(event, binlog), binlog)
         if records and Position.of(records[-1].source_offset or {}) != binlog.position:
             # The last record's transaction has ended, so a restart does not need that part of the binlog.
-            records[-1].source_offset = binlog.position.as_offset()
+            records[-1].source_offset = binlog.position.as_offset() | self._incremental.offset
         return records or self._due_heartbeat(binlog)
 
     def _undelivered(self, table: str, records: Sequence[ConnectRecord], binlog: Binlog) -> list[ConnectRecord]:
         """Set the offsets of one change's records, and drop those that were delivered before the connection started."""
+        (change, delivered), found = self._next_change(table, binlog), []
+        self._counts = self._counts | {table: [change, 0]}
+        for count, record in enumerate(records, 1):
+            self._counts = self._counts | {table: [change, count]}
+            if [change, count] > delivered:
+                record.source_offset = self._current_offset(binlog) | self._incremental.offset
+                found.append(record)
+        return found
+
+    def _next_change(self, table: str, binlog: Binlog) -> tuple[int, list[int]]:
+        """The number of a table's next change in the current transaction, and the counts up to which the table was delivered."""
         transaction = _transaction_id(binlog)
         if transaction != self._transaction:
             self._transaction, self._counts = transaction, {}
         delivered = self._offset.get("delivered", {}).get(table, []) if self._offset.get("transaction") == transaction else []
-        change, found = self._counts.get(table, [0])[0] + 1, []
-        self._counts = self._counts | {table: [change, 0]}
-        for count, record in enumerate(records, 1):
-            self._counts = self._counts | {table: [change, count]}
-            if [change, count] > list(delivered):
-                record.source_offset = binlog.position.as_offset() | {"transaction": transaction, "delivered": self._counts}
-                found.append(record)
-        return found
+        return self._counts.get(table, [0])[0] + 1, list(delivered)
+
+    def _current_offset(self, binlog: Binlog) -> dict[str, Any]:
+        return binlog.position.as_offset() | {"transaction": self._transaction, "delivered": self._counts}
 
     def _due_heartbeat(self, binlog: Binlog) -> list[ConnectRecord]:
         interval_s = self.settings.heartbeat_interval_ms / 1_000
@@ -250,7 +273,7 @@ class MySqlChanges(SourceConnector[MySqlSettings]):
         # The count of delivered records must survive until their transaction has ended.
         is_pending = "transaction" in self._offset and not binlog.has_ended_transactions
         is_pending = is_pending or self._offset.get("transaction") == _transaction_id(binlog)
-        record.source_offset = self._offset if is_pending else binlog.position.as_offset()
+        record.source_offset = self._offset if is_pending else binlog.position.as_offset() | self._incremental.offset
         return [record]
 
     def _source(self, database: str, table: str | None, binlog: Binlog, row: int = 0) -> dict[str, Any]:
@@ -261,8 +284,14 @@ class MySqlChanges(SourceConnector[MySqlSettings]):
         builder = self._records.of_table(table, rows.decoder.definition)
         records = []
         for index, (before, after) in enumerate(rows.changes):
-            made = builder.change(rows.operation, before, after, self._source(table.schema, table.name, binlog, index), now_ms)
-            records += self._undelivered(str(table), made, binlog)
+            source = self._source(table.schema, table.name, binlog, index)
+            change, delivered = self._next_change(str(table), binlog)
+            # The stored progress already has the effect of a signal that was delivered.
+            if [change] > delivered[:1]:
+                for row in self._incremental.on_change(builder, rows.operation, before, after, source):
+                    row.source_offset = {**self._current_offset(binlog), **(row.source_offset or {})}
+                    records.append(row)
+            records += self._undelivered(str(table), builder.change(rows.operation, before, after, source, now_ms), binlog)
         return records
 
     def _statement_records(self, statement: Statement, binlog: Binlog) -> list[ConnectRecord]:
@@ -274,6 +303,8 @@ class MySqlChanges(SourceConnector[MySqlSettings]):
         table = None if ddl.table is None else Table(0, ddl.database, ddl.table)
         if not (self._selection.has_schema(ddl.database) if table is None else self._is_captured(table)):
             return []
+        if table is not None:
+            self._incremental.on_altered(table)
         source, records = self._source(ddl.database, ddl.table, binlog), []
         if self.settings.include_schema_changes:
             records.append(self._records.schema_change(statement.sql, source, _now_ms()))

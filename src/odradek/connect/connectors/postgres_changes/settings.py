@@ -103,9 +103,13 @@ IGNORED: Final[Mapping[str, str]] = {
         "a snapshot starts immediately and reads one table at a time, in name order, without locks",
     ),
     **each(
-        "incremental.snapshot.* signal.poll.interval.ms signal.emit.* read.only snapshot.mode.custom.name "
+        "incremental.snapshot.* signal.poll.interval.ms signal.emit.* signal.kafka.*",
+        "signals are read with each poll, and their position and the progress of a snapshot are part of the source offset",
+    ),
+    **each(
+        "snapshot.mode.custom.name "
         "snapshot.mode.configuration.based.* snapshot.query.mode.custom.name topic.transaction transaction.metadata.factory "
-        "notification.sink.topic.name signal.kafka.* signal.consumer.* signal.file",
+        "notification.sink.topic.name signal.file",
         "it configures a feature that is not supported",
     ),
     **each(
@@ -141,8 +145,6 @@ UNSUPPORTED: Final[Mapping[str, Unsupported]] = {
     "topic.naming.strategy": Unsupported(f"{_JAVA}; RegexRouter renames topics", ("io.debezium.schema.SchemaTopicNamingStrategy",)),
     "snapshot.select.statement.overrides*": Unsupported("a snapshot reads all rows of a table"),
     "snapshot.query.mode": Unsupported("a snapshot reads all rows of a table", ("select_all",)),
-    "signal.data.collection": Unsupported("signals and incremental snapshots are not implemented"),
-    "signal.enabled.channels": Unsupported("signals and incremental snapshots are not implemented", ("source",)),
     "notification.enabled.channels": Unsupported("notifications are not implemented"),
     "provide.transaction.metadata": Unsupported("transaction boundary events are not implemented", ("false",)),
     "skip.messages.without.change": Unsupported("every update is published", ("false",)),

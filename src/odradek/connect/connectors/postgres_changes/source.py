@@ -17,10 +17,13 @@ from contextlib import suppress
 from typing import Any, ClassVar, Final, NamedTuple, TypeVar, final
 
 from odradek.base.errors import SettingError
+from odradek.connect.connectors.cdc.incremental import IncrementalSnapshot, KeyRange
 from odradek.connect.connectors.cdc.selection import InvalidSelection, Selection
+from odradek.connect.connectors.cdc.signal_topic import SignalTopic
 from odradek.connect.connectors.jdbc.library import sqlalchemy
+from odradek.connect.connectors.postgres_changes.chunks import PostgresChunks
 from odradek.connect.connectors.postgres_changes.envelope import Origin, TableLayout, TableRecords
-from odradek.connect.connectors.postgres_changes.pgoutput import Begin, Change, Commit, Relation, Truncate
+from odradek.connect.connectors.postgres_changes.pgoutput import UNCHANGED, Begin, Change, Commit, Relation, Truncate
 from odradek.connect.connectors.postgres_changes.replication import Replication
 from odradek.connect.connectors.postgres_changes.settings import IGNORED, UNSUPPORTED, ChangesSettings
 from odradek.connect.connectors.postgres_changes.tables import Tables
@@ -108,13 +111,21 @@ class PostgresChanges(SourceConnector[ChangesSettings]):
         needs_snapshot = mode == "always" or (mode in ("initial", "when_needed") and (not stored or _is_in_snapshot(stored)))
         self._reached: SourceOffset = {} if mode == "always" else stored
         self._rows = self._snapshot() if needs_snapshot else None
+        chunks = PostgresChunks(self.settings, self._tables, self._replication)
+        self._incremental = IncrementalSnapshot(self.settings, self._tables.selection, chunks, lambda value: value is UNCHANGED)
+        self._incremental.restore(stored)
+        self._signal_topic = SignalTopic(self.settings, stored)
+        await self._signal_topic.open()
 
     def _prepare(self, stored: SourceOffset) -> bool:
         """Returns whether the stored offset must be discarded."""
         settings, replication = self.settings, self._replication
         # The snapshot must use the topics that the changes will go to.
         self._tables.selection.prefers_root |= replication.publishes_via_root()
-        replication.prepare_publication(self._tables.captured(replication.connection))
+        captured = self._tables.captured(replication.connection)
+        if settings.signal_table and not any(self._tables.selection.is_signal_table(one.table) for one in captured):
+            log.warning("the signal table does not exist", extra={"table": settings.signal_data_collection})
+        replication.prepare_publication(captured)
         # After a restore or an upgrade the WAL has other positions, and every change before the stored one would be skipped.
         is_foreign = _Position.of(stored).lsn_commit > replication.wal_end()
         if replication.has_slot() and not is_foreign:
@@ -138,6 +149,8 @@ class PostgresChanges(SourceConnector[ChangesSettings]):
 
     async def close(self) -> None:
         """Close the connections. The slot stays and retains the WAL."""
+        if hasattr(self, "_signal_topic"):
+            await self._signal_topic.close()
         if hasattr(self, "_replication"):
             await asyncio.to_thread(self._close)
 
@@ -162,7 +175,12 @@ class PostgresChanges(SourceConnector[ChangesSettings]):
             if not self._has_emitted:
                 await self._in_thread(self._replication.confirm_slot)  # an empty snapshot stores no offset
             self._rows = None
-        records = await self._in_thread(self._changes)
+        self._incremental.add_topic_signals(await self._signal_topic.read())
+        try:
+            records = await self._in_thread(self._changes)
+        except RetriableError:
+            self._incremental.restore(self._emitted)
+            raise
         if not records:
             await self._in_thread(self._advance_when_idle)
             await asyncio.sleep(self.settings.poll_interval_ms / 1_000)
@@ -219,7 +237,7 @@ class PostgresChanges(SourceConnector[ChangesSettings]):
                 builder = self._tables.records(connection, layout)
                 key_indexes = [list(layout.columns).index(name) for name in layout.primary_key if name in layout.columns]
                 after = _resume_key(reached, layout) if position == started else ()
-                for rows in self._tables.rows(connection, table, layout, after):
+                for rows in self._tables.rows(connection, table, layout, KeyRange(layout.primary_key, after)):
                     if held:
                         yield held
                     now_ms = int(time.time() * 1_000)
@@ -228,11 +246,12 @@ class PostgresChanges(SourceConnector[ChangesSettings]):
                         record.source_partition = self._partition
                         record.source_offset = {SNAPSHOT: True, _TABLE: position, _AFTER: [row[index] for index in key_indexes]}
         if held:
-            held[-1].source_offset = self._emitted = {SNAPSHOT: False}
+            held[-1].source_offset = self._emitted = {SNAPSHOT: False} | self._incremental.offset
             yield held
 
     def _changes(self) -> list[ConnectRecord]:
         """The records of the next transactions."""
+        self._incremental.read_chunk()
         records: list[ConnectRecord] = []
         transaction, position, end_lsn = Begin(0, 0, 0), _Position(), int(self._emitted.get("lsn_proc") or 0)
         for lsn, message in self._replication.changes(self.settings.max_batch_size):
@@ -252,7 +271,13 @@ class PostgresChanges(SourceConnector[ChangesSettings]):
                     if position <= self._passed:
                         continue
                     offset = {"lsn": lsn, "lsn_proc": end_lsn, "txId": transaction.transaction_id, "ts_usec": transaction.time_ms * 1_000}
-                    made = self._records(message, Origin(transaction.time_ms, "false", transaction.transaction_id, lsn))
+                    origin = Origin(transaction.time_ms, "false", transaction.transaction_id, lsn)
+                    for row in self._incremental_rows(message, origin):
+                        row.source_partition = self._partition
+                        row.source_offset = {**offset, **previous.as_offset(), **(row.source_offset or {})}
+                        records.append(row)
+                    offset |= self._incremental.offset
+                    made = self._records(message, origin)
                     for record in made:
                         # Only an event's last record moves the offset past it. A crash must not skip the records that follow a delete.
                         reached = position if record is made[-1] else previous
@@ -267,6 +292,17 @@ class PostgresChanges(SourceConnector[ChangesSettings]):
             # A new connection starts at the slot's position and would return these events again.
             self._passed = _Position.of(self._emitted)
         return records
+
+    def _incremental_rows(self, event: Change | Truncate, origin: Origin) -> list[ConnectRecord]:
+        """Pass an event to the incremental snapshot, which returns its chunk at a watermark."""
+        if isinstance(event, Change):
+            table = self._builders.get(event.relation_id)
+            if table is not None and self.settings.signal_data_collection:
+                return self._incremental.on_change(table, event.operation, event.before, event.after, table.source(origin))
+        else:
+            for table in filter(None, map(self._builders.get, event.relation_ids)):
+                self._incremental.on_altered(table.table)
+        return []
 
     def _records(self, event: Change | Truncate, origin: Origin) -> list[ConnectRecord]:
         now_ms = int(time.time() * 1_000)

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Generator, Sequence
-from typing import TYPE_CHECKING, Final, NamedTuple, final
+import re
+from collections.abc import Generator
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, final
 
+from odradek.connect.connectors.cdc.incremental import KeyRange
 from odradek.connect.connectors.cdc.selection import Selection, Table
 from odradek.connect.connectors.postgres.column_types import TypeCatalog, table_columns
 from odradek.connect.connectors.postgres.text_format import quoted
@@ -32,6 +34,8 @@ _PRIMARY_KEY: Final = """
             SELECT indexrelid FROM pg_index WHERE indrelid = %s AND (indisprimary OR indisreplident) ORDER BY indisprimary DESC LIMIT 1
         ) AND k.position <= i.indnkeyatts AND a.attrelid = i.indrelid AND a.attnum = k.attnum
     ORDER BY k.position"""
+# The driver takes a percent sign for a placeholder, except in a string, a quoted name or a line comment.
+_PERCENT: Final = re.compile(r"""(?<=E)'(?:[^'\\]|\\.)*'|'[^']*'|"[^"]*"|--[^\n]*|(%)""")
 
 
 class CapturedTable(NamedTuple):
@@ -102,10 +106,10 @@ class Tables:
         return TableRecords(self._settings, self.selection, ColumnReaders(self._settings, money_scale), layout)
 
     def rows(
-        self, connection: Connection, captured: CapturedTable, layout: TableLayout, after: Sequence[str]
-    ) -> Generator[list[tuple[str | None, ...]], None, None]:
-        """Batches of rows as text, in primary key order, starting past the key `after`."""
-        needed = {*layout.primary_key, *self.selection.key_columns(layout.lineage, layout.columns)}
+        self, connection: Connection, captured: CapturedTable, layout: TableLayout, keys: KeyRange
+    ) -> Generator[list[tuple[Any, ...]], None, None]:
+        """Batches of rows as text."""
+        needed = {*keys.key, *self.selection.key_columns(layout.lineage, layout.columns)}
         # `concat` calls the type's output function, as pgoutput does; a cast to text differs for char, inet and boolean.
         # Excluded columns are not selected, so the user needs no privilege on them.
         columns = [
@@ -121,12 +125,17 @@ class Tables:
             f"WHERE t.tableoid IN ({', '.join(map(str, leaf_ids))})"
         )
         # The qualified names refer to the columns and not to their text, so the order matches the comparison below.
-        order = ", ".join(f"t.{quoted(name)}" for name in layout.primary_key)
-        if after:
-            text += f" AND ({order}) > ({', '.join(['%s'] * len(after))})"
+        order = [f"t.{quoted(name)}" for name in keys.key]
+        for operator, bound in ((">", keys.after), ("<=", keys.until)):
+            if bound:
+                text += f" AND ({', '.join(order)}) {operator} ({', '.join(['%s'] * len(bound))})"
+        if keys.condition:
+            text += " AND (" + _PERCENT.sub(lambda found: "%%" if found[1] else found[0], keys.condition) + "\n)"
         if order:
-            text += f" ORDER BY {order}"
-        result = connection.execution_options(stream_results=True).exec_driver_sql(text, tuple(after))
+            text += " ORDER BY " + ", ".join(f"{one} DESC" if keys.is_descending else one for one in order)
+        # With a parameter, the server accepts only one statement, whatever the condition contains.
+        text += " LIMIT %s"
+        result = connection.execution_options(stream_results=True).exec_driver_sql(text, (*keys.after, *keys.until, keys.limit))
         for rows in result.partitions(self._settings.max_batch_size):
             yield [tuple(row) for row in rows]
 

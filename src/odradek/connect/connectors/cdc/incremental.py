@@ -1,0 +1,255 @@
+"""Incremental snapshots, which read tables in chunks while the connector streams changes.
+
+A chunk is read between two writes to the signal table, the watermarks, and is held until the second one arrives in the log. Every change
+that the chunk could have seen precedes that watermark. A change to a held row replaces the row, so an older state never follows a newer
+one. The offset of every record includes the progress, so a restart continues after the last stored row.
+"""
+
+from __future__ import annotations
+
+import json
+import logging
+import time
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from typing import Any, Final, NamedTuple, Protocol, final
+from uuid import uuid4
+
+from odradek.connect.connectors.cdc.envelope import ChangeEvents, Values
+from odradek.connect.connectors.cdc.selection import Selection, Table
+from odradek.connect.connectors.cdc.settings import CdcSettings
+from odradek.connect.connectors.cdc.signals import WINDOW_CLOSE, WINDOW_OPEN, InvalidSignal, Progress, Request, Signal, executed, stopped
+from odradek.connect.data.record import ConnectRecord
+from odradek.connect.plugin.connector import SourceOffset
+
+log = logging.getLogger("odradek.connect")
+
+_SIGNAL_COLUMNS: Final = 3
+
+
+class UnreadableTable(Exception):
+    """A table cannot be read in chunks, and a retry would not help."""
+
+
+class KeyRange(NamedTuple):
+    """At most `limit` rows that match `condition`, in the order of the columns `key`, past `after` and up to `until`."""
+
+    key: Sequence[str]
+    after: Sequence[str] = ()
+    until: Sequence[str] = ()
+    condition: str = ""
+    limit: int | None = None
+    is_descending: bool = False
+
+
+class Chunk(NamedTuple):
+    """Rows, each with the text of its key. `builder` may be None if there are no rows."""
+
+    builder: ChangeEvents | None
+    rows: list[tuple[Values, list[str]]]
+
+
+class ChunkSource(Protocol):
+    """The database. Every call blocks, and raises the driver's error if it is transient."""
+
+    def tables(self) -> Sequence[Table]:
+        """The captured tables."""
+
+    def primary_key(self, request: Request) -> Sequence[str]:
+        """Empty if the table has no key that orders its rows. Raises UnreadableTable."""
+
+    def read(self, request: Request, keys: KeyRange) -> Chunk:
+        """Read in a read-only transaction. Raises UnreadableTable."""
+
+    def insert_signal(self, signal: Signal) -> None:
+        """Commit a row to the signal table. Raises ConnectError."""
+
+    def delete_signal(self, signal_id: str) -> None:
+        """Delete a row of the signal table. Raises ConnectError."""
+
+
+@dataclass(slots=True)
+class _Window:
+    """A chunk that waits for its watermark. `rows` is by key values, and `end` is the last key; empty if the table ends here."""
+
+    id: str
+    builder: ChangeEvents | None = None
+    rows: dict[tuple[Any, ...], tuple[Values, list[str]]] = field(default_factory=dict)
+    end: Sequence[str] = ()
+
+
+@final
+class IncrementalSnapshot:
+    """The source calls `read_chunk` before each read of the log, and `on_change` for each change that it has not delivered yet."""
+
+    def __init__(self, settings: CdcSettings, selection: Selection, source: ChunkSource, is_missing: Callable[[Any], bool]) -> None:
+        """`is_missing` recognizes a value that the log omits from a changed row."""
+        self._settings, self._selection, self._source, self._is_missing = settings, selection, source, is_missing
+        self._deletes_watermark = settings.incremental_snapshot_watermarking_strategy.lower() == "insert_delete"
+        self._progress = Progress()
+        self._window: _Window | None = None
+        self._topic_signals: list[tuple[int, Signal]] = []
+
+    @property
+    def offset(self) -> dict[str, Any]:
+        """The fields to add to the offset of the next record."""
+        return self._progress.as_offset()
+
+    @property
+    def is_due(self) -> bool:
+        """Whether `read_chunk` has a chunk to read."""
+        return self._window is None and bool(self._progress.requests) and not self._progress.is_paused
+
+    def restore(self, offset: SourceOffset) -> None:
+        """Return to the progress of a record, because the log is read again from there."""
+        self._progress, self._window = Progress.of(offset if self._settings.signal_table else {}), None
+        self._topic_signals = [one for one in self._topic_signals if one[0] >= self._progress.topic_offset]
+
+    def add_topic_signals(self, signals: Sequence[tuple[int, Signal]]) -> None:
+        """Queue signals from the signal topic, with their offsets."""
+        self._topic_signals += signals
+
+    def read_chunk(self) -> None:
+        """Apply the queued signals, and read the next chunk unless one is held."""
+        for offset, signal in self._topic_signals:
+            if offset >= self._progress.topic_offset:
+                self._apply(signal)
+                self._progress = self._progress._replace(topic_offset=offset + 1)
+        if not self.is_due or (request := self._progress.current) is None:
+            return
+        window, data = _Window(str(uuid4())), json.dumps({"dataCollectionId": str(request)})
+        # Waiting for this commit lets the transactions that were already streamed become visible.
+        self._source.insert_signal(Signal(f"{window.id}-open", WINDOW_OPEN, data))
+        try:
+            self._fill(window, request)
+        except UnreadableTable as error:
+            log.warning("an incremental snapshot skipped a table", extra={"table": str(request), "reason": str(error)})
+        if self._deletes_watermark:
+            self._source.delete_signal(f"{window.id}-open")
+        else:
+            self._source.insert_signal(Signal(f"{window.id}-close", WINDOW_CLOSE, data))
+        self._window = window
+
+    def _fill(self, window: _Window, request: Request) -> None:
+        key, size = self._key_of(request), self._settings.incremental_snapshot_chunk_size
+        if key != list(self._progress.key_columns):
+            # Rows past the current last key will come from the log. Without that bound, a growing table might never end.
+            last = self._source.read(request, KeyRange(key, limit=1, is_descending=True)).rows
+            if not last:
+                return
+            _require_unique(last)
+            self._progress = self._progress._replace(key_columns=key, after=(), until=last[0][1])
+        # The extra row shows whether the table ends, and whether the next chunk would skip a duplicate of the last key.
+        builder, rows = self._source.read(request, KeyRange(key, self._progress.after, self._progress.until, request.condition, size + 1))
+        _require_unique(rows)
+        if builder is not None:
+            if not set(key) <= builder.positions.keys():
+                raise UnreadableTable("its key has a generated column, which the log omits")
+            window.builder, window.end = builder, rows[size - 1][1] if len(rows) > size else ()
+            window.rows = {_values(builder, key, row): (row, text) for row, text in rows[:size]}
+
+    def _key_of(self, request: Request) -> list[str]:
+        if key := self._source.primary_key(request):
+            return list(key)
+        column, lineage = request.surrogate_key, [Table(0, request.schema, request.name)]
+        if not column:
+            raise UnreadableTable("it has no primary key of numbers, strings or dates, and the signal has no surrogate-key")
+        if not self._selection.has_column(lineage, column) or self._selection.mask(lineage, column):
+            raise UnreadableTable(f"the offsets would reveal the surrogate key {column}, which is excluded or masked")
+        return [column]
+
+    def on_altered(self, table: Table) -> None:
+        """Discard a held chunk of a table that was truncated or altered, so that it is read again."""
+        if self._is_held(table):
+            self._window = None
+
+    def _is_held(self, table: Table) -> bool:
+        builder = None if self._window is None else self._window.builder
+        return builder is not None and str(builder.table) == str(table)
+
+    def on_change(
+        self, builder: ChangeEvents, operation: str, before: Values | None, after: Values | None, source: dict[str, Any]
+    ) -> list[ConnectRecord]:
+        """The snapshot records that precede this change. Their offsets have only the progress; the caller adds its position."""
+        if not builder.is_signal_table:
+            if self._is_held(builder.table):
+                self._deduplicate(builder, operation, before, after)
+            return []
+        row = after or before or ()
+        if len(row) != _SIGNAL_COLUMNS:
+            log.warning("a signal was skipped", extra={"signal": "", "reason": "the signal table needs the columns id, type and data"})
+            return []
+        signal, window = Signal(str(row[0]), str(row[1]), row[2]), self._window
+        if window is not None and (operation, signal.id) in (("c", f"{window.id}-close"), ("d", f"{window.id}-open")):
+            return self._close(window, source)
+        if operation == "c" and "source" in self._settings.signal_channels:
+            self._apply(signal)
+        return []
+
+    def _deduplicate(self, builder: ChangeEvents, operation: str, before: Values | None, after: Values | None) -> None:
+        window, key = self._window, self._progress.key_columns
+        assert window is not None, "a chunk of the table is held"
+        assert window.builder is not None, "the chunk has rows"
+        old, new = (row and _values(builder, key, row) for row in (before, after))
+        if any(one is None or self._is_missing(one) for values in (old, new) for one in values or ()):
+            self._window = None  # the log does not identify the row
+            return
+        held = window.rows.get(tuple(new or ()))
+        is_complete = operation not in self._settings.skipped_operations and not any(map(self._is_missing, after or ()))
+        if old and old != new:
+            window.rows.pop(tuple(old), None)
+        if held is None or new is None or after is None:
+            return
+        if is_complete:
+            del window.rows[tuple(new)]
+        elif builder.schema != window.builder.schema or builder.positions.keys() != window.builder.positions.keys():
+            self._window = None
+        else:
+            # No record has the whole new row, so the snapshot must deliver it.
+            changed = (after[builder.positions[name]] for name in window.builder.positions)
+            window.rows[tuple(new)] = [was if self._is_missing(now) else now for was, now in zip(held[0], changed, strict=True)], held[1]
+
+    def _close(self, window: _Window, source: dict[str, Any]) -> list[ConnectRecord]:
+        records, progress, now_ms = [], self._progress, int(time.time() * 1_000)
+        if (builder := window.builder) is not None:
+            names = {"schema" if "schema" in source else "db": builder.table.schema, "table": builder.table.name}
+            source = source | names | {"snapshot": "incremental", "ts_ms": now_ms}
+            for row, key in window.rows.values():
+                records.append(builder.record("r", None, row, source, now_ms))
+                records[-1].source_offset = progress._replace(after=key).as_offset()
+        self._window = None
+        if window.end:
+            self._progress = progress._replace(after=window.end)
+        else:
+            log.info("an incremental snapshot finished a table", extra={"table": str(progress.current)})
+            self._progress = progress.with_requests(progress.requests[1:], restarts=True)
+        return records
+
+    def _apply(self, signal: Signal) -> None:
+        before = self._progress
+        try:
+            match signal.type:
+                case "execute-snapshot":
+                    tables = [one for one in self._source.tables() if not self._selection.is_signal_table(one)]
+                    self._progress = executed(before, signal.fields(), tables)
+                case "stop-snapshot":
+                    self._progress = stopped(before, signal.fields())
+                case "pause-snapshot" | "resume-snapshot":
+                    self._progress = before._replace(is_paused=signal.type == "pause-snapshot" and bool(before.requests))
+                case "log":
+                    log.info("a log signal arrived", extra={"signal": signal.id, "text": str(signal.fields().get("message"))})
+                case kind if kind not in (WINDOW_OPEN, WINDOW_CLOSE):
+                    raise InvalidSignal(f"the type {kind} is not supported")
+        except InvalidSignal as error:
+            log.warning("a signal was skipped", extra={"signal": signal.id, "reason": str(error)})
+        if self._progress.is_paused or self._progress.current != before.current:
+            self._window = None
+
+
+def _values(builder: ChangeEvents, columns: Sequence[str], row: Values) -> tuple[Any, ...]:
+    return tuple(row[builder.positions[name]] if name in builder.positions else None for name in columns)
+
+
+def _require_unique(rows: Sequence[tuple[Values, Sequence[str | None]]]) -> None:
+    if any(None in key for _, key in rows) or len({tuple(key) for _, key in rows}) < len(rows):
+        raise UnreadableTable("the surrogate key has null or duplicate values")

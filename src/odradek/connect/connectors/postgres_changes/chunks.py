@@ -1,0 +1,83 @@
+"""Reads the chunks of an incremental snapshot from PostgreSQL, and writes its watermarks. Every call blocks."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from typing import final
+
+from odradek.connect.connectors.cdc.incremental import Chunk, KeyRange, UnreadableTable
+from odradek.connect.connectors.cdc.selection import Table
+from odradek.connect.connectors.cdc.signals import Request, Signal
+from odradek.connect.connectors.jdbc.database import is_passing, reason_of
+from odradek.connect.connectors.jdbc.library import sqlalchemy
+from odradek.connect.connectors.postgres.column_types import table_columns
+from odradek.connect.connectors.postgres.text_format import quoted
+from odradek.connect.connectors.postgres_changes.replication import Replication
+from odradek.connect.connectors.postgres_changes.settings import ChangesSettings
+from odradek.connect.connectors.postgres_changes.tables import CapturedTable, Tables
+from odradek.connect.plugin.errors import ConnectError
+
+
+@final
+class PostgresChunks:
+    """A `ChunkSource`."""
+
+    def __init__(self, settings: ChangesSettings, tables: Tables, replication: Replication) -> None:
+        self._tables, self._replication = tables, replication
+        self._signal_table = ".".join(map(quoted, settings.signal_table or ()))
+        self._captured: dict[str, CapturedTable] = {}
+
+    def tables(self) -> Sequence[Table]:
+        """The captured tables."""
+        self._captured = {str(one.table): one for one in self._tables.captured(self._replication.connection)}
+        return [one.table for one in self._captured.values()]
+
+    def _find(self, request: Request) -> CapturedTable:
+        if str(request) not in self._captured:
+            self.tables()
+        if str(request) not in self._captured:
+            raise UnreadableTable("it was dropped, or is no longer captured")
+        return self._captured[str(request)]
+
+    def primary_key(self, request: Request) -> Sequence[str]:
+        """Raises UnreadableTable."""
+        return self._tables.snapshot_layout(self._replication.connection, self._find(request)).primary_key
+
+    def read(self, request: Request, keys: KeyRange) -> Chunk:
+        """Raises UnreadableTable."""
+        captured = self._find(request)
+        with _permanent_errors(UnreadableTable), self._replication.snapshot_connection() as connection:
+            connection.exec_driver_sql("SET TRANSACTION READ ONLY")
+            layout = self._tables.snapshot_layout(connection, captured)
+            if unknown := [name for name in keys.key if name not in layout.columns]:
+                raise UnreadableTable(f"the log has no column {', '.join(unknown)}")
+            indexes = [list(layout.columns).index(name) for name in keys.key]
+            builder = self._tables.records(connection, layout)
+            rows = [row for batch in self._tables.rows(connection, captured, layout, keys) for row in batch]
+            return Chunk(builder, [(row, [row[index] for index in indexes]) for row in rows])
+
+    def insert_signal(self, signal: Signal) -> None:
+        """Raises ConnectError."""
+        with _permanent_errors(self._write_error):
+            self._replication.connection.exec_driver_sql(f"INSERT INTO {self._signal_table} VALUES (%s, %s, %s)", tuple(signal))
+
+    def delete_signal(self, signal_id: str) -> None:
+        """Raises ConnectError."""
+        connection = self._replication.connection
+        with _permanent_errors(self._write_error):
+            column = quoted(table_columns(connection, self._signal_table)[0].name)
+            connection.exec_driver_sql(f"DELETE FROM {self._signal_table} WHERE {column} = %s", (signal_id,))
+
+    def _write_error(self, reason: str) -> Exception:
+        return ConnectError(f"an incremental snapshot cannot write its watermark to the signal table {self._signal_table}: {reason}")
+
+
+@contextmanager
+def _permanent_errors(translated: Callable[[str], Exception]) -> Iterator[None]:
+    try:
+        yield
+    except sqlalchemy.exc.DBAPIError as error:
+        if is_passing(error):
+            raise
+        raise translated(reason_of(error)) from error
