@@ -30,8 +30,9 @@ INTRODUCTION = """\
 This page lists the Kafka 4.3 APIs that Odradek supports, in the same versions as an Apache Kafka 4.3.1 node. The tests in `tests/protocol`
 compare every version of every message with two independent implementations.
 
-The test suite runs these clients unmodified: Apache Kafka's Java client, Streams and tools, librdkafka (confluent-kafka and kcat), franz-go, Sarama,
-KafkaJS, kafka-python and aiokafka. [FINDINGS.md](tests/system/conformance/FINDINGS.md) lists the known differences from Kafka's responses.
+The test suite runs these clients unmodified: Apache Kafka's Java client, Streams and tools, librdkafka (confluent-kafka and kcat),
+franz-go, Sarama, KafkaJS, kafka-python and aiokafka.
+[FINDINGS.md](tests/system/conformance/FINDINGS.md) lists the known differences from Kafka's responses.
 """
 
 

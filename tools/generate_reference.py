@@ -1,7 +1,7 @@
 """Write the Python API reference in docs/reference from the docstrings: `python -m tools.generate_reference [--check]`.
 
-Each package gets a page with the names in its `__all__`. Signatures and docstrings come from the source files, because compiled classes have
-neither.
+Each package gets a page with the names in its `__all__`. Signatures and docstrings come from the source files, because compiled classes
+have neither.
 """
 
 from __future__ import annotations

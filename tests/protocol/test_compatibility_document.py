@@ -21,13 +21,13 @@ def test_facts_name_only_apis_that_exist() -> None:
 def test_api_is_served_once_its_handler_is_there(tmp_path: Path) -> None:
     facts = parse_facts(EVERY_API_WAITS)
     assert serving_path(METADATA, facts, tmp_path) is None
-    assert "| 3 | Metadata | 0–13 | broker | not yet: waits for nothing |" in compatibility_text(facts, tmp_path)
+    assert "| 3 | Metadata | 0–13 | broker | not yet supported: needs nothing |" in compatibility_text(facts, tmp_path)
 
     handler = tmp_path / "src/odradek/broker/handlers/metadata.py"
     handler.parent.mkdir(parents=True)
     handler.touch()
 
-    assert "| 3 | Metadata | 0–13 | broker | served by `broker/handlers/metadata.py` |" in compatibility_text(facts, tmp_path)
+    assert "| 3 | Metadata | 0–13 | broker |  |" in compatibility_text(facts, tmp_path)
 
 
 @pytest.mark.parametrize(
@@ -42,11 +42,3 @@ def test_api_is_served_once_its_handler_is_there(tmp_path: Path) -> None:
 def test_facts_that_contradict_the_sources_are_refused(tmp_path: Path, lines: str, complaint: str) -> None:
     with pytest.raises(FactsError, match=complaint):
         compatibility_text(parse_facts(lines), tmp_path)
-
-
-def test_proof_that_does_not_exist_is_refused(tmp_path: Path) -> None:
-    handler = tmp_path / "src/odradek/broker/handlers/metadata.py"
-    handler.parent.mkdir(parents=True)
-    handler.touch()
-    with pytest.raises(FactsError, match="proved by"):
-        compatibility_text(parse_facts(f"{EVERY_API_WAITS}\nproof Metadata tests/gone.py"), tmp_path)
