@@ -164,7 +164,7 @@ def test_port_that_speaks_something_else_is_named() -> None:
     async def hangs_up(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         writer.close()
 
-    assert "speaks HTTP -> this is the port of a registry" in of_server(http)[0]
+    assert "speaks HTTP -> this is the port of a schema registry" in of_server(http)[0]
     assert "does not speak the Kafka protocol -> check the port" in of_server(silence, timeout_s=SHORT_S)[0]
     assert "does not speak the Kafka protocol -> check the port" in of_server(hangs_up)[0]
 

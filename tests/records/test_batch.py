@@ -129,7 +129,7 @@ def test_unknown_codec_is_corrupt() -> None:
 
 
 def test_batch_that_is_cut_off_is_corrupt() -> None:
-    with pytest.raises(CorruptRecords, match="whole"):
+    with pytest.raises(CorruptRecords, match="incomplete"):
         decode_records(encode_batch(ONE)[:-1])
 
 

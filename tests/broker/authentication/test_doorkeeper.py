@@ -82,7 +82,7 @@ def test_connection_ends_when_its_session_is_over() -> None:
     door.send(ANYTHING)
 
     assert door.served.principals == ["User:anna"]
-    assert "the session of User:anna is over" in str(door.connection.close_reason)
+    assert "the session of User:anna expired" in str(door.connection.close_reason)
 
 
 def test_session_goes_on_when_the_client_logs_in_again() -> None:

@@ -114,7 +114,7 @@ def test_names_of_others_are_no_segments(name: str) -> None:
 
 
 def test_segment_that_was_cut_while_it_was_copied_does_not_count(bucket: Bucket) -> None:
-    with pytest.raises(StoreUnavailable, match="shorter"):
+    with pytest.raises(StoreUnavailable, match="shrank"):
         BucketStore(bucket).copy(SEGMENT, files(BATCHES[:100]))
 
 

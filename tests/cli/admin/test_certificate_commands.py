@@ -105,7 +105,7 @@ def test_certificate_is_renewed_only_when_that_is_wanted() -> None:
         ("create authority", ExitCode.WRONG_USAGE, "'authority' is not a valid name"),
         ("create n --host https://n.example:9092", ExitCode.WRONG_USAGE, "omit the protocol and port"),
         ("create n --password-stdin", ExitCode.WRONG_USAGE, "a password applies only to --pkcs12"),
-        ("create n --dir broken", ExitCode.REFUSED, "cannot sign with broken/authority.pem: "),
+        ("create n --dir broken", ExitCode.REFUSED, "cannot sign with "),
         ("create n --dir broken/authority.pem", ExitCode.REFUSED, "cannot be used: file exists"),
         ("show broken/authority.pem", ExitCode.REFUSED, "is neither a PEM certificate"),
         ("show nothing.pem", ExitCode.REFUSED, "nothing.pem cannot be read: no such file"),

@@ -120,7 +120,7 @@ def test_topic_that_the_user_may_not_describe_fails_drain_and_remove(capsys, mon
 
         stop(cluster, 3)
         assert main(["broker", "remove", "3", "--yes", "--context", "ops"]) != ExitCode.DONE
-        assert "may not describe: payroll" in capsys.readouterr().err
+        assert "is not authorized to describe: payroll" in capsys.readouterr().err
 
 
 class Moving:

@@ -83,7 +83,7 @@ def test_list_refuses_a_state_that_does_not_exist(shell: Shell) -> None:
     result = shell("group", "list", "--state", "Wondering")
 
     assert result.code == ExitCode.WRONG_USAGE
-    assert "none of Stable, Empty" in result.err
+    assert "not one of Stable, Empty" in result.err
 
 
 # describe

@@ -240,14 +240,14 @@ def test_readable_part_is_printed_before_the_damage(tmp_path: Path, capsys: Capt
         (SEGMENT, two_batches()[:12], "ends inside the batch at position 0"),
         (SEGMENT, two_batches()[:-1] + b"\xff", "fails its checksum"),
         (SEGMENT, b"HTTP/1.1 200 OK\r\n\r\n", "position 0"),
-        (SEGMENT, bytes(8) + pack(">i", 3) + bytes(4) + b"\x02" + bytes(100), "impossible"),
+        (SEGMENT, bytes(8) + pack(">i", 3) + bytes(4) + b"\x02" + bytes(100), "invalid size"),
         ("0.index", b"1234567", "whole entries"),
         ("0.index", pack(">iiii", 5, 1, 4, 2), "does not follow"),
         ("0.timeindex", pack(">qiqi", 5, 1, 4, 2), "is out of order"),
         ("0.txnindex", pack(">hqqqq", 1, 0, 0, 0, 0), "version 1"),
         ("0.snapshot", bytes(20), "version 0"),
         ("leader-epoch-checkpoint", b"1\n0\n", "version 0"),
-        ("leader-epoch-checkpoint", b"0\n2\n0 0\n", "announces 2"),
+        ("leader-epoch-checkpoint", b"0\n2\n0 0\n", "declares 2"),
         ("leader-epoch-checkpoint", b"0\n1\n0 x\n", "number"),
         ("leader-epoch-checkpoint", b"\xff\xfe", "not text"),
         ("partition.metadata", b"nothing", "topic id"),
@@ -302,7 +302,7 @@ def test_batch_whose_producer_sent_nonsense_does_not_hide_those_behind_it(tmp_pa
     first, second, third = dumped(capsys, path, "--records")
 
     assert (first["records"], "contents" in first) == (2, False)
-    assert "announces" in str(first["unreadable"])
+    assert "declares" in str(first["unreadable"])
     assert "contents" in second
     assert "unreadable" not in second
     assert third["position"] == len(nonsense) + int(str(second["size_bytes"]))

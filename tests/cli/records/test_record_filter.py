@@ -42,7 +42,7 @@ def test_condition_holds_or_does_not(text: str, is_wanted: bool) -> None:
     ("text", "sentence"),
     [
         ("__import__('os')", "not allowed: use only names, literals and comparisons"),
-        ("amount > 3", "there is no amount; there are value, key"),
+        ("amount > 3", "unknown name amount; use value, key"),
         ("value.amount >", "not a valid filter"),
         ("(" * 3000, "too long"),
     ],

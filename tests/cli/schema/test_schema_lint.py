@@ -51,4 +51,4 @@ def test_text_that_is_no_schema_does_not_hide_the_flaws_of_others(tmp_path: Path
     out, err = capsys.readouterr()
     assert out.startswith(f"{flawed}: /: it is open, and a may be missing")
     assert err.startswith(f"error: {wrong} is not a valid AVRO schema: ")
-    assert err.endswith(f"error: {flawed} has 1 flaw\n")
+    assert err.endswith(f"error: {flawed} has 1 problem\n")

@@ -53,7 +53,7 @@ def test_send_many_says_that_records_were_not_written() -> None:
             with pytest.raises(ValueError, match="longer"):
                 await producer.send_many("orders", ["a", "b"], keys=["only one"])
         async with Producer(address, partitioner=lambda *_: -1) as producer:
-            with pytest.raises(ClientError, match="and not -1"):
+            with pytest.raises(ClientError, match=", not -1"):
                 await producer.send_many("orders", ["x"])
 
     with Kafka() as kafka:
