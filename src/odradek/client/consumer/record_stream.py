@@ -79,6 +79,8 @@ class RecordStream(ABC):
     async def get_many(self, count_max: int | None = None, *, timeout_s: float | None = None) -> list[ConsumerRecord]:
         """The next records, as soon as there are any: at most `count_max` or `max.poll.records`. Empty after `timeout_s`.
 
+        The records of each partition are adjacent in the list, and in offset order.
+
         Raises:
             NoOffset: a partition has no valid position, and `auto.offset.reset` is none.
             RecordsLost: a new leader lacks records that were delivered, and `auto.offset.reset` is none; `seek` to continue.

@@ -100,6 +100,30 @@ class BulkSending(RecordSending):
         _raise_failed(pending)
         return count
 
+    async def send_rows(self, topic: str, rows: Iterable[tuple[Any, ...]], into: BlockDelivery) -> int:
+        """Accept one record for each row of key, value, partition, timestamp and headers, and return their number.
+
+        The call waits only for metadata and buffer space. After a `flush`, `into.error` reports a failure. Records that were
+        delivered are removed from `into`, so one can serve any number of calls.
+
+        Raises:
+            ClientError: a record of `into` has failed.
+
+        >>> block = BlockDelivery()
+        >>> await producer.send_rows("drinks", [("anna", "tea", None, 1_767_225_600_000, None)], block)
+        1
+        >>> await producer.flush()
+        >>> block.is_done, block.error
+        (True, None)
+        """
+        self._check_may_send()
+        with self._as_a_whole():
+            if not self._sees_each_record:
+                return await self._place(topic, iter(rows), into.batches, are_rows=True)
+            _raise_first([delivery.error for delivery in into.late])
+            into.late[:] = [delivery for delivery in into.late if not delivery.is_done]
+            return await self._send_each(topic, rows, flush=False, into=into.late)
+
     async def send_stream(self, topic: str, blocks: AsyncIterable[Iterable[Any]], *, are_pairs: bool = False) -> int:
         """Like `send_many`, for blocks of values, or of keys and values with `are_pairs`. Sending continues while a block is awaited.
 
@@ -162,11 +186,13 @@ class BulkSending(RecordSending):
             # Let the sender run.
             await asyncio.sleep(0)
 
-    async def _send_each(self, topic: str, rows: Iterable[tuple[Any, ...]], *, flush: bool) -> int:
+    async def _send_each(self, topic: str, rows: Iterable[tuple[Any, ...]], *, flush: bool, into: list[Delivery] | None = None) -> int:
         deliveries: list[Delivery] = []
         for key, value, partition, timestamp_ms, headers in rows:
             sent = self._send_watched(topic, key, value, partition, headers, timestamp_ms)
             deliveries.append(sent if isinstance(sent, Delivery) else await self._send_when_it_fits(topic, sent))
+        if into is not None:
+            into += deliveries
         if flush:
             await self.flush()
         _raise_first([delivery.error for delivery in deliveries])

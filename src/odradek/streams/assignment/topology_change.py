@@ -1,0 +1,68 @@
+"""Detects topology changes that would lose state or records, by comparing the topology with the internal topics of earlier runs.
+
+Generated names contain a counter, so inserting one operator renames the stores and repartition topics after it. Kafka Streams would then
+start with empty state and report nothing. The topics are the evidence, so the check also works on a new machine and after a Java
+application. It cannot see a changed function, serde or window size.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import dataclass, field
+
+from odradek.streams.assignment.partitions import AssignmentError, InternalTopic
+
+_GENERATED = r"(?:KSTREAM|KTABLE|COGROUPKSTREAM)-[A-Z-]+-[0-9]{10}[a-zA-Z-]*|.+-STATE-STORE-[0-9]{10}-changelog"
+
+
+class IncompatibleTopology(AssignmentError):
+    """The topology differs from that of an earlier run in a way that would lose state or records."""
+
+
+@dataclass(frozen=True, slots=True)
+class ExistingTopics:
+    """All topics of the cluster, the cleanup policies of those in use, and the group's lag in internal topics that are not in use."""
+
+    names: frozenset[str]
+    cleanup_policies: Mapping[str, str] = field(default_factory=dict)
+    unprocessed: Mapping[str, int] = field(default_factory=dict)
+
+
+def unused_topics(application_id: str, used: Collection[str], names: Collection[str]) -> set[str]:
+    """The topics that are named like this application's internal topics, but that the topology does not use."""
+    suffixes = ("-changelog", "-repartition", "-topic")
+    return {name for name in names if name.startswith(f"{application_id}-") and name.endswith(suffixes) and name not in used}
+
+
+def find_incompatibilities(application_id: str, needed: Mapping[str, InternalTopic], existing: ExistingTopics) -> Iterator[str]:
+    """A sentence for each problem, with what to do about it."""
+    unused = sorted(unused_topics(application_id, needed, existing.names))
+    for name in sorted(needed.keys() - existing.names):
+        is_generated = re.fullmatch(_GENERATED, name.removeprefix(f"{application_id}-")) is not None
+        if is_generated and (former := next((one for one in unused if _without_counter(one) == _without_counter(name)), None)):
+            yield (
+                f"the topology needs the new topic {name} and no longer uses {former}, so it would start without that topic's data: an "
+                "operator was added or removed before an unnamed store or repartition. Give it its former name, or reset the application"
+            )
+    for name, count in sorted(existing.unprocessed.items()):
+        if count > 0:
+            yield (
+                f"the topology no longer reads {name}, in which {count} offsets are not processed yet. Run the previous version until it "
+                "has caught up, or reset the application"
+            )
+    for name, policy in sorted(existing.cleanup_policies.items()):
+        wanted = needed[name].settings.get("cleanup.policy", policy)
+        if _words(policy) != _words(wanted):
+            yield (
+                f"{name} has cleanup.policy={policy}, but its store needs {wanted}: the topic was created for another kind of store, or "
+                "by hand. Rename the store, correct the policy, or reset the application"
+            )
+
+
+def _without_counter(name: str) -> str:
+    return re.sub(r"-[0-9]{10}(?=-)", "", name)
+
+
+def _words(policy: str) -> set[str]:
+    return {word.strip() for word in policy.split(",")}

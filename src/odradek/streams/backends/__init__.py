@@ -1,0 +1,1 @@
+"""Persistent storage for the stores of a task: sqlite3 by default, or RocksDB."""

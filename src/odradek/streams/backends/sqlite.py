@@ -1,0 +1,146 @@
+"""A task's stores as tables of one SQLite database.
+
+A write transaction is always open. SQLite spills its pages to the write-ahead log, so uncommitted state of any size needs no more memory
+than the page cache.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Collection, Iterable
+from contextlib import suppress
+from itertools import groupby
+from operator import itemgetter
+from pathlib import Path
+from typing import Any, Final, final
+
+from odradek.streams.backends.database import CorruptDatabase
+from odradek.streams.errors import StoreError
+
+FILE_NAME: Final = "state.sqlite"
+_PAGE_CACHE_KIB: Final = 4_096
+_PRAGMAS: Final = (
+    # The task's directory is locked, and an exclusive connection needs neither shared memory nor a lock per transaction.
+    "locking_mode=EXCLUSIVE",
+    "journal_mode=WAL",
+    # A power loss can undo the latest commits but cannot tear one, and the changelog has what was undone.
+    "synchronous=NORMAL",
+    f"cache_size=-{_PAGE_CACHE_KIB}",
+    "wal_autocheckpoint=4096",
+    f"journal_size_limit={32 << 20}",
+)
+_DAMAGED: Final = frozenset({sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB})
+
+
+@final
+class SqliteDatabase:
+    """Implements `Database`."""
+
+    uncommitted_bytes: Final = 0
+
+    def __init__(self, directory: Path, stores: Collection[str]) -> None:
+        self.is_corrupt = False
+        self._path = directory / FILE_NAME
+        try:
+            self._connection = sqlite3.connect(self._path, isolation_level=None)
+        except sqlite3.Error as error:
+            raise StoreError(f"the state database {self._path} cannot be opened: {error}") from error
+        self._run(
+            *(f"PRAGMA {pragma}" for pragma in _PRAGMAS),
+            "BEGIN",
+            "CREATE TABLE IF NOT EXISTS checkpoint (id INTEGER PRIMARY KEY, data BLOB NOT NULL)",
+            *(f"CREATE TABLE IF NOT EXISTS {_table(name)} (key BLOB PRIMARY KEY, value BLOB NOT NULL) WITHOUT ROWID" for name in stores),
+            "COMMIT",
+            "BEGIN",
+        )
+
+    def backend(self, store: str) -> SqliteBackend:
+        return SqliteBackend(self, self._connection.cursor(), _table(store))
+
+    def checkpoint(self) -> bytes | None:
+        rows = self.query("SELECT data FROM checkpoint")
+        return rows[0][0] if rows else None
+
+    def commit(self, checkpoint: bytes) -> None:
+        self.query("INSERT OR REPLACE INTO checkpoint VALUES (0, ?)", checkpoint)
+        self._run("COMMIT", "BEGIN")
+
+    def rollback(self) -> None:
+        self._run("ROLLBACK", "BEGIN")
+
+    def close(self) -> None:
+        with suppress(sqlite3.Error):
+            self._connection.close()
+
+    def _run(self, *statements: str) -> None:
+        for statement in statements:
+            self.query(statement)
+
+    def query(self, statement: str, *parameters: object) -> list[Any]:
+        """Execute a statement and return its rows."""
+        try:
+            return self._connection.execute(statement, parameters).fetchall()
+        except sqlite3.Error as error:
+            raise self.failure(error) from error
+
+    def failure(self, error: sqlite3.Error) -> StoreError:
+        """Close the database: SQLite may have ended the transaction, and would then commit each later write without a checkpoint."""
+        self.close()
+        if getattr(error, "sqlite_errorcode", 0) & 0xFF in _DAMAGED:
+            self.is_corrupt = True
+            return CorruptDatabase(f"the state database {self._path} is damaged: {error}; it is restored when the task starts again")
+        return StoreError(f"the state database {self._path} failed: {error}")
+
+
+@final
+class SqliteBackend:
+    """Implements `Backend` with one table."""
+
+    def __init__(self, database: SqliteDatabase, cursor: sqlite3.Cursor, table: str) -> None:
+        self._database = database
+        self._cursor = cursor
+        self._table = table
+        self._select = f"SELECT value FROM {table} WHERE key = ?"
+        self._insert = f"INSERT OR REPLACE INTO {table} VALUES (?, ?)"
+        self._delete = f"DELETE FROM {table} WHERE key = ?"
+
+    def get(self, key: bytes) -> bytes | None:
+        try:
+            row = self._cursor.execute(self._select, (key,)).fetchone()
+        except sqlite3.Error as error:
+            raise self._database.failure(error) from error
+        return None if row is None else row[0]
+
+    def put(self, key: bytes, value: bytes | None) -> None:
+        try:
+            if value is None:
+                self._cursor.execute(self._delete, (key,))
+            else:
+                self._cursor.execute(self._insert, (key, value))
+        except sqlite3.Error as error:
+            raise self._database.failure(error) from error
+
+    def write(self, entries: Iterable[tuple[bytes, bytes | None]]) -> None:
+        # The sort is stable, so the last write of a key still wins. Sorted keys touch each page once.
+        ordered = sorted(entries, key=itemgetter(0))
+        try:
+            for is_deletion, run in groupby(ordered, lambda entry: entry[1] is None):
+                if is_deletion:
+                    self._cursor.executemany(self._delete, [entry[:1] for entry in run])
+                else:
+                    self._cursor.executemany(self._insert, run)
+        except sqlite3.Error as error:
+            raise self._database.failure(error) from error
+
+    def scan(self, start: bytes, end: bytes | None, limit: int, reverse: bool = False) -> list[tuple[bytes, bytes]]:
+        condition, bounds = ("key >= ?", (start,)) if end is None else ("key >= ? AND key < ?", (start, end))
+        statement = f"SELECT key, value FROM {self._table} WHERE {condition} ORDER BY key {'DESC' if reverse else 'ASC'} LIMIT ?"
+        return self._database.query(statement, *bounds, limit)
+
+    def delete_range(self, start: bytes, end: bytes) -> None:
+        self._database.query(f"DELETE FROM {self._table} WHERE key >= ? AND key < ?", start, end)
+
+
+def _table(store: str) -> str:
+    """Table names ignore case and store names do not. Hexadecimal digits also need no quoting."""
+    return f"store_{store.encode().hex()}"

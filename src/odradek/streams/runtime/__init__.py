@@ -1,0 +1,1 @@
+"""Runs a topology against a Kafka cluster: group membership, tasks, commits, restoration and worker processes."""

@@ -1,0 +1,289 @@
+"""Restores stores from their changelogs, and keeps standby and global stores up to date, in the background of a worker.
+
+An active task is restored up to the end offsets that its changelogs have after its committed input offsets were read. That order matters:
+reading those offsets waits for a transaction of the previous owner that can still commit, and such a transaction has written all of its
+changelog records. A `read_committed` consumer then also waits for every other open transaction below the end offsets.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass, field
+from typing import Final, final
+
+from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, ZERO_UUID
+from odradek.client import ClientError, Consumer, ConsumerRecord, NoOffset, OffsetAndMetadata, OperationTimedOut, RecordsLost, TopicPartition
+from odradek.client.admin.admin_client import AdminClient
+from odradek.streams.errors import FatalError
+from odradek.streams.runtime.input_queues import by_partition
+from odradek.streams.runtime.status import RestoreProgress, WorkerCounters
+from odradek.streams.runtime.task_state import TaskState
+
+log = logging.getLogger("odradek.streams")
+
+Offsets = Mapping[TopicPartition, OffsetAndMetadata]
+
+_POLL_S: Final = 0.05
+_RETRY_S: Final = 0.1
+_LOOKUP_S: Final = 30.0
+_CHECKPOINT_INTERVAL_S: Final = 1.0
+_LIMIT_REFRESH_S: Final = 1.0
+_PROGRESS_INTERVAL_S: Final = 10.0
+# A database that buffers its writes is committed when they take this much memory.
+UNCOMMITTED_BYTES_MAX: Final = 16 << 20
+
+
+@dataclass(eq=False, kw_only=True)
+class Replica:
+    """The request to bring one task's state up to date. It is valid until `ChangelogReader.remove`."""
+
+    state: TaskState
+    # Returns the group's stable offsets of the task's input partitions.
+    read_committed: Callable[[], Awaitable[Offsets]]
+    # Source topics that serve as changelogs. Records beyond their committed offsets are not processed yet, and are not restored.
+    limited: frozenset[TopicPartition] = frozenset()
+    # Standby and global stores follow their changelogs after they have caught up.
+    is_continuous: bool = False
+    # Global stores are updated by a processor, and other tasks hold references to them.
+    is_global: bool = False
+    committed: Offsets = field(default_factory=dict)
+    starts: dict[TopicPartition, int] = field(default_factory=dict)
+    ends: dict[TopicPartition, int] = field(default_factory=dict)
+    is_prepared: bool = False
+    is_caught_up: bool = False
+    is_unsaved: bool = False
+
+    def progress(self) -> list[RestoreProgress]:
+        """The progress of each changelog; empty until the offsets are known."""
+        positions = self.state.positions if self.is_prepared else {}
+        return [RestoreProgress(one, self.starts[one], positions[one], end) for one, end in self.ends.items() if one in positions]
+
+
+@final
+class ChangelogReader:
+    """`run` is a task of the worker. The other methods do not wait, and a removed replica's state is never touched again."""
+
+    def __init__(self, consumer: Consumer, admin: AdminClient, counters: WorkerCounters, timeout_s: float) -> None:
+        """Lookups that keep failing for `timeout_s` are fatal."""
+        self._consumer = consumer
+        self._admin = admin
+        self._counters = counters
+        self._timeout_s = timeout_s
+        self._replicas: dict[Replica, asyncio.Task[None]] = {}
+        self._reading: dict[TopicPartition, Replica] = {}
+        self._changed = asyncio.Event()
+        self._failure: BaseException | None = None
+        self._clock = asyncio.get_running_loop().time
+        self._saved_s = self._logged_s = self._clock()
+
+    def add(self, replica: Replica) -> None:
+        """Open the state, and start to restore it."""
+        replica.is_prepared = False
+        self._replicas[replica] = asyncio.create_task(self._prepare(replica), name=f"prepare task {replica.state.name}")
+        self._replicas[replica].add_done_callback(self._on_prepared)
+
+    def remove(self, replica: Replica) -> None:
+        """Stop restoring, and keep what was restored."""
+        self._forget(replica)
+        self._save(replica)
+
+    def _forget(self, replica: Replica) -> None:
+        self._replicas.pop(replica).cancel()
+        self._reading = {partition: one for partition, one in self._reading.items() if one is not replica}
+        self._changed.set()
+
+    def _on_prepared(self, task: asyncio.Task[None]) -> None:
+        if not task.cancelled():
+            self._failure = self._failure or task.exception()
+            self._changed.set()
+
+    # Looking up offsets
+
+    async def _prepare(self, replica: Replica) -> None:
+        while not replica.state.try_open():
+            await asyncio.sleep(_RETRY_S)
+        await self._retried(lambda: self._look_up(replica))
+        replica.is_prepared = True
+        self._changed.set()
+        if remaining := sum(one.remaining for one in replica.progress()):
+            log.info("restoring a task", extra={"task": replica.state.name, "offsets": remaining})
+        self._check_caught_up(replica)
+        while replica.is_continuous and replica.limited:
+            await asyncio.sleep(_LIMIT_REFRESH_S)
+            await self._retried(lambda: self._raise_limits(replica))
+
+    async def _retried(self, lookup: Callable[[], Awaitable[None]]) -> None:
+        deadline_s = self._clock() + self._timeout_s
+        while True:
+            try:
+                return await lookup()
+            except ClientError as error:
+                if not error.retriable:
+                    raise
+                if self._clock() >= deadline_s:
+                    raise FatalError(f"the offsets of a task were not available within task.timeout.ms: {error}") from error
+            await asyncio.sleep(_RETRY_S)
+
+    async def _look_up(self, replica: Replica) -> None:
+        state = replica.state
+        replica.committed = await replica.read_committed()
+        if not state.changelogs:
+            return
+        topics = (await self._admin.describe_topics(sorted({one.topic for one in state.changelogs}))).topics
+        if missing := [one.topic for one in state.changelogs if one.topic not in topics or not topics[one.topic].partitions]:
+            raise OperationTimedOut(f"the changelog topic {missing[0]} does not exist")
+        topic_ids = {one: "" if (found := topics[one.topic].topic_id) == ZERO_UUID else found.hex() for one in state.changelogs}
+        starts = (await self._admin.offsets_at(list(state.changelogs), EARLIEST_TIMESTAMP, timeout_s=_LOOKUP_S)).all()
+        ends = (await self._admin.offsets_at(list(state.changelogs), LATEST_TIMESTAMP, timeout_s=_LOOKUP_S)).all()
+        replica.ends = ends | {one: min(ends[one], max(starts[one], _offset(replica.committed, one))) for one in replica.limited}
+        if (reason := _mismatch(state, topic_ids, starts, replica.ends)) is not None:
+            self._wipe(replica, reason)
+        state.topic_ids = topic_ids
+        state.positions = {one: max(start, state.positions.get(one, 0)) for one, start in starts.items()}
+        replica.starts = dict(state.positions)
+
+    async def _raise_limits(self, replica: Replica) -> None:
+        committed = await replica.read_committed()
+        for partition in replica.limited:
+            replica.ends[partition] = max(replica.ends[partition], _offset(committed, partition))
+        self._changed.set()
+
+    def _wipe(self, replica: Replica, reason: str) -> None:
+        if replica.is_global and replica.is_caught_up:
+            raise FatalError(f"a global store no longer matches its topic: {reason}; restart the application to load it again")
+        self._counters.state_wipes += 1
+        replica.is_unsaved = False
+        replica.state.wipe(reason)
+
+    # Reading
+
+    async def run(self) -> None:
+        """Apply changelog records until cancelled."""
+        try:
+            while True:
+                if self._changed.is_set():
+                    await self._update_assignment()
+                if self._reading:
+                    await self._read()
+                else:
+                    await self._changed.wait()
+                self._save_if_due()
+        finally:
+            for task in self._replicas.values():
+                task.cancel()
+
+    async def _update_assignment(self) -> None:
+        self._changed.clear()
+        if self._failure is not None:
+            raise self._failure
+        wanted = {one: replica for replica in self._replicas if replica.is_prepared for one in replica.ends if _wants(replica, one)}
+        await self._consumer.assign(sorted(wanted))
+        for partition, replica in wanted.items():
+            if self._reading.get(partition) is not replica:
+                self._consumer.seek(partition, replica.state.positions[partition])
+        self._reading = {partition: replica for partition, replica in wanted.items() if replica in self._replicas}
+
+    async def _read(self) -> None:
+        try:
+            records = await self._consumer.get_many(timeout_s=_POLL_S)
+        except (NoOffset, RecordsLost) as error:
+            self._start_over(error)
+            return
+        except ClientError as error:
+            if not error.retriable:
+                raise
+            await asyncio.sleep(_RETRY_S)
+            return
+        for partition, run in by_partition(records):
+            if (replica := self._reading.get(partition)) is not None:
+                self._apply(replica, partition, run)
+        positions = self._consumer.positions()
+        for partition, replica in list(self._reading.items()):
+            self._advance(replica, partition, positions[partition])
+        await asyncio.sleep(0)
+
+    def _apply(self, replica: Replica, partition: TopicPartition, records: list[ConsumerRecord]) -> None:
+        state = replica.state
+        if partition in replica.limited and records[-1].offset >= replica.ends[partition]:
+            records = [record for record in records if record.offset < replica.ends[partition]]
+        # If this raises, the data is ahead of the positions, and `_save` must not commit it.
+        state.is_dirty = True
+        if replica.is_global:
+            state.core.process(partition.topic, records)
+        else:
+            state.core.restore(state.changelogs[partition].name, records)
+        if records:
+            state.positions[partition] = records[-1].offset + 1
+        state.is_dirty, replica.is_unsaved = False, True
+        self._counters.records_restored += len(records)
+
+    def _advance(self, replica: Replica, partition: TopicPartition, position: int) -> None:
+        """The consumer's position also passes markers, aborted records and the gaps that compaction leaves."""
+        if partition in replica.limited:
+            position = min(position, replica.ends[partition])
+        elif replica.is_continuous:
+            replica.ends[partition] = max(replica.ends[partition], position)
+        if position != replica.state.positions[partition]:
+            replica.state.positions[partition] = position
+            replica.is_unsaved = True
+        if not _wants(replica, partition):
+            del self._reading[partition]
+            self._changed.set()
+        self._check_caught_up(replica)
+
+    def _check_caught_up(self, replica: Replica) -> None:
+        if not replica.is_caught_up and not any(one.remaining for one in replica.progress()):
+            replica.is_caught_up = True
+            if count := sum(one.position - one.start for one in replica.progress()):
+                log.info("restored a task", extra={"task": replica.state.name, "offsets": count})
+
+    def _start_over(self, error: NoOffset | RecordsLost) -> None:
+        """A changelog was truncated, trimmed or recreated. A new lookup finds the states that no longer match."""
+        for partition, replica in list(self._reading.items()):
+            if isinstance(error, RecordsLost) and error.partition == partition:
+                self._wipe(replica, str(error))
+        for replica in dict.fromkeys(self._reading.values()):
+            self._forget(replica)
+            self.add(replica)
+
+    def _save_if_due(self) -> None:
+        now_s = self._clock()
+        is_due = now_s >= self._saved_s + _CHECKPOINT_INTERVAL_S
+        for replica in self._replicas:
+            if is_due or replica.state.uncommitted_bytes > UNCOMMITTED_BYTES_MAX:
+                self._save(replica)
+        if is_due:
+            self._saved_s = now_s
+        if now_s >= self._logged_s + _PROGRESS_INTERVAL_S:
+            self._logged_s = now_s
+            for replica in self._replicas:
+                if replica.is_prepared and not replica.is_caught_up:
+                    remaining = sum(one.remaining for one in replica.progress())
+                    log.info("still restoring a task", extra={"task": replica.state.name, "offsets": remaining})
+
+    def _save(self, replica: Replica) -> None:
+        if replica.is_unsaved and not replica.state.is_dirty:
+            replica.is_unsaved = False
+            replica.state.commit()
+
+
+def _offset(committed: Offsets, partition: TopicPartition) -> int:
+    return committed[partition].offset if partition in committed else 0
+
+
+def _wants(replica: Replica, partition: TopicPartition) -> bool:
+    return replica.state.positions[partition] < replica.ends[partition] or (replica.is_continuous and partition not in replica.limited)
+
+
+def _mismatch(
+    state: TaskState, topic_ids: Mapping[TopicPartition, str], starts: Mapping[TopicPartition, int], ends: Mapping[TopicPartition, int]
+) -> str | None:
+    """Why the changelogs cannot complete the state, if they cannot."""
+    for partition, position in state.positions.items():
+        if state.topic_ids.get(partition) and topic_ids[partition] and state.topic_ids[partition] != topic_ids[partition]:
+            return f"the topic {partition.topic} was recreated"
+        if position > ends[partition] or 0 < position < starts[partition]:
+            return f"it is at offset {position} of {partition}, which has the offsets {starts[partition]} to {ends[partition]}"
+    return None

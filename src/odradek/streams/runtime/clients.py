@@ -1,0 +1,69 @@
+"""Creates the Kafka clients of a worker from the application's settings."""
+
+from __future__ import annotations
+
+import random
+import time
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from typing import final
+from uuid import UUID
+
+from odradek.client import Admin, Consumer, PartitionAssignor, Producer
+from odradek.client.connection.connector import Connector, TokenSource
+from odradek.streams.settings import CLIENT_ID, StreamsSettings
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Environment:
+    """What an instance takes from its machine. `connector` and `token` are passed to every client; a simulation replaces the rest."""
+
+    connector: Connector | None = None
+    token: TokenSource | None = None
+    new_rng: Callable[[], random.Random] = field(default=random.Random)
+    time_ns: Callable[[], int] = field(default=time.time_ns)
+
+    def now_ms(self) -> int:
+        """The wall-clock time."""
+        return self.time_ns() // 1_000_000
+
+
+@final
+class Clients:
+    """The client ids and the transactional id follow Kafka Streams' scheme. Workers are numbered from 1."""
+
+    def __init__(self, settings: StreamsSettings, environment: Environment, process_id: UUID, worker_number: int) -> None:
+        self.settings = settings
+        self.environment = environment
+        self.process_id = process_id
+        self.worker_number = worker_number
+        self.name = f"{settings[CLIENT_ID] or f'{settings.application_id}-{process_id}'}-StreamThread-{worker_number}"
+        self.main_consumer_settings = settings.main_consumer(f"{self.name}-consumer", worker_number)
+
+    def main_consumer(self, assignors: Sequence[PartitionAssignor] | None = None) -> Consumer:
+        """The consumer of the source topics."""
+        return self._consumer(self.main_consumer_settings, assignors)
+
+    def changelog_consumer(self, role: str) -> Consumer:
+        """The `restore` or the `global` consumer."""
+        return self._consumer(self.settings.changelog_consumer(role, f"{self.name}-{role}-consumer"), None)
+
+    def _consumer(self, settings: dict[str, object], assignors: Sequence[PartitionAssignor] | None) -> Consumer:
+        given = self.environment
+        return Consumer(
+            None, settings, assignors=assignors, connector=given.connector, token=given.token, rng=given.new_rng(), time_ns=given.time_ns
+        )
+
+    @property
+    def producer_settings(self) -> dict[str, object]:
+        return self.settings.producer(f"{self.name}-producer", f"{self.settings.application_id}-{self.process_id}-{self.worker_number}")
+
+    def producer(self) -> Producer:
+        """The producer of output and changelog records."""
+        given = self.environment
+        return Producer(None, self.producer_settings, connector=given.connector, token=given.token, rng=given.new_rng(), time_ns=given.time_ns)
+
+    def admin(self) -> Admin:
+        """The admin client."""
+        given = self.environment
+        return Admin(None, self.settings.admin(f"{self.name}-admin"), connector=given.connector, token=given.token, rng=given.new_rng())

@@ -1,0 +1,119 @@
+"""Creates and validates the application's repartition and changelog topics, and checks the topology against those that exist."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Collection, Mapping, Sequence
+from typing import Final, final
+
+from odradek.base.error_codes import ErrorCode
+from odradek.client import BrokerError, NewTopic, OperationTimedOut
+from odradek.client.admin.admin_client import AdminClient
+from odradek.streams.assignment.partitions import AssignmentError, InternalTopic, SubtopologyTopics, TaskLayout, lay_out_tasks
+from odradek.streams.assignment.topology_change import ExistingTopics, IncompatibleTopology, find_incompatibilities, unused_topics
+from odradek.streams.settings import REPLICATION_FACTOR, TOPOLOGY_CHANGE, StreamsSettings
+
+log = logging.getLogger("odradek.streams")
+
+_RETRY_S: Final = 0.1
+# Brokers learn of a new topic at different times, so a topic counts as missing only after several attempts.
+_MISSING_ATTEMPTS: Final = 10
+_CREATION_ATTEMPTS: Final = 300
+_POLICY: Final = "cleanup.policy"
+
+
+@final
+class InternalTopics:
+    """The methods raise AssignmentError if the topics do not fit the topology, and ClientError."""
+
+    def __init__(self, admin: AdminClient, subtopologies: Sequence[SubtopologyTopics], settings: StreamsSettings) -> None:
+        self.subtopologies = subtopologies
+        self._admin = admin
+        self._settings = settings
+        self._source_topics = {topic for one in subtopologies for topic in one.source_topics}
+
+    async def prepare(self) -> None:
+        """At startup: check the topology, and create the internal topics, so that every instance reports a problem with its cause."""
+        layout = await self.check_topology()
+        if layout is not None:
+            await self._create(layout.internal_topics)
+
+    async def check_topology(self) -> TaskLayout | None:
+        """Raise IncompatibleTopology if starting would lose state or records. Return None if a pattern matches no topic yet."""
+        counts = await self._counts(None)
+        counts |= await self._wait_for_sources(counts)
+        if any(one.source_patterns and not _matches(one, counts) for one in self.subtopologies):
+            return None
+        layout = lay_out_tasks(self.subtopologies, counts)
+        existing = await self._existing(counts, layout)
+        for reason in find_incompatibilities(self._settings.application_id, layout.internal_topics, existing):
+            if self._settings[TOPOLOGY_CHANGE] == "fail":
+                raise IncompatibleTopology(f"{reason}. To start anyway, set topology.change.check=warn")
+            log.warning("the topology is incompatible with the existing internal topics: %s", reason)
+        return layout
+
+    async def ensure(self, partition_counts: Mapping[str, int]) -> TaskLayout:
+        """On the group leader: lay out the tasks for these source topics, and create the internal topics that are missing."""
+        layout = lay_out_tasks(self.subtopologies, {**partition_counts, **await self._wait_for_sources(partition_counts)})
+        await self._create(layout.internal_topics)
+        return layout
+
+    async def _wait_for_sources(self, known: Collection[str]) -> dict[str, int]:
+        """The partition counts of the source topics that are not in `known`, as far as they exist."""
+        found: dict[str, int] = {}
+        for _ in range(_MISSING_ATTEMPTS):
+            if not (missing := self._source_topics - {*known, *found}):
+                break
+            await asyncio.sleep(_RETRY_S)
+            found |= await self._counts(missing)
+        return found
+
+    async def _existing(self, counts: Collection[str], layout: TaskLayout) -> ExistingTopics:
+        """Details that this user may not read are left out: the check must not need more permissions than Kafka Streams does."""
+        group_id = self._settings.application_id
+        used = sorted(layout.internal_topics.keys() & set(counts))
+        described = (await self._admin.topic_settings(used, [_POLICY])).done if used else {}
+        policies = {name: found[_POLICY].value or "" for name, found in described.items() if _POLICY in found}
+        unprocessed: dict[str, int] = {}
+        if unused := unused_topics(group_id, {*layout.internal_topics, *self._source_topics}, counts):
+            committed = (await self._admin.committed_offsets([group_id])).done.get(group_id, {})
+            for partition, end in (await self._admin.log_end_offsets([one for one in committed if one.topic in unused])).items():
+                unprocessed[partition.topic] = unprocessed.get(partition.topic, 0) + max(end - committed[partition].offset, 0)
+        return ExistingTopics(frozenset(counts), policies, unprocessed)
+
+    async def _create(self, topics: Mapping[str, InternalTopic]) -> None:
+        for _ in range(_CREATION_ATTEMPTS):
+            counts = await self._counts(topics) if topics else {}
+            for name, count in counts.items():
+                if count != topics[name].partition_count:
+                    raise AssignmentError(
+                        f"the internal topic {name} has {count} partitions, but the topology needs {topics[name].partition_count}; "
+                        "after a source topic has gained partitions, reset the application or use a new application id"
+                    )
+            if not (missing := {name: self._new_topic(topic) for name, topic in topics.items() if name not in counts}):
+                return
+            created = await self._admin.create_topics(missing)
+            for name in created.done:
+                log.info("created an internal topic", extra={"topic": name, "partitions": missing[name].partition_count})
+            for name, error in created.refused.items():
+                if not error.retriable and not (isinstance(error, BrokerError) and error.code == ErrorCode.TOPIC_ALREADY_EXISTS):
+                    raise AssignmentError(f"the internal topic {name} cannot be created: {error}") from error
+            await asyncio.sleep(_RETRY_S)
+        raise OperationTimedOut("the internal topics were not created in time")
+
+    def _new_topic(self, topic: InternalTopic) -> NewTopic:
+        assert topic.partition_count is not None, "the layout has every count"
+        return NewTopic(topic.partition_count, self._settings[REPLICATION_FACTOR], topic.settings)
+
+    async def _counts(self, names: Collection[str] | None) -> dict[str, int]:
+        """The partition counts of those topics that exist."""
+        topics = (await self._admin.describe_topics(None if names is None else sorted(names))).topics
+        for name, topic in topics.items():
+            if topic.error_code in (ErrorCode.TOPIC_AUTHORIZATION_FAILED, ErrorCode.INVALID_TOPIC_EXCEPTION):
+                raise AssignmentError(f"the topic {name} cannot be used: {BrokerError(topic.error_code)}")
+        return {name: len(topic.partitions) for name, topic in topics.items() if topic.partitions and not topic.is_internal}
+
+
+def _matches(subtopology: SubtopologyTopics, topics: Collection[str]) -> bool:
+    return any(pattern.fullmatch(topic) for pattern in subtopology.source_patterns for topic in topics)

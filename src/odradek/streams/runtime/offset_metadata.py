@@ -1,0 +1,40 @@
+"""The metadata that a task commits with each offset: the partition time and the operators' values (`TopicPartitionMetadata.java`)."""
+
+from __future__ import annotations
+
+import base64
+import struct
+from collections.abc import Mapping
+from typing import Final
+
+UNKNOWN_TIME: Final = -1
+_VERSION: Final = 2
+_HEAD: Final = struct.Struct(">bq")
+
+
+def encode_offset_metadata(partition_time_ms: int, values: Mapping[str, int]) -> str:
+    """Version 2, which Kafka Streams writes since 3.3."""
+    parts = [_HEAD.pack(_VERSION, partition_time_ms)]
+    if values:
+        parts.append(struct.pack(">i", len(values)))
+        parts += [struct.pack(f">i{len(name.encode())}sq", len(name.encode()), name.encode(), value) for name, value in values.items()]
+    return base64.b64encode(b"".join(parts)).decode()
+
+
+def decode_offset_metadata(text: str) -> tuple[int, dict[str, int]]:
+    """The partition time and the values. Text of any other origin, such as a tool that reset the offset, gives neither."""
+    try:
+        data = base64.b64decode(text, validate=True)
+        version, partition_time_ms = _HEAD.unpack_from(data)
+        if not 1 <= version <= _VERSION:
+            return UNKNOWN_TIME, {}
+        values: dict[str, int] = {}
+        position = _HEAD.size + 4
+        for _ in range(struct.unpack_from(">i", data, _HEAD.size)[0] if version == _VERSION and len(data) > _HEAD.size else 0):
+            (size,) = struct.unpack_from(">i", data, position)
+            name, value = struct.unpack_from(f">{size}sq", data, position + 4)
+            values[name.decode()] = value
+            position += 4 + size + 8
+    except (ValueError, struct.error):
+        return UNKNOWN_TIME, {}
+    return partition_time_ms, values

@@ -1,0 +1,161 @@
+"""The local state of one task: its backends, and how far each store reflects its changelog.
+
+Invariant: the committed data of a persistent store equals its changelog up to the committed position. Both change in one local
+transaction, after Kafka has committed. A crash in between leaves older state, which restoration completes. Uncommitted data never
+survives.
+"""
+
+from __future__ import annotations
+
+import json
+import logging
+import os
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from typing import final
+
+from odradek.base.errors import SettingError
+from odradek.client import TopicPartition
+from odradek.streams.backends.database import CorruptDatabase, Database, OpenDatabase
+from odradek.streams.processors.task import Task
+from odradek.streams.runtime.state_directory import LockedDirectory
+from odradek.streams.settings import STATE_BACKEND, StreamsSettings
+from odradek.streams.stores.backend import Backend, MemoryBackend
+from odradek.streams.stores.store import StoreSpec
+
+log = logging.getLogger("odradek.streams")
+
+NewCore = Callable[[Callable[[StoreSpec], Backend]], Task]
+
+
+def database_kind(settings: StreamsSettings) -> OpenDatabase:
+    """The class that `state.backend` selects. Raises SettingError if its library is not installed."""
+    if settings[STATE_BACKEND] == "sqlite":
+        from odradek.streams.backends.sqlite import SqliteDatabase
+
+        return SqliteDatabase
+    try:
+        from odradek.streams.backends.rocksdb import RocksDatabase
+    except ImportError as error:
+        raise SettingError("state.backend=rocksdb needs rocksdict: install the extra `rocksdb` (see docs/install.md)") from error
+    return RocksDatabase
+
+
+@final
+class TaskState:
+    """Outlives the task's roles, so that a standby becomes active, and an active task a standby, without another restoration."""
+
+    def __init__(
+        self,
+        name: str,
+        changelogs: Mapping[TopicPartition, StoreSpec],
+        persistent: frozenset[str],
+        *,
+        try_lock: Callable[[], LockedDirectory | None],
+        open_database: OpenDatabase,
+        new_core: NewCore,
+    ) -> None:
+        """`persistent` names the stores that are kept on disk."""
+        self.name = name
+        self.changelogs = changelogs
+        # The next offset to apply from each changelog, and the id of the topic that it belongs to. An empty store has neither.
+        self.positions: dict[TopicPartition, int] = {}
+        self.topic_ids: dict[TopicPartition, str] = {}
+        # Whether the stores may have updates that `positions` does not cover, or that Kafka has not committed.
+        self.is_dirty = False
+        self.is_open = False
+        self._persistent = persistent
+        self._try_lock = try_lock
+        self._open_database = open_database
+        self._new_core = new_core
+        self._directory: LockedDirectory | None = None
+        self._database: Database | None = None
+        self._memory: dict[str, Backend] = {}
+        self._core: Task | None = None
+
+    def try_open(self) -> bool:
+        """Return False while another worker of the instance still holds the directory."""
+        if not self.is_open and self._persistent:
+            self._directory = self._directory or self._try_lock()
+            if self._directory is None:
+                return False
+            try:
+                self._database = self._open_database(self._directory.path, self._persistent)
+                self._load_checkpoint()
+            except CorruptDatabase as error:
+                self.wipe(str(error))
+        self.is_open = True
+        return True
+
+    def _load_checkpoint(self) -> None:
+        self.positions, self.topic_ids = {}, {}
+        data = None if self._database is None else self._database.checkpoint()
+        for topic, index, store, kind, topic_id, position in json.loads(data or b"[]"):
+            spec = self.changelogs.get(changelog := TopicPartition(topic, index))
+            if spec is None or (spec.name, spec.kind) != (store, kind) or store not in self._persistent:
+                self.wipe(f"the topology no longer has the persistent {kind} store {store} in this task")
+                return
+            self.positions[changelog], self.topic_ids[changelog] = position, topic_id
+
+    @property
+    def core(self) -> Task:
+        """The stores and operators over this state. `release_core` and `wipe` replace the object."""
+        if self._core is None:
+            assert self.is_open, "the state was opened"
+            self._core = self._new_core(self._backend)
+        return self._core
+
+    def _backend(self, spec: StoreSpec) -> Backend:
+        if self._database is not None and spec.name in self._persistent:
+            return self._database.backend(spec.name)
+        return self._memory.setdefault(spec.name, MemoryBackend())
+
+    @property
+    def uncommitted_bytes(self) -> int:
+        return 0 if self._database is None else self._database.uncommitted_bytes
+
+    def commit(self) -> None:
+        """Make the data and `positions` durable. Kafka must have committed the changelog records up to `positions`."""
+        if self._database is not None:
+            kept = ((one, spec) for one, spec in self.changelogs.items() if spec.name in self._persistent and one in self.positions)
+            rows = [(*one, spec.name, spec.kind, self.topic_ids.get(one, ""), self.positions[one]) for one, spec in kept]
+            self._database.commit(json.dumps(rows).encode())
+        self.is_dirty = False
+
+    def release_core(self) -> None:
+        """Drop the operators and caches of a task that has stopped, and whatever it wrote after its last commit."""
+        self._core = None
+        if self._database is not None:
+            self._database.rollback()
+        if self.is_dirty:
+            # In-memory stores cannot roll back, so they are restored from the start.
+            self._memory.clear()
+            self._load_checkpoint()
+            self.is_dirty = False
+
+    def wipe(self, reason: str) -> None:
+        """Delete all data, so that the stores are restored from the start."""
+        log.warning("discarding the local state of a task", extra={"task": self.name, "reason": reason})
+        self._core, self._memory, self.positions, self.topic_ids, self.is_dirty = None, {}, {}, {}, False
+        if self._directory is not None:
+            self._close_database()
+            self._directory.clear()
+            self._database = self._open_database(self._directory.path, self._persistent)
+
+    def _close_database(self) -> None:
+        database, self._database = self._database, None
+        if database is not None:
+            database.close()
+
+    def close(self) -> None:
+        """Discard what is not committed, and unlock the directory. `state.cleanup.delay.ms` counts from now."""
+        is_corrupt = self._database is not None and self._database.is_corrupt
+        self._core, self._memory, self.is_open = None, {}, False
+        self._close_database()
+        directory, self._directory = self._directory, None
+        if directory is not None:
+            with suppress(OSError):
+                if is_corrupt:
+                    directory.clear()
+                os.utime(directory.path)
+            directory.release()
