@@ -9,8 +9,8 @@ from __future__ import annotations
 
 import logging
 import re
-from collections.abc import Callable, Mapping
-from typing import Any, Final, TypeVar, final
+from collections.abc import Mapping
+from typing import Final, TypeVar, final
 
 from odradek.base.errors import SettingError
 from odradek.config.broker.unknown_names import meant_by
@@ -24,6 +24,7 @@ from odradek.config.validators import OneOf, OneOfAnyCase
 from odradek.config.value_text import given_text
 from odradek.streams.assignment.high_availability import AssignorSettings
 from odradek.streams.assignment.task_id import parse_host
+from odradek.streams.errors import ErrorHandler, StreamsError, error_handler
 
 log = logging.getLogger("odradek.streams")
 
@@ -105,15 +106,6 @@ _DEPRECATED_NAMES: Final = {
     "default.deserialization.exception.handler": DESERIALIZATION_HANDLER.name,
     "default.production.exception.handler": PRODUCTION_HANDLER.name,
 }
-_HANDLER_NAMES: Final = {
-    "fail": "fail",
-    "continue": "continue",
-    "LogAndFailExceptionHandler": "fail",
-    "LogAndContinueExceptionHandler": "continue",
-    "LogAndFailProcessingExceptionHandler": "fail",
-    "LogAndContinueProcessingExceptionHandler": "continue",
-    "DefaultProductionExceptionHandler": "fail",
-}
 _HANDLERS: Final = (DESERIALIZATION_HANDLER, PROCESSING_HANDLER, PRODUCTION_HANDLER)
 _TABLE_BY_PREFIX: Final[Mapping[str, Mapping[str, object]]] = {
     **dict.fromkeys(("consumer.", "main.consumer.", "restore.consumer.", "global.consumer."), CONSUMER_SETTINGS),
@@ -141,6 +133,7 @@ class StreamsSettings:
         if not re.fullmatch(r"[a-zA-Z0-9._-]+", application_id) or application_id in (".", ".."):
             raise SettingError(f"the application id {application_id!r} is invalid: use only letters, digits, '.', '_' and '-'")
         self.application_id = application_id
+        self.given = dict(given)
         self.handlers = {one.name: _handler(one.name, self._given.pop(one.name, one.default)) for one in _HANDLERS}
         self._values = _parse({name: given_text(name, value) for name, value in self._given.items() if name in STREAMS_SETTINGS})
         self.is_exactly_once = self[PROCESSING_GUARANTEE] == "exactly_once_v2"
@@ -248,12 +241,11 @@ def _parse(texts: Mapping[str, str]) -> Settings:
     return values
 
 
-def _handler(name: str, given: object) -> str | Callable[[Any], object]:
-    if callable(given):
-        return given
-    if (found := _HANDLER_NAMES.get(str(given).removeprefix("org.apache.kafka.streams.errors."))) is None:
-        raise SettingError(f"{name}={given} is not supported: use fail, continue, or a function")
-    return found
+def _handler(name: str, given: object) -> ErrorHandler:
+    try:
+        return error_handler(name, given)
+    except StreamsError as error:
+        raise SettingError(str(error)) from None
 
 
 def _with_fixed(found: dict[str, object], fixed: Mapping[str, object]) -> dict[str, object]:

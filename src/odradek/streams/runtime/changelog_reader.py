@@ -143,6 +143,8 @@ class ChangelogReader:
         state.topic_ids = topic_ids
         state.positions = {one: max(start, state.positions.get(one, 0)) for one, start in starts.items()}
         replica.starts = dict(state.positions)
+        if replica.is_global and not state.core.nodes:
+            state.core.start()
 
     async def _raise_limits(self, replica: Replica) -> None:
         committed = await replica.read_committed()
@@ -212,6 +214,7 @@ class ChangelogReader:
         state.is_dirty = True
         if replica.is_global:
             state.core.process(partition.topic, records)
+            state.core.flush()
         else:
             state.core.restore(state.changelogs[partition].name, records)
         if records:

@@ -7,9 +7,10 @@ skip a record, and never one of a changelog or of the dead letter topic.
 from __future__ import annotations
 
 import asyncio
-from collections import deque
-from collections.abc import Iterable, Mapping, Sequence
+from collections import defaultdict, deque
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
+from operator import itemgetter
 from typing import Final, final
 
 from odradek.base.error_codes import ErrorCode
@@ -19,8 +20,11 @@ from odradek.client.producer.block_delivery import BlockDelivery
 from odradek.client.producer.core.pending_batch import RECORD_OVERHEAD_MAX
 from odradek.client.producer.core.record_parts import headers_size_max
 from odradek.config.client.producer_settings import MAX_REQUEST_SIZE
+from odradek.streams.context import TaskContext
+from odradek.streams.errors import FatalError, fail
+from odradek.streams.records import OutputRecord
 from odradek.streams.runtime.clients import Clients
-from odradek.streams.runtime.error_handling import ErrorHandlers, FailedRecord, Row
+from odradek.streams.runtime.error_handling import ErrorHandlers, ProductionError
 from odradek.streams.runtime.status import WorkerCounters
 
 # How long a producer that is replaced or closed may take to abort its transaction.
@@ -29,24 +33,27 @@ _CLOSE_S: Final = 5.0
 _RECORD_ERRORS: Final = frozenset(
     {ErrorCode.MESSAGE_TOO_LARGE, ErrorCode.RECORD_LIST_TOO_LARGE, ErrorCode.INVALID_RECORD, ErrorCode.INVALID_TIMESTAMP}
 )
+_TOPIC: Final = itemgetter(0)
+# The order of `Producer.send_rows`: key, value, partition, timestamp and headers.
+_ROW: Final = itemgetter(2, 3, 1, 4, 5)
 
 
 @final
 class RecordWriter:
     """After any method has raised ClientError, call `reset` before the next record."""
 
-    def __init__(self, clients: Clients, handlers: ErrorHandlers, counters: WorkerCounters) -> None:
+    def __init__(self, clients: Clients, handlers: ErrorHandlers, counters: WorkerCounters, changelog_topics: Collection[str]) -> None:
         self._clients = clients
         self._handlers = handlers
         self._counters = counters
+        self._changelog_topics = changelog_topics
         self._is_transactional = clients.settings.is_exactly_once
-        self._is_lenient = handlers.may_continue("production")
         self._record_size_max = int(str(clients.producer_settings.get(MAX_REQUEST_SIZE.name, MAX_REQUEST_SIZE.default)))
         self._producer: Producer | None = None
         self._is_in_transaction = False
         self._block = BlockDelivery()
         self._last_changes: dict[TopicPartition, Delivery] = {}
-        self._watched: deque[tuple[str, Row, Delivery]] = deque()
+        self._watched: deque[tuple[TaskContext, OutputRecord, Delivery]] = deque()
         # Whether anything was sent since the last commit.
         self.has_written = False
 
@@ -60,35 +67,16 @@ class RecordWriter:
         if self._producer is None:
             self._producer = await self._clients.producer().start()
 
-    async def send(self, topic: str, rows: Iterable[Row]) -> None:
-        """Send records to a sink or repartition topic."""
-        self._begin()
-        if self._is_lenient:
-            rows = [row for row in rows if not self._is_skipped_for_size(topic, row)]
-            # A transaction cannot commit after the broker has rejected a record, so there is no decision to make.
-            if not self._is_transactional:
-                await self._send_watched(topic, rows)
-                return
-        self._counters.records_produced += await self._send_rows(topic, rows)
-
-    async def send_changes(self, changelog: TopicPartition, rows: Sequence[Row]) -> None:
-        """Send changelog records. The offset of the last one becomes the store's checkpoint."""
-        self._begin()
-        self._counters.changelog_records += len(rows)
-        if len(rows) > 1:
-            await self._send_rows(changelog.topic, rows[:-1])
-        previous = self._last_changes.get(changelog)
-        self._last_changes[changelog] = await self._send_one(changelog.topic, rows[-1])
-        if previous is not None:
-            self._block.late[:] = [one for one in (*self._block.late, previous) if not one.is_done or one.error is not None]
-
-    async def send_dead_letters(self) -> None:
-        """Send the records that the handlers have skipped."""
-        if (rows := self._handlers.dead_letters) and (topic := self._handlers.dead_letter_topic) is not None:
-            self._handlers.dead_letters = []
+    async def send(self, task: TaskContext, output: list[OutputRecord]) -> None:
+        """Send the output of one task, and the dead letters so far."""
+        for topic, records in _by_topic(output).items():
             self._begin()
-            # A record that was rejected for its size would be rejected again.
-            await self._send_rows(topic, [row if _size(row) <= self._record_size_max else (row[0], None, *row[2:]) for row in rows])
+            if topic in self._changelog_topics:
+                await self._send_changes(TopicPartition(topic, task.partition), records)
+                self._counters.changelog_records += len(records)
+            else:
+                await self._send_results(task, topic, records)
+        await self._send_dead_letters()
 
     def _begin(self) -> None:
         self.has_written = True
@@ -96,14 +84,45 @@ class RecordWriter:
             self.producer.begin_transaction()
             self._is_in_transaction = True
 
-    async def _send_rows(self, topic: str, rows: Iterable[Row]) -> int:
-        try:
-            return await self.producer.send_rows(topic, rows, self._block)
-        except Misuse as error:
-            raise Misuse(f"a record cannot be written to {topic}: {error}") from error
+    async def _send_results(self, task: TaskContext, topic: str, records: list[OutputRecord]) -> None:
+        is_lenient = self._handlers.production is not fail
+        if is_lenient:
+            records = [record for record in records if self._fits(task, record)]
+        # A transaction cannot commit after the broker has rejected a record, so the handler has no choice then.
+        if is_lenient and not self._is_transactional:
+            self._check_watched()
+            for record in records:
+                self._watched.append((task, record, await self._send_one(record)))
+        else:
+            await self._send_all(topic, records)
+        self._counters.records_produced += len(records)
 
-    async def _send_one(self, topic: str, row: Row) -> Delivery:
-        key, value, partition, timestamp_ms, headers = row
+    async def _send_changes(self, changelog: TopicPartition, records: Sequence[OutputRecord]) -> None:
+        """The offset of the last record becomes the store's position."""
+        await self._send_all(changelog.topic, records[:-1])
+        previous = self._last_changes.get(changelog)
+        self._last_changes[changelog] = await self._send_one(records[-1])
+        if previous is not None:
+            self._block.late[:] = [one for one in (*self._block.late, previous) if not one.is_done or one.error is not None]
+
+    async def _send_dead_letters(self) -> None:
+        if records := self._handlers.dead_letters:
+            self._handlers.dead_letters = []
+            self._begin()
+            # The error headers can push a record over the limit. They still identify it by topic, partition and offset.
+            fitting = [one if _size(one) <= self._record_size_max else (one[0], None, None, None, *one[4:]) for one in records]
+            rows = [(key, value, None, None if time_ms < 0 else time_ms, headers) for _, _, key, value, time_ms, headers, _ in fitting]
+            await self.producer.send_rows(records[0][0], rows, self._block)
+
+    async def _send_all(self, topic: str, records: Sequence[OutputRecord]) -> None:
+        try:
+            if records:
+                await self.producer.send_rows(topic, map(_ROW, records), self._block)
+        except Misuse as error:
+            raise self._unwritable(records, error) from error
+
+    async def _send_one(self, record: OutputRecord) -> Delivery:
+        topic, partition, key, value, timestamp_ms, headers, _ = record
         # A record that waited for metadata could be overtaken by a later bulk send.
         await self.producer.partitions(topic)
         while True:
@@ -112,40 +131,45 @@ class RecordWriter:
             except BufferFull:
                 await self.producer.wait_for_buffer_space()
             except Misuse as error:
-                raise Misuse(f"a record cannot be written to {topic}: {error}") from error
+                raise self._unwritable([record], error) from error
 
-    def _is_skipped_for_size(self, topic: str, row: Row) -> bool:
-        if (size := _size(row)) <= self._record_size_max:
-            return False
-        error = Misuse(f"a record for {topic} takes {size} bytes, and max.request.size is {self._record_size_max}")
-        if not self._handlers.is_skipped(_failed(topic, row, error)):
-            raise error
-        return True
+    def _unwritable(self, records: Iterable[OutputRecord], error: Misuse) -> FatalError:
+        record = max(records, key=_size)
+        source = record[6] if _size(record) > self._record_size_max else None
+        origin = "" if source is None else f", the result of offset {source.offset} of {source.topic}-{source.partition},"
+        return FatalError(f"a record for topic {record[0]}{origin} cannot be written: {error}")
 
-    async def _send_watched(self, topic: str, rows: Iterable[Row]) -> None:
-        self._check_watched()
-        for row in rows:
-            self._watched.append((topic, row, await self._send_one(topic, row)))
-            self._counters.records_produced += 1
+    def _fits(self, task: TaskContext, record: OutputRecord) -> bool:
+        if (size := _size(record)) <= self._record_size_max:
+            return True
+        self._skip(task, record, Misuse(f"the record takes {size} bytes, and max.request.size is {self._record_size_max}"))
+        return False
 
     def _check_watched(self) -> None:
         while self._watched and self._watched[0][2].is_done:
-            topic, row, delivery = self._watched.popleft()
+            task, record, delivery = self._watched.popleft()
             if (error := delivery.error) is not None:
-                is_about_record = isinstance(error, BrokerError) and error.code in _RECORD_ERRORS
-                if not (is_about_record and self._handlers.is_skipped(_failed(topic, row, error))):
+                if not (isinstance(error, BrokerError) and error.code in _RECORD_ERRORS):
                     raise error
+                self._skip(task, record, error)
+
+    def _skip(self, task: TaskContext, record: OutputRecord, cause: Exception) -> None:
+        """Raise unless the handler skips the record."""
+        error = ProductionError(f"to({record[0]})", "", task.task_id, record[6], cause)
+        if self._handlers.production(error) != "continue":
+            raise error
+        task.drop(error.operator, "production-error", error)
 
     async def flush(self) -> dict[TopicPartition, int]:
         """Wait until all records are written. Return the offset after the last record of each changelog that was written."""
         await self.producer.flush()
         self._check_watched()
         if self._handlers.dead_letters:
-            await self.send_dead_letters()
+            await self._send_dead_letters()
             await self.producer.flush()
         if (error := self._block.error) is not None:
             raise error
-        # Without an offset, the store keeps its older checkpoint, from which restoration gives the same state.
+        # Without an offset, the store keeps its older position, from which restoration gives the same state.
         offsets = {changelog: delivery.result().offset for changelog, delivery in self._last_changes.items()}
         self._block, self._last_changes = BlockDelivery(), {}
         return {changelog: offset + 1 for changelog, offset in offsets.items() if offset is not None}
@@ -185,13 +209,15 @@ class RecordWriter:
                 await producer.close(timeout_s=0 if self._is_transactional else _CLOSE_S)
 
 
-def _size(row: Row) -> int:
-    key, value, _, _, headers = row
+def _by_topic(output: list[OutputRecord]) -> Mapping[str, list[OutputRecord]]:
+    if len(set(map(_TOPIC, output))) == 1:
+        return {output[0][0]: output}
+    found: defaultdict[str, list[OutputRecord]] = defaultdict(list)
+    for record in output:
+        found[record[0]].append(record)
+    return found
+
+
+def _size(record: OutputRecord) -> int:
+    _, _, key, value, _, headers, _ = record
     return RECORD_OVERHEAD_MAX + len(key or b"") + len(value or b"") + (headers_size_max(headers) if headers else 0)
-
-
-def _failed(topic: str, row: Row, error: Exception) -> FailedRecord:
-    key, value, partition, timestamp_ms, headers = row
-    return FailedRecord(
-        stage="production", error=error, topic=topic, partition=partition, timestamp_ms=timestamp_ms, key=key, value=value, headers=headers or ()
-    )

@@ -7,6 +7,7 @@ from typing import final
 
 from odradek.client import OffsetAndMetadata, TopicPartition
 from odradek.streams.assignment.task_id import TaskId
+from odradek.streams.processors.async_calls import AsyncOperators
 from odradek.streams.runtime.input_queues import InputQueues
 from odradek.streams.runtime.offset_metadata import UNKNOWN_TIME, decode_offset_metadata, encode_offset_metadata
 from odradek.streams.runtime.task_state import TaskState
@@ -31,6 +32,7 @@ class RunningTask:
         self.committed = dict(committed)
         self.paused: set[TopicPartition] = set()
         self.records_processed = 0
+        self.async_calls = AsyncOperators(core)
         extractors = {one: core.timestamp_of for one in partitions if core.has_timestamp_extractor(one.topic)}
         self.queues = InputQueues(partitions, extractors, idle_ms_max)
         for partition, offset in committed.items():
@@ -43,10 +45,14 @@ class RunningTask:
         """Initialize the operators, which may already write to the stores."""
         self.state.is_dirty = True
         self.core.start()
+        self.async_calls = AsyncOperators(self.core)
 
     def process(self, count_max: int, lag_of: Callable[[TopicPartition], int | None], now_ms: int) -> int:
         """Process up to `count_max` records, and return their number."""
         count_before, process = self.queues.count, self.core.process
+        if self.async_calls:
+            self.async_calls.forward_finished()
+            count_max = min(count_max, self.async_calls.free_slots())
         for topic, run in self.queues.take(count_max, lag_of, now_ms):
             self.state.is_dirty = True
             process(topic, run)
@@ -57,6 +63,14 @@ class RunningTask:
         """Run the wall-clock punctuators that are due."""
         was_dirty, self.state.is_dirty = self.state.is_dirty, True
         self.state.is_dirty = self.core.punctuate_wall_clock() or was_dirty
+
+    async def flush(self) -> None:
+        """Finish everything that the processed records have started: calls of async operators, and cached updates."""
+        while self.state.is_dirty:
+            await self.async_calls.finish()
+            self.core.flush()
+            if not self.async_calls.is_pending:
+                return
 
     def changed_offsets(self, positions: Mapping[TopicPartition, OffsetAndMetadata]) -> dict[TopicPartition, OffsetAndMetadata]:
         """The offsets that differ from the committed ones. Without a waiting record, the consumer's position also passes markers."""

@@ -28,6 +28,7 @@ from odradek.streams.settings import ALLOW_GROUP_WRITE, STATE_DIR, StreamsSettin
 
 _PROCESS_ID_FILE: Final = "process-id"
 _CLEARING_FILE: Final = "clearing"
+_USED_FILE: Final = "last-used"
 
 
 @final
@@ -43,6 +44,15 @@ class LockedDirectory:
         if self._descriptor is not None:
             os.close(self._descriptor)
             self._descriptor = None
+
+    def mark_used(self) -> None:
+        """Record that a task uses the directory now. Reading its checkpoint also touches files, but does not count as a use."""
+        (self.path / _USED_FILE).touch()
+
+    def last_used_ms(self) -> int:
+        """The time of the latest `mark_used`."""
+        marker = self.path / _USED_FILE
+        return marker.stat().st_mtime_ns // 1_000_000 if marker.exists() else 0
 
     def clear(self) -> None:
         """Delete the contents. If the process dies halfway, the next `try_lock` deletes the rest."""
@@ -118,14 +128,14 @@ class StateDirectory:
         """The tasks that have a directory."""
         return sorted(task for entry in self.path.iterdir() if (task := parse_task_id(entry.name)) is not None)
 
-    def remove_unused(self, modified_before_ms: int) -> list[TaskId]:
+    def remove_unused(self, used_before_ms: int) -> list[TaskId]:
         """Delete the task directories that no worker holds and that were last used before this time. Return their tasks."""
         removed = []
         for task in self.stored_tasks():
             if (locked := self.try_lock(task)) is None:
                 continue
             try:
-                if max(one.lstat().st_mtime_ns for one in (locked.path, *locked.path.rglob("*"))) // 1_000_000 < modified_before_ms:
+                if locked.last_used_ms() < used_before_ms:
                     locked.clear()
                     locked.path.rmdir()
                     removed.append(task)

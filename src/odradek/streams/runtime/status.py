@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import Enum
 
 from odradek.client import TopicPartition
@@ -75,11 +75,13 @@ class TaskStatus:
     id: TaskId
     role: str
     partitions: frozenset[TopicPartition]
-    stream_time_ms: int
-    records_processed: int
-    dropped: Mapping[str, int]
-    lag: Mapping[TopicPartition, int]
-    restoration: Sequence[RestoreProgress]
+    stream_time_ms: int = -1
+    records_processed: int = 0
+    # By operator and reason, since the task started.
+    dropped: Mapping[tuple[str, str], int] = field(default_factory=dict)
+    cache_bytes: int = 0
+    lag: Mapping[TopicPartition, int] = field(default_factory=dict)
+    restoration: Sequence[RestoreProgress] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -9,14 +9,14 @@ from __future__ import annotations
 
 import json
 import logging
-import os
 from collections.abc import Callable, Mapping
-from contextlib import suppress
+from contextlib import closing, suppress
 from typing import final
 
 from odradek.base.errors import SettingError
 from odradek.client import TopicPartition
 from odradek.streams.backends.database import CorruptDatabase, Database, OpenDatabase
+from odradek.streams.errors import StoreError
 from odradek.streams.processors.task import Task
 from odradek.streams.runtime.state_directory import LockedDirectory
 from odradek.streams.settings import STATE_BACKEND, StreamsSettings
@@ -84,8 +84,22 @@ class TaskState:
                 self._load_checkpoint()
             except CorruptDatabase as error:
                 self.wipe(str(error))
+            self._directory.mark_used()
         self.is_open = True
         return True
+
+    def stored_positions(self) -> dict[TopicPartition, int]:
+        """Read the checkpoint of a state that is not open. Empty if another worker holds it, or if it cannot be read."""
+        if not self._persistent or (directory := self._try_lock()) is None:
+            return {}
+        try:
+            with closing(self._open_database(directory.path, self._persistent)) as database:
+                rows = json.loads(database.checkpoint() or b"[]")
+        except StoreError:
+            return {}
+        finally:
+            directory.release()
+        return {one: row[-1] for row in rows if (one := TopicPartition(*row[:2])) in self.changelogs}
 
     def _load_checkpoint(self) -> None:
         self.positions, self.topic_ids = {}, {}
@@ -147,6 +161,11 @@ class TaskState:
         if database is not None:
             database.close()
 
+    def mark_used(self) -> None:
+        """Restart `state.cleanup.delay.ms`."""
+        if self._directory is not None:
+            self._directory.mark_used()
+
     def close(self) -> None:
         """Discard what is not committed, and unlock the directory. `state.cleanup.delay.ms` counts from now."""
         is_corrupt = self._database is not None and self._database.is_corrupt
@@ -157,5 +176,5 @@ class TaskState:
             with suppress(OSError):
                 if is_corrupt:
                     directory.clear()
-                os.utime(directory.path)
+                directory.mark_used()
             directory.release()

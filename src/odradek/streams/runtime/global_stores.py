@@ -1,0 +1,55 @@
+"""Loads a worker's global stores before it joins the group, and keeps them up to date."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Final, final
+
+from odradek.client import OffsetAndMetadata, TopicPartition
+from odradek.client.admin.admin_client import AdminClient
+from odradek.streams.assignment.partitions import MissingSourceTopics
+from odradek.streams.runtime.changelog_reader import ChangelogReader, Replica
+from odradek.streams.runtime.task_factory import TaskFactory
+
+_CHECK_S: Final = 0.02
+
+
+@final
+class GlobalStores:
+    """As in Kafka Streams, partitions that are added to a global topic are read after the next restart."""
+
+    def __init__(self, factory: TaskFactory, admin: AdminClient, reader: ChangelogReader) -> None:
+        self.replicas: list[Replica] = []
+        self._factory = factory
+        self._admin = admin
+        self._reader = reader
+
+    async def load(self) -> None:
+        """Return when every store has reached the end of its topic. The reader must be running."""
+        for part in (one for one in self._factory.parts.values() if one.is_global):
+            topics = (await self._admin.describe_topics(part.source_topics)).topics
+            if missing := [name for name in part.source_topics if name not in topics or not topics[name].partitions]:
+                raise MissingSourceTopics(f"the topic {missing[0]} of a global store does not exist, or this user may not describe it")
+            partitions = [TopicPartition(name, index) for name, topic in topics.items() for index in topic.partitions]
+            state = self._factory.global_state(part, partitions)
+            self.replicas.append(Replica(state=state, read_committed=_no_offsets, is_continuous=True, is_global=True))
+            self._reader.add(self.replicas[-1])
+        while not all(replica.is_caught_up for replica in self.replicas):
+            await asyncio.sleep(_CHECK_S)
+        for replica in self.replicas:
+            self._factory.global_stores |= replica.state.core.stores
+
+    def close(self) -> None:
+        """Save and close the stores."""
+        while self.replicas:
+            replica = self.replicas.pop()
+            try:
+                self._reader.remove(replica)
+                if replica.is_caught_up:
+                    replica.state.core.close()
+            finally:
+                replica.state.close()
+
+
+async def _no_offsets() -> dict[TopicPartition, OffsetAndMetadata]:
+    return {}

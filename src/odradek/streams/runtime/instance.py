@@ -1,0 +1,211 @@
+"""One running copy of an application: its state directory and its workers.
+
+    async with app.start() as instance:
+        await instance.wait_until_running()
+
+Start more instances, on this machine or on others, to share the tasks among them.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from types import TracebackType
+from typing import Any, Final, Self, TypeVar, final
+
+from odradek.base.errors import Misuse
+from odradek.client import TopicPartition
+from odradek.streams.assignment.task_id import HostInfo
+from odradek.streams.assignment.user_data import PartitionsByHost
+from odradek.streams.runtime.clients import Clients, Environment
+from odradek.streams.runtime.state_directory import StateDirectory
+from odradek.streams.runtime.status import State, WorkerStatus, combined_state
+from odradek.streams.runtime.task_state import database_kind
+from odradek.streams.runtime.worker import Worker
+from odradek.streams.runtime.worker_process import WorkerProcess
+from odradek.streams.runtime.worker_supervisor import WorkerSupervisor
+from odradek.streams.settings import NUM_STREAM_THREADS, STATE_MAX_AGE_MS, StreamsSettings
+from odradek.streams.topology.topology import Topology
+
+log = logging.getLogger("odradek.streams")
+
+T = TypeVar("T")
+
+CLOSE_TIMEOUT_S: Final = 30.0
+
+
+@dataclass(frozen=True, slots=True)
+class PartitionHosts:
+    """The `application.server` of the instance that runs a store's partition, if it has one, and those of its standbys."""
+
+    active: HostInfo | None
+    standbys: tuple[HostInfo, ...] = ()
+
+
+@final
+class Instance:
+    """`state_listeners` are called with the new state. If one worker fails, the others commit and stop."""
+
+    def __init__(self, topology: Topology, settings: StreamsSettings, environment: Environment | None = None) -> None:
+        """Raises SettingError."""
+        if not topology.nodes:
+            raise Misuse(f"the application {settings.application_id} has no sources; call stream() or table() before running it")
+        database_kind(settings)
+        self.topology = topology
+        self.settings = settings
+        self.state = State.CREATED
+        self.state_listeners: list[Callable[[State], object]] = []
+        self._environment = environment or Environment()
+        self._directory: StateDirectory | None = None
+        self._workers: list[WorkerSupervisor | WorkerProcess] = []
+        self._running: asyncio.Task[None] | None = None
+        self._state_changed = asyncio.Event()
+
+    def fork_workers(self) -> None:
+        """Give each worker its own process. Call this before `start`, while the program has no event loop and no other thread."""
+        directory = self._open_directory()
+        processes: list[WorkerProcess] = []
+        for supervisor in self._supervisors(directory):
+            processes.append(WorkerProcess(supervisor, processes, directory.release))
+        self._workers += processes
+
+    def _open_directory(self) -> StateDirectory:
+        if self._directory is not None:
+            raise Misuse("an instance can be started only once; create a new one")
+        self._directory = StateDirectory(self.settings, self._environment.new_rng())
+        if self.settings[STATE_MAX_AGE_MS] >= 0:
+            self._directory.remove_unused(self._environment.now_ms() - self.settings[STATE_MAX_AGE_MS])
+        return self._directory
+
+    def _supervisors(self, directory: StateDirectory) -> list[WorkerSupervisor]:
+        numbers = range(1, self.settings[NUM_STREAM_THREADS] + 1)
+        clients = (Clients(self.settings, self._environment, directory.process_id, number) for number in numbers)
+        return [WorkerSupervisor(self.topology, one, directory) for one in clients]
+
+    async def start(self) -> Self:
+        """Start the workers and return immediately, as `async with` does. Without `fork_workers`, they share this event loop."""
+        if self._running is not None or not self._workers:
+            self._workers += self._supervisors(self._open_directory())
+            if len(self._workers) > 1:
+                log.info("the workers share one event loop; Streams.run() gives each its own process")
+        for worker in self._workers:
+            worker.on_state = self._update_state
+        self._running = asyncio.create_task(self._run(), name=f"streams {self.settings.application_id}")
+        await asyncio.sleep(0)
+        return self
+
+    async def _run(self) -> None:
+        assert self._directory is not None
+        log.info("starting", extra={"application": self.settings.application_id, "state_directory": str(self._directory.path)})
+        tasks = [asyncio.create_task(worker.run()) for worker in self._workers]
+        try:
+            done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+            self.stop()
+            await asyncio.wait(tasks)
+            for task in sorted(tasks, key=lambda one: one not in done):
+                task.result()
+        finally:
+            for task in tasks:
+                task.cancel()
+            outcomes = await asyncio.gather(*tasks, return_exceptions=True)
+            self._directory.release()
+            self._set_state(State.ERROR if any(isinstance(one, Exception) for one in outcomes) else State.NOT_RUNNING)
+
+    def _update_state(self) -> None:
+        """The final states wait until the state directory is released."""
+        state = combined_state([worker.state for worker in self._workers])
+        self._set_state({State.ERROR: State.PENDING_ERROR, State.NOT_RUNNING: State.PENDING_SHUTDOWN}.get(state, state))
+
+    def _set_state(self, state: State) -> None:
+        if state is not self.state:
+            self.state = state
+            log.info("the application is %s", state.value, extra={"application": self.settings.application_id})
+            self._state_changed.set()
+            for listener in self.state_listeners:
+                try:
+                    listener(state)
+                except Exception:
+                    log.exception("a state listener failed")
+
+    async def wait_until_running(self) -> None:
+        """Wait until the instance has its assignment and has restored its tasks. If it ends first, raise its error or Misuse."""
+        self._task()
+        while self.state is not State.RUNNING:
+            if self.state in (State.ERROR, State.NOT_RUNNING):
+                await self.wait()
+                raise Misuse("the instance was closed")
+            self._state_changed.clear()
+            await self._state_changed.wait()
+
+    async def wait(self) -> None:
+        """Wait until the instance has ended, and raise the error that ended it. Cancelling this does not stop the instance."""
+        await asyncio.wait([running := self._task()])
+        if not running.cancelled():
+            running.result()
+
+    def _task(self) -> asyncio.Task[None]:
+        if self._running is None:
+            raise Misuse("the instance was not started: use `async with app.start() as instance`")
+        return self._running
+
+    def stop(self) -> None:
+        """Start a graceful shutdown: the workers commit, close their tasks and leave the group."""
+        for worker in self._workers:
+            worker.stop()
+
+    async def close(self, *, timeout_s: float = CLOSE_TIMEOUT_S) -> None:
+        """Shut down gracefully, and raise the error of a worker that has failed. After `timeout_s`, close without a commit."""
+        if self._running is None:
+            return
+        self.stop()
+        try:
+            await asyncio.wait([self._running], timeout=timeout_s)
+        finally:
+            if not self._running.done():
+                log.warning("the shutdown was cut short; the records since the last commit will be processed again")
+                self._running.cancel()
+        await self.wait()
+
+    async def __aenter__(self) -> Self:
+        return await self.start()
+
+    async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
+        await self.close()
+
+    # For queries and metrics
+
+    async def call(self, function: Callable[..., T], *arguments: Any) -> list[T]:
+        """Run `function(worker, *arguments)` in each worker, between two of its batches, and return the results.
+
+        With worker processes, the function must be defined at the top level of a module, and the arguments and results are pickled.
+        """
+        self._task()
+        return list(await asyncio.gather(*(worker.call(function, *arguments) for worker in self._workers)))
+
+    async def status(self) -> list[WorkerStatus]:
+        """The state, counters and tasks of each worker."""
+        return await self.call(Worker.status)
+
+    async def hosts(self, store: str) -> dict[int, PartitionHosts]:
+        """Where each partition of a store is, as of the latest rebalance. This is complete if every instance has an endpoint."""
+        part = next((one for one in self.topology.sub_topologies() if store in one.stores and not one.is_global), None)
+        if part is None:
+            raise Misuse(f"the topology has no partitioned store {store!r}")
+        assignment = (await self._workers[0].call(Worker.status)).assignment
+
+        def of_store(by_host: PartitionsByHost) -> Mapping[HostInfo, set[int]]:
+            def is_input(partition: TopicPartition) -> bool:
+                return part.source_for(partition.topic, self.topology) is not None
+
+            return {host: {one.partition for one in partitions if is_input(one)} for host, partitions in sorted(by_host.items())}
+
+        active, standby = of_store(assignment.active_by_host), of_store(assignment.standby_by_host)
+        return {
+            index: PartitionHosts(
+                next((host for host, found in active.items() if index in found), None),
+                tuple(host for host, found in standby.items() if index in found),
+            )
+            for index in sorted(set[int]().union(*active.values(), *standby.values()))
+        }

@@ -1,0 +1,48 @@
+"""Runs an instance as the main activity of a program, until it fails or receives SIGINT or SIGTERM."""
+
+from __future__ import annotations
+
+import asyncio
+import signal
+import threading
+from collections.abc import Callable, Sequence
+from contextlib import AbstractAsyncContextManager, AsyncExitStack
+
+from odradek.base.errors import Misuse
+from odradek.streams.runtime.instance import CLOSE_TIMEOUT_S, Instance
+from odradek.streams.settings import NUM_STREAM_THREADS
+
+# Something that runs alongside an instance, such as a query server.
+Service = Callable[[Instance], AbstractAsyncContextManager[object]]
+
+
+def run(instance: Instance, services: Sequence[Service] = ()) -> None:
+    """The first signal starts a graceful shutdown. A second one, or `CLOSE_TIMEOUT_S`, ends it without a commit."""
+    try:
+        asyncio.get_running_loop()
+    except RuntimeError:
+        pass
+    else:
+        raise Misuse("run() blocks, so it cannot be called in an event loop; use `async with app.start() as instance`")
+    if instance.settings[NUM_STREAM_THREADS] > 1:
+        instance.fork_workers()
+    asyncio.run(_run(instance, services))
+
+
+async def _run(instance: Instance, services: Sequence[Service]) -> None:
+    loop = asyncio.get_running_loop()
+    closers: list[asyncio.Task[None]] = []
+
+    def on_signal() -> None:
+        closers.append(loop.create_task(instance.close(timeout_s=0 if closers else CLOSE_TIMEOUT_S)))
+
+    if threading.current_thread() is threading.main_thread():
+        for number in (signal.SIGINT, signal.SIGTERM):
+            loop.add_signal_handler(number, on_signal)
+    try:
+        async with instance, AsyncExitStack() as stack:
+            for service in services:
+                await stack.enter_async_context(service(instance))
+            await instance.wait()
+    finally:
+        await asyncio.gather(*closers, return_exceptions=True)

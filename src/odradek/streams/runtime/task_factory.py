@@ -1,0 +1,93 @@
+"""Creates the states and cores of a worker's tasks, and holds what they share."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping
+from functools import partial
+from typing import final
+
+from odradek.client import TopicPartition
+from odradek.streams.assignment.task_id import TaskId
+from odradek.streams.errors import FatalError, fail
+from odradek.streams.processors.node import TaskEnvironment
+from odradek.streams.processors.task import Task
+from odradek.streams.runtime.clients import Clients
+from odradek.streams.runtime.error_handling import ErrorHandlers
+from odradek.streams.runtime.state_directory import StateDirectory
+from odradek.streams.runtime.task_state import TaskState, database_kind
+from odradek.streams.settings import CACHE_BYTES, DEFAULT_DSL_STORE, NUM_STREAM_THREADS
+from odradek.streams.stores.backend import Backend
+from odradek.streams.stores.store import StateStore, StoreSpec
+from odradek.streams.topology.nodes import SinkNode
+from odradek.streams.topology.topology import SubTopology, Topology
+
+
+class PartitionCountUnknown(FatalError):
+    """A partitioner needs the partition count of a topic that a function has chosen. The worker looks it up and repeats the work."""
+
+    def __init__(self, topic: str) -> None:
+        super().__init__(f"the partition count of {topic} is not known yet")
+        self.topic = topic
+
+
+@final
+class TaskFactory:
+    """`partition_counts` has the sink topics whose records the tasks partition themselves."""
+
+    def __init__(self, topology: Topology, clients: Clients, directory: StateDirectory, handlers: ErrorHandlers) -> None:
+        self.topology = topology
+        self.parts = {part.id: part for part in topology.sub_topologies()}
+        self.global_stores: dict[str, StateStore] = {}
+        self.partition_counts = dict.fromkeys(_self_partitioned_topics(topology), 0)
+        self._settings = settings = clients.settings
+        self.cache_bytes = -(-settings[CACHE_BYTES] // settings[NUM_STREAM_THREADS])
+        self._clients = clients
+        self._directory = directory
+        self._handlers = handlers
+
+    def task_state(self, task_id: TaskId, partitions: Collection[TopicPartition]) -> TaskState:
+        """The state of a task that reads these partitions. It is not open yet."""
+        part = self.parts[task_id.subtopology]
+        logs = ((TopicPartition(topic, task_id.partition), part.stores[store]) for store, topic in part.changelogs.items())
+        changelogs = {one: spec for one, spec in logs if one.topic not in part.source_topics or one in partitions}
+        return self._state(str(task_id), part, task_id.partition, changelogs)
+
+    def global_state(self, part: SubTopology, partitions: Collection[TopicPartition]) -> TaskState:
+        """Each worker has its own copy of a global store."""
+        (spec,) = part.stores.values()
+        return self._state(f"global-{self._clients.worker_number}-{part.id}", part, 0, dict.fromkeys(partitions, spec))
+
+    def _state(self, name: str, part: SubTopology, partition: int, changelogs: Mapping[TopicPartition, StoreSpec]) -> TaskState:
+        is_in_memory = self._settings[DEFAULT_DSL_STORE] == "in_memory"
+        return TaskState(
+            name,
+            changelogs,
+            frozenset(store for store, spec in part.stores.items() if not (spec.in_memory or is_in_memory)),
+            try_lock=partial(self._directory.try_lock, name),
+            open_database=database_kind(self._settings),
+            new_core=partial(self._core, part, partition),
+        )
+
+    def _core(self, part: SubTopology, partition: int, open_backend: Callable[[StoreSpec], Backend]) -> Task:
+        environment = TaskEnvironment(
+            now_ms=self._clients.environment.now_ms,
+            open_backend=open_backend,
+            partition_count=self._partition_count,
+            global_stores=self.global_stores,
+            cache_bytes_max=self.cache_bytes,
+            on_deserialization_error=self._handlers.deserialization,
+            on_processing_error=fail if part.is_global else self._handlers.processing,
+            on_serialization_error=self._handlers.production,
+            settings=self._settings.given,
+        )
+        return Task(self.topology, part, partition, environment)
+
+    def _partition_count(self, topic: str) -> int:
+        if not self.partition_counts.setdefault(topic, 0):
+            raise PartitionCountUnknown(topic)
+        return self.partition_counts[topic]
+
+
+def _self_partitioned_topics(topology: Topology) -> list[str]:
+    sinks = (node for node in topology.nodes.values() if isinstance(node, SinkNode) and (node.partitioner or node.key_serde.window_suffix_bytes))
+    return [topology.topic_name(node.topic) for node in sinks if isinstance(node.topic, str)]

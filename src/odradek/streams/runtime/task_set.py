@@ -1,0 +1,245 @@
+"""The tasks of one worker, and their way from an assignment through restoration to running.
+
+Rebalance callbacks only stop tasks and record the assignment. `reconcile`, which the worker calls between polls, does the rest. An input
+partition stays paused until its task runs.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Collection, Iterable, Mapping
+from contextlib import ExitStack
+from dataclasses import replace
+from functools import partial
+from typing import final
+
+from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP
+from odradek.client import Consumer, ConsumerRecord, NoOffset, OffsetAndMetadata, TopicPartition
+from odradek.config.group.offset_reset import duration_ms
+from odradek.streams.assignment.partitions import AssignmentError
+from odradek.streams.assignment.task_id import TaskId
+from odradek.streams.assignment.user_data import RUNNING
+from odradek.streams.runtime.changelog_reader import ChangelogReader, Replica
+from odradek.streams.runtime.clients import Clients
+from odradek.streams.runtime.input_queues import by_partition
+from odradek.streams.runtime.membership import TaskAssignment
+from odradek.streams.runtime.running_task import RunningTask
+from odradek.streams.runtime.state_directory import StateDirectory
+from odradek.streams.runtime.status import TaskStatus
+from odradek.streams.runtime.task_factory import TaskFactory
+from odradek.streams.runtime.task_state import TaskState
+from odradek.streams.settings import BUFFERED_RECORDS, MAX_TASK_IDLE_MS
+
+
+@final
+class TaskSet:
+    """Each task in `states` is running, restoring, a standby, or stopped until the next `reconcile`."""
+
+    def __init__(self, factory: TaskFactory, clients: Clients, directory: StateDirectory, reader: ChangelogReader, consumer: Consumer) -> None:
+        self.assignment = TaskAssignment()
+        self.states: dict[TaskId, TaskState] = {}
+        self.running: dict[TaskId, RunningTask] = {}
+        self.restoring: dict[TaskId, Replica] = {}
+        self.standbys: dict[TaskId, Replica] = {}
+        self._factory = factory
+        self._clients = clients
+        self._directory = directory
+        self._reader = reader
+        self._consumer = consumer
+        self._buffered_max = clients.settings[BUFFERED_RECORDS]
+        self._task_of: dict[TopicPartition, RunningTask] = {}
+        # Where reading started in partitions without a committed offset, so that a recovery returns to the same record.
+        self._start_offsets: dict[TopicPartition, int] = {}
+        self._is_changed = False
+
+    # Rebalances
+
+    def assign(self, assignment: TaskAssignment) -> None:
+        """Record the assignment. Raises AssignmentError if it does not fit this instance's topology."""
+        for task_id, partitions in (*assignment.active.items(), *assignment.standby.items()):
+            part = self._factory.parts.get(task_id.subtopology)
+            if part is None or part.is_global or not all(part.source_for(one.topic, self._factory.topology) for one in partitions):
+                raise AssignmentError(
+                    f"the group assigned task {task_id} with {', '.join(map(str, sorted(partitions)))}, which this topology does not "
+                    "have; all instances of an application must run the same topology, so stop the old ones before starting a new one"
+                )
+        for task_id in [one for one in self.restoring if assignment.active.get(one) != self.assignment.active.get(one)]:
+            self._reader.remove(self.restoring.pop(task_id))
+        self.assignment, self._is_changed = assignment, True
+
+    def pause_new(self, partitions: Collection[TopicPartition]) -> None:
+        """The seek keeps the consumer from looking up positions. Each task sets its own when it starts."""
+        self._consumer.pause(partitions)
+        for partition in partitions:
+            self._consumer.seek(partition, 0)
+
+    def give_up(self, partitions: Collection[TopicPartition] | None) -> None:
+        """Stop the active tasks that read these partitions, or all. What they have not committed is discarded."""
+        active = self.assignment.active
+        kept = {task_id: inputs for task_id, inputs in active.items() if partitions is not None and inputs.isdisjoint(partitions)}
+        self.assignment = replace(self.assignment, active=kept)
+        self._start_offsets = {one: offset for one, offset in self._start_offsets.items() if partitions is not None and one not in partitions}
+        self.stop([task_id for task_id in active if task_id not in kept])
+
+    def stop(self, task_ids: Iterable[TaskId]) -> None:
+        """Return active tasks to their last commit. Those that are still assigned are restored and started again."""
+        self._is_changed = True
+        with ExitStack() as stack:
+            for task_id in list(task_ids):
+                if (replica := self.restoring.pop(task_id, None)) is not None:
+                    stack.callback(self._reader.remove, replica)
+                if (task := self.running.pop(task_id, None)) is not None:
+                    stack.callback(task.stop)
+                    self._consumer.pause(task.partitions & self._consumer.assignment)
+                    for partition in task.partitions:
+                        del self._task_of[partition]
+
+    def outdated(self) -> list[TaskId]:
+        """The running tasks that have gained input partitions. They have to commit and start again."""
+        active = self.assignment.active
+        return [one for one, task in self.running.items() if active.get(one) != task.partitions] if self._is_changed else []
+
+    def offset_sums(self) -> dict[TaskId, int]:
+        """See `TaskOwner.offset_sums`. A directory that another worker holds is reported by that worker."""
+        sums = {task_id: self._stored_sum(task_id) for task_id in self._directory.stored_tasks() if task_id not in self.states}
+        for task_id, state in self.states.items():
+            if state.changelogs:
+                sums[task_id] = RUNNING if task_id in self.running else sum(state.positions.values())
+        return {task_id: total for task_id, total in sums.items() if total or task_id in self.states}
+
+    def _stored_sum(self, task_id: TaskId) -> int:
+        part = self._factory.parts.get(task_id.subtopology)
+        if part is None or part.is_global:
+            return 0
+        inputs = [TopicPartition(topic, task_id.partition) for topic in part.source_topics]
+        return sum(self._factory.task_state(task_id, inputs).stored_positions().values())
+
+    # Between polls
+
+    def reconcile(self) -> None:
+        """Close, restore and start tasks as the assignment requires."""
+        if self._is_changed:
+            self._is_changed = False
+            self._close_unassigned()
+            for task_id, partitions in sorted(self.assignment.active.items()):
+                if task_id not in self.running and task_id not in self.restoring:
+                    self.restoring[task_id] = self._restore(task_id, partitions, is_standby=False)
+            for task_id, partitions in sorted(self.assignment.standby.items()):
+                if task_id not in self.standbys and task_id not in self.assignment.active:
+                    self.standbys[task_id] = self._restore(task_id, partitions, is_standby=True)
+            self._share_cache()
+        for task_id in [task_id for task_id, replica in self.restoring.items() if replica.is_prepared and replica.is_caught_up]:
+            self._start(task_id)
+
+    def _close_unassigned(self) -> None:
+        active, standby = self.assignment.active, self.assignment.standby
+        for task_id in [one for one in self.standbys if one not in standby or one in active]:
+            self._reader.remove(self.standbys.pop(task_id))
+        for task_id in [one for one in self.states if one not in active and one not in standby]:
+            self.states.pop(task_id).close()
+
+    def _restore(self, task_id: TaskId, partitions: frozenset[TopicPartition], *, is_standby: bool) -> Replica:
+        state = self._factory.task_state(task_id, partitions)
+        if (previous := self.states.get(task_id)) is not None:
+            if previous.changelogs.keys() == state.changelogs.keys():
+                state = previous
+            else:
+                previous.close()
+        self.states[task_id] = state
+        limited = partitions.intersection(state.changelogs)
+        read_committed = partial(self._consumer.committed_offsets, limited) if is_standby else partial(self._find_offsets, task_id, partitions)
+        replica = Replica(state=state, read_committed=read_committed, limited=limited, is_continuous=is_standby)
+        self._reader.add(replica)
+        return replica
+
+    async def _find_offsets(self, task_id: TaskId, partitions: frozenset[TopicPartition]) -> dict[TopicPartition, OffsetAndMetadata]:
+        """Return the committed offsets, and find where to start in partitions that have none."""
+        committed = await self._consumer.committed_offsets(sorted(partitions))
+        by_time: dict[int, list[TopicPartition]] = {}
+        for partition in sorted(partitions - committed.keys() - self._start_offsets.keys()):
+            by_time.setdefault(self._reset_timestamp(task_id, partition), []).append(partition)
+        for found in await asyncio.gather(*(self._consumer.offsets_at(timestamp, wanted) for timestamp, wanted in by_time.items())):
+            self._start_offsets |= found
+        return committed
+
+    def _reset_timestamp(self, task_id: TaskId, partition: TopicPartition) -> int:
+        part = self._factory.parts[task_id.subtopology]
+        source = part.source_for(partition.topic, self._factory.topology)
+        policy = (source and source.offset_reset) or str(self._clients.main_consumer_settings["auto.offset.reset"])
+        if policy == "earliest" or partition.topic in part.repartition_sources:
+            return EARLIEST_TIMESTAMP
+        if policy == "latest":
+            return LATEST_TIMESTAMP
+        if (age_ms := duration_ms(policy.removeprefix("by_duration:"))) is None:
+            raise NoOffset(f"{partition} has no committed offset, and its offset reset policy is {policy}")
+        return max(self._clients.environment.now_ms() - age_ms, 0)
+
+    def _start(self, task_id: TaskId) -> None:
+        replica, partitions = self.restoring.pop(task_id), self.assignment.active[task_id]
+        self._reader.remove(replica)
+        task = RunningTask(task_id, replica.state, partitions, replica.committed, self._clients.settings[MAX_TASK_IDLE_MS])
+        self.running[task_id] = task
+        self._task_of |= dict.fromkeys(partitions, task)
+        self._share_cache()
+        for partition in sorted(partitions):
+            self._consumer.seek(partition, replica.committed.get(partition) or self._start_offsets[partition])
+        self._consumer.resume(sorted(partitions))
+        task.start()
+
+    def _share_cache(self) -> None:
+        cores = [task.core for task in self.running.values() if task.core.stores]
+        for core in cores:
+            core.cache_bytes_max = self._factory.cache_bytes // len(cores)
+
+    # Input
+
+    def add_records(self, records: list[ConsumerRecord]) -> None:
+        """Queue the result of a poll. The consumer delivers only partitions of running tasks, because all others are paused."""
+        for partition, run in by_partition(records):
+            self._task_of[partition].queues.add(partition, run)
+
+    def limit_input(self, task: RunningTask) -> None:
+        """Pause the task's partitions that have more than `buffered.records.per.partition` waiting, and resume the others."""
+        if task.paused or task.queues.count > self._buffered_max:
+            full = {partition for partition in task.partitions if task.queues.size(partition) > self._buffered_max}
+            if full != task.paused:
+                self._consumer.pause(sorted(full - task.paused))
+                self._consumer.resume(sorted(task.paused - full))
+                task.paused = full
+
+    # Status and closing
+
+    def status(self) -> list[TaskStatus]:
+        """The assigned tasks, in order."""
+        lags = self._consumer.lag()
+        found = [_running_status(task, lags) for task in self.running.values()]
+        inputs = {**self.assignment.standby, **self.assignment.active}
+        for role, replicas in (("restoring", self.restoring), ("standby", self.standbys)):
+            found += [
+                TaskStatus(id=task_id, role=role, partitions=inputs.get(task_id, frozenset()), restoration=replica.progress())
+                for task_id, replica in replicas.items()
+            ]
+        return sorted(found, key=lambda one: one.id)
+
+    def close(self) -> None:
+        """Close all tasks without a commit."""
+        with ExitStack() as stack:
+            for state in self.states.values():
+                stack.callback(state.close)
+            for replica in self.standbys.values():
+                stack.callback(self._reader.remove, replica)
+            self.states, self.standbys, self.assignment = {}, {}, TaskAssignment()
+            self.stop([*self.running, *self.restoring])
+
+
+def _running_status(task: RunningTask, lags: Mapping[TopicPartition, int]) -> TaskStatus:
+    return TaskStatus(
+        id=task.id,
+        role="running",
+        partitions=task.partitions,
+        stream_time_ms=task.core.context.stream_time,
+        records_processed=task.records_processed,
+        dropped=dict(task.core.context.dropped),
+        cache_bytes=task.core.cache_bytes(),
+        lag={one: lags[one] + task.queues.size(one) for one in task.partitions if one in lags},
+    )

@@ -1,0 +1,414 @@
+"""One member of the application's group, the counterpart of a Java stream thread: it polls, processes, and commits.
+
+All tasks of a worker commit together. If that fails in a way that can be retried, or the worker is fenced, they all return to their last
+commit: the transaction is aborted, the stores roll back, and reading continues at the committed offsets.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Collection, Coroutine, Mapping
+from contextlib import AsyncExitStack, suppress
+from copy import copy
+from functools import cache
+from typing import Any, Final, final
+
+from odradek.base.error_codes import ErrorCode
+from odradek.client import BrokerError, ClientError, CommitFailed, Fenced, OffsetAndMetadata, TopicPartition
+from odradek.client.admin.admin_client import AdminClient
+from odradek.streams.assignment.task_id import TaskId
+from odradek.streams.errors import FatalError
+from odradek.streams.runtime.changelog_reader import UNCOMMITTED_BYTES_MAX, ChangelogReader
+from odradek.streams.runtime.classic_membership import ClassicMembership
+from odradek.streams.runtime.clients import Clients
+from odradek.streams.runtime.error_handling import ErrorHandlers
+from odradek.streams.runtime.global_stores import GlobalStores
+from odradek.streams.runtime.housekeeping import purge_repartition_topics, remove_unused_state
+from odradek.streams.runtime.internal_topics import InternalTopics
+from odradek.streams.runtime.membership import Membership, ShutdownRequested, TaskAssignment
+from odradek.streams.runtime.record_writer import RecordWriter
+from odradek.streams.runtime.running_task import RunningTask
+from odradek.streams.runtime.state_directory import StateDirectory
+from odradek.streams.runtime.status import State, WorkerCounters, WorkerStatus
+from odradek.streams.runtime.task_factory import PartitionCountUnknown, TaskFactory
+from odradek.streams.runtime.task_set import TaskSet
+from odradek.streams.runtime.topology_topics import subtopology_topics
+from odradek.streams.settings import POLL_MS, TASK_TIMEOUT_MS, UNCAUGHT_RESPONSE
+from odradek.streams.stores.store import StateStore
+from odradek.streams.topology.topology import Topology
+
+log = logging.getLogger("odradek.streams")
+
+# Heartbeats and commits share the event loop with the operators, so the records per turn adapt to keep a turn about this short.
+_TURN_S: Final = 0.05
+_RECORDS_PER_TURN_MAX: Final = 2_000
+# The poll timeout while a task waits for something other than records.
+_SHORT_POLL_S: Final = 0.01
+_RETRY_S: Final = 0.1
+_SHUTDOWN_REQUEST_S: Final = 60.0
+# Failures are unrelated if they are this much more than `task.timeout.ms` apart. One attempt can take a minute to time out.
+_FAILURE_GAP_S: Final = 60.0
+# Errors after which the same work can succeed in a new transaction or a new generation, although Kafka does not call them retriable.
+_RECOVERABLE: Final = frozenset(
+    {
+        ErrorCode.ILLEGAL_GENERATION,
+        ErrorCode.UNKNOWN_MEMBER_ID,
+        ErrorCode.REBALANCE_IN_PROGRESS,
+        ErrorCode.STALE_MEMBER_EPOCH,
+        ErrorCode.FENCED_MEMBER_EPOCH,
+        ErrorCode.TRANSACTION_ABORTABLE,
+        ErrorCode.INVALID_PRODUCER_EPOCH,
+        ErrorCode.INVALID_PRODUCER_ID_MAPPING,
+        ErrorCode.UNKNOWN_PRODUCER_ID,
+        ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER,
+    }
+)
+
+
+@final
+class Worker:
+    """Implements `TaskOwner`. A worker runs once."""
+
+    def __init__(
+        self, topology: Topology, clients: Clients, directory: StateDirectory, counters: WorkerCounters, on_state: Callable[[State], None]
+    ) -> None:
+        self.topology = topology
+        self.counters = counters
+        self.has_started = False
+        self._clients = clients
+        self._settings = settings = clients.settings
+        self._directory = directory
+        self._on_state = on_state
+        self._handlers = ErrorHandlers(settings, counters)
+        self._factory = TaskFactory(topology, clients, directory, self._handlers)
+        self._subtopologies = subtopology_topics(topology, settings)
+        self._writer = RecordWriter(clients, self._handlers, counters, {topic for one in self._subtopologies for topic in one.changelogs})
+        self._clock = asyncio.get_running_loop().time
+        self._poll_s = settings[POLL_MS] / 1_000
+        self._timeout_s = settings[TASK_TIMEOUT_MS] / 1_000
+        self._background: list[asyncio.Task[None]] = []
+        self._state = State.CREATED
+        self._records_per_turn = 1
+        self._commit_due_s = 0.0
+        self._is_stopping = self._is_busy = False
+        self._needs_reset = True
+        # The times of the first and the latest recovery since the last commit.
+        self._failing: tuple[float, float] | None = None
+        self._tasks: TaskSet
+        self._membership: Membership
+
+    # Lifecycle
+
+    async def run(self) -> None:
+        """Process records until `stop`. Cancelling this closes the worker without a commit."""
+        self._set_state(State.REBALANCING)
+        async with AsyncExitStack() as stack:
+            await self._start(stack)
+            self.has_started = True
+            try:
+                while not self._is_stopping:
+                    await self._turn()
+                await self._commit_finally()
+            except Exception as error:
+                self._set_state(State.PENDING_ERROR)
+                if self._settings[UNCAUGHT_RESPONSE] == "shutdown_application" and not isinstance(error, ShutdownRequested):
+                    await self._request_shutdown()
+                raise
+
+    def stop(self) -> None:
+        """Make `run` commit and return."""
+        self._is_stopping = True
+
+    async def _start(self, stack: AsyncExitStack) -> None:
+        """The stack closes the tasks, aborts the transaction, and only then leaves the group."""
+        admin = await stack.enter_async_context(self._clients.admin())
+        if self.topology.global_stores:
+            reader = await self._start_reader(stack, admin, "global")
+            global_stores = GlobalStores(self._factory, admin, reader)
+            stack.callback(global_stores.close)
+            await self._while_healthy(global_stores.load())
+        self._membership = ClassicMembership(self._clients, admin, InternalTopics(admin, self._subtopologies, self._settings), self)
+        stack.push_async_callback(self._membership.close)
+        stack.push_async_callback(self._writer.close)
+        reader = await self._start_reader(stack, admin, "restore")
+        self._tasks = TaskSet(self._factory, self._clients, self._directory, reader, self._membership.consumer)
+        stack.callback(self._tasks.close)
+        if self._subtopologies:
+            await self._membership.start()
+        self._spawn(stack, purge_repartition_topics(self._clients, admin, self._tasks))
+        self._spawn(stack, remove_unused_state(self._clients, self._directory, self._tasks))
+
+    async def _start_reader(self, stack: AsyncExitStack, admin: AdminClient, role: str) -> ChangelogReader:
+        consumer = await stack.enter_async_context(self._clients.changelog_consumer(role))
+        reader = ChangelogReader(consumer, admin, self.counters, self._timeout_s)
+        self._spawn(stack, reader.run())
+        return reader
+
+    def _spawn(self, stack: AsyncExitStack, work: Coroutine[Any, Any, None]) -> None:
+        task = asyncio.create_task(work, name=f"{self._clients.name} {work.__qualname__}")
+        self._background.append(task)
+        stack.push_async_callback(_cancel, task)
+
+    async def _while_healthy(self, work: Coroutine[Any, Any, None]) -> None:
+        """Wait for `work`, unless a background task fails first."""
+        task = asyncio.create_task(work)
+        try:
+            await asyncio.wait([task, *self._background], return_when=asyncio.FIRST_COMPLETED)
+            self._check_background()
+            task.result()
+        finally:
+            await _cancel(task)
+
+    def _check_background(self) -> None:
+        for task in self._background:
+            if task.done():
+                task.result()
+
+    async def _commit_finally(self) -> None:
+        self._set_state(State.PENDING_SHUTDOWN)
+        try:
+            if self._needs_reset or await self._commit():
+                return
+            reason = "the group is rebalancing, or its coordinator is not available"
+        except (ClientError, PartitionCountUnknown) as error:
+            if not _is_recoverable(error):
+                raise
+            reason = str(error)
+        log.warning("the last commit failed; the records since the previous one will be processed again", extra={"reason": reason})
+
+    async def _request_shutdown(self) -> None:
+        with suppress(Exception):
+            self._tasks.close()
+        await self._writer.close()
+        try:
+            async with asyncio.timeout(_SHUTDOWN_REQUEST_S):
+                await self._membership.request_shutdown()
+        except Exception as error:
+            log.warning("the other instances could not be told to shut down", extra={"reason": repr(error)})
+
+    def _set_state(self, state: State) -> None:
+        if state is not self._state:
+            self._state = state
+            self._on_state(state)
+
+    # The main loop
+
+    async def _turn(self) -> None:
+        self._check_background()
+        if not self._subtopologies:
+            self._set_state(State.RUNNING)
+            await asyncio.sleep(self._poll_s)
+            return
+        try:
+            await self._poll()
+            if self._needs_reset:
+                await self._reset()
+            if outdated := self._tasks.outdated():
+                await self._commit_and_stop(outdated)
+                return
+            self._tasks.reconcile()
+            self._set_state(State.REBALANCING if self._membership.is_rebalancing or self._tasks.restoring else State.RUNNING)
+            await self._process()
+            if self._is_commit_due():
+                await self._commit()
+        except (ClientError, PartitionCountUnknown) as error:
+            self._recover(error)
+            await asyncio.sleep(_RETRY_S)
+
+    async def _poll(self) -> None:
+        tasks, start_s = self._tasks, self._clock()
+        if any(task.async_calls.is_pending for task in tasks.running.values()) and not self._is_busy:
+            await _first_finished(tasks.running.values())
+            self._is_busy = True
+        try:
+            await self._membership.step()
+            records = await self._membership.consumer.get_many(timeout_s=self._poll_timeout_s())
+        except ClientError as error:
+            if not error.retriable:
+                raise
+            await asyncio.sleep(_RETRY_S)
+        else:
+            tasks.add_records(records)
+            self.counters.records_consumed += len(records)
+        self.counters.poll_s += self._clock() - start_s
+
+    def _poll_timeout_s(self) -> float:
+        if self._is_busy:
+            return 0.0
+        running = self._tasks.running.values()
+        if self._tasks.restoring or any(task.queues.count for task in running):
+            return min(self._poll_s, _SHORT_POLL_S)
+        timeout_s = self._poll_s
+        if any(task.state.is_dirty for task in running):
+            timeout_s = min(timeout_s, self._commit_due_s - self._clock())
+        if running:
+            due_ms = min(task.core.next_wall_clock_punctuation() for task in running)
+            timeout_s = min(timeout_s, (due_ms - self._clients.environment.now_ms()) / 1_000)
+        return max(timeout_s, 0.001)
+
+    async def _process(self) -> None:
+        start_s, now_ms, lags = self._clock(), self._clients.environment.now_ms(), cache(self._membership.consumer.lag)
+        count_max, largest = self._records_per_turn, 0
+        self._is_busy = False
+        for task in self._tasks.running.values():
+            count = task.process(count_max, lambda partition: lags().get(partition), now_ms)
+            task.punctuate()
+            self._tasks.limit_input(task)
+            largest = max(largest, count)
+            self._is_busy |= count > 0 and task.queues.count > 0
+            await self._send_output(task)
+        elapsed_s = self._clock() - start_s
+        self.counters.process_s += elapsed_s
+        if elapsed_s > 2 * _TURN_S and largest:
+            self._records_per_turn = max(int(largest * _TURN_S / elapsed_s), 1)
+        elif elapsed_s < _TURN_S and largest == count_max:
+            self._records_per_turn = min(2 * count_max, _RECORDS_PER_TURN_MAX)
+        if largest:
+            # Restoration and the producer need turns of the loop even if no task has output.
+            await asyncio.sleep(0)
+
+    async def _send_output(self, task: RunningTask) -> None:
+        if task.core.context.output or self._handlers.dead_letters:
+            await self._writer.send(task.core.context, task.core.take_output())
+
+    # Commits
+
+    def _is_commit_due(self) -> bool:
+        return self._clock() >= self._commit_due_s or any(
+            task.core.context.commit_requested or task.state.uncommitted_bytes > UNCOMMITTED_BYTES_MAX for task in self._tasks.running.values()
+        )
+
+    async def _commit(self) -> bool:
+        """Return False if only the offsets of an at-least-once commit were not accepted. The tasks can then continue."""
+        start_s, tasks = self._clock(), list(self._tasks.running.values())
+        for task in tasks:
+            await task.flush()
+            await self._send_output(task)
+        positions = self._membership.consumer.offsets_to_commit() if tasks else {}
+        offsets = {partition: offset for task in tasks for partition, offset in task.changed_offsets(positions).items()}
+        if offsets or self._writer.has_written:
+            written = await self._writer.flush()
+            for task in tasks:
+                task.on_flushed(written)
+            if self._settings.is_exactly_once:
+                # Without offsets, the coordinator would not fence the output of punctuators on a member that it has evicted.
+                fencing = offsets or {partition: offset for task in tasks for partition, offset in task.committed.items()}
+                await self._writer.commit_transaction(fencing, self._membership.identity)
+            elif not await self._commit_offsets(offsets):
+                return False
+            self._writer.has_written, self._failing = False, None
+            self.counters.commits += 1
+        for task in tasks:
+            task.on_committed(offsets)
+        self._commit_due_s = self._clock() + self._settings.commit_interval_ms / 1_000
+        self.counters.commit_s += self._clock() - start_s
+        await self._refresh_partition_counts()
+        return True
+
+    async def _commit_offsets(self, offsets: Mapping[TopicPartition, OffsetAndMetadata]) -> bool:
+        try:
+            await self._membership.commit(offsets)
+        except ClientError as error:
+            if not _is_recoverable(error):
+                raise
+            self._commit_due_s = self._clock() + _RETRY_S
+            self._note_failure(error)
+            return False
+        return True
+
+    async def _commit_and_stop(self, task_ids: Collection[TaskId]) -> None:
+        """If the commit fails, all tasks return to their last one, because they share the transaction."""
+        try:
+            if not self._needs_reset:
+                await self._commit()
+        except BaseException as error:
+            self._recover(error)
+        self._tasks.stop(task_ids)
+
+    async def _refresh_partition_counts(self) -> None:
+        for topic in self._factory.partition_counts:
+            self._factory.partition_counts[topic] = await self._writer.producer.partitions(topic)
+
+    # Recovery
+
+    def _recover(self, error: BaseException) -> None:
+        """Stop all active tasks without a commit. Raise `error` unless starting them again can help."""
+        self._needs_reset, self._is_busy, self._records_per_turn = True, False, 1
+        self._tasks.stop([*self._tasks.running, *self._tasks.restoring])
+        if not _is_recoverable(error):
+            raise error
+        self._note_failure(error)
+        self.counters.recoveries += 1
+        log.warning("the tasks return to their last commit", extra={"worker": self._clients.name, "reason": str(error)})
+
+    def _note_failure(self, error: BaseException) -> None:
+        now_s = self._clock()
+        first_s = now_s if self._failing is None or now_s - self._failing[1] > self._timeout_s + _FAILURE_GAP_S else self._failing[0]
+        self._failing = first_s, now_s
+        if now_s - first_s > self._timeout_s:
+            raise FatalError(f"the tasks could not commit for {now_s - first_s:.0f} s (task.timeout.ms): {error}") from error
+
+    async def _reset(self) -> None:
+        await self._writer.reset()
+        await self._refresh_partition_counts()
+        self._needs_reset = False
+        self._commit_due_s = self._clock() + self._settings.commit_interval_ms / 1_000
+
+    # TaskOwner
+
+    def offset_sums(self) -> dict[TaskId, int]:
+        return self._tasks.offset_sums()
+
+    async def revoke(self, partitions: Collection[TopicPartition]) -> None:
+        try:
+            if revoked := [task.id for task in self._tasks.running.values() if not task.partitions.isdisjoint(partitions)]:
+                await self._commit_and_stop(revoked)
+        finally:
+            self._tasks.give_up(partitions)
+
+    def lose_all(self) -> None:
+        self._needs_reset = True
+        self._tasks.give_up(None)
+
+    def assign(self, assignment: TaskAssignment) -> None:
+        self.counters.rebalances += 1
+        self._tasks.assign(assignment)
+        active, standby = (" ".join(map(str, sorted(tasks))) for tasks in (assignment.active, assignment.standby))
+        log.info("received tasks", extra={"worker": self._clients.name, "active": active, "standby": standby})
+
+    def on_partitions_added(self, partitions: Collection[TopicPartition]) -> None:
+        self._tasks.pause_new(partitions)
+
+    # For queries and metrics
+
+    def status(self) -> WorkerStatus:
+        """A snapshot of the worker."""
+        tasks, assignment = (self._tasks.status(), self._tasks.assignment) if self.has_started else ([], TaskAssignment())
+        return WorkerStatus(number=self._clients.worker_number, state=self._state, counters=copy(self.counters), tasks=tasks, assignment=assignment)
+
+    def local_stores(self, name: str, *, include_stale: bool = False) -> dict[int, StateStore]:
+        """This worker's instances of a store, by partition; a global store is partition 0. They are valid only until the next `await`.
+
+        With `include_stale`, standbys and restoring tasks count too. A running task's store includes updates that are not committed.
+        """
+        if name in self._factory.global_stores:
+            return {0: self._factory.global_stores[name]}
+        states = self._tasks.states.items() if self.has_started else ()
+        usable = ((task_id, state) for task_id, state in states if task_id in self._tasks.running or (include_stale and state.is_open))
+        return {task_id.partition: state.core.stores[name] for task_id, state in usable if name in state.core.stores}
+
+
+def _is_recoverable(error: BaseException) -> bool:
+    if isinstance(error, Fenced | CommitFailed | PartitionCountUnknown):
+        return True
+    return isinstance(error, ClientError) and (error.retriable or (isinstance(error, BrokerError) and error.code in _RECOVERABLE))
+
+
+async def _first_finished(tasks: Collection[RunningTask]) -> None:
+    await asyncio.wait([call for task in tasks for call in task.async_calls.next_calls()], timeout=_SHORT_POLL_S, return_when=asyncio.FIRST_COMPLETED)
+
+
+async def _cancel(task: asyncio.Task[None]) -> None:
+    task.cancel()
+    await asyncio.gather(task, return_exceptions=True)
