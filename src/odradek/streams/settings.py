@@ -16,7 +16,7 @@ from odradek.base.errors import SettingError
 from odradek.config.broker.unknown_names import meant_by
 from odradek.config.client.admin_settings import ADMIN_SETTINGS
 from odradek.config.client.consumer_settings import CONSUMER_SETTINGS
-from odradek.config.client.producer_settings import PRODUCER_SETTINGS
+from odradek.config.client.producer_settings import PRODUCER_SETTINGS, TRANSACTION_TIMEOUT_MS
 from odradek.config.declaration import INERT, REFUSED, boolean, integer, listing, long, optional_integer, optional_string, string
 from odradek.config.setting import Setting
 from odradek.config.settings import Settings
@@ -114,7 +114,7 @@ _TABLE_BY_PREFIX: Final[Mapping[str, Mapping[str, object]]] = {
 }
 _TOPIC_PREFIX: Final = "topic."
 _TAG_PREFIX: Final = "client.tag."
-_MEMBER_ONLY: Final = ("group.instance.id", "auto.offset.reset")
+_MEMBER_ONLY: Final = ("group.id", "group.instance.id", "auto.offset.reset")
 _EXACTLY_ONCE_COMMIT_INTERVAL_MS: Final = 100
 _INT32_MAX: Final = (1 << 31) - 1
 
@@ -152,12 +152,11 @@ class StreamsSettings:
             raise SettingError(f"application.server={self[APPLICATION_SERVER]} is not of the form host:port")
         if missing := [name for name in self[RACK_AWARE_TAGS] if name not in self.tags]:
             raise SettingError(f"rack.aware.assignment.tags names {missing[0]}, but client.tag.{missing[0]} is not set")
-        timeout_ms = self.producer("", "").get("transaction.timeout.ms")
-        if self.is_exactly_once and int(str(timeout_ms)) <= self.commit_interval_ms:
+        timeout_ms = _checked(PRODUCER_SETTINGS, self.producer("", "id"))[TRANSACTION_TIMEOUT_MS]
+        if self.is_exactly_once and timeout_ms <= self.commit_interval_ms:
             raise SettingError(f"transaction.timeout.ms={timeout_ms} must be greater than commit.interval.ms={self.commit_interval_ms}")
-        self.main_consumer("", 1)
-        self.changelog_consumer("restore", "")
-        self.changelog_consumer("global", "")
+        for consumer in (self.main_consumer("", 1), self.changelog_consumer("restore", ""), self.changelog_consumer("global", "")):
+            _checked(CONSUMER_SETTINGS, consumer)
 
     @property
     def assignor(self) -> AssignorSettings:
@@ -228,6 +227,10 @@ def _check_known(name: str) -> None:
     if name.removeprefix(prefix) not in known:
         meant = meant_by(name.removeprefix(prefix), known)
         raise SettingError(f"there is no setting {name!r}" + (f"; did you mean {prefix}{meant}?" if meant in known else ""))
+
+
+def _checked(table: Mapping[str, Setting[object]], given: Mapping[str, object]) -> Settings:
+    return Settings.of(table, {name: given_text(name, value) for name, value in given.items()})
 
 
 def _parse(texts: Mapping[str, str]) -> Settings:

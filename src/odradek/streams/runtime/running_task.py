@@ -56,6 +56,7 @@ class RunningTask:
         for topic, run in self.queues.take(count_max, lag_of, now_ms):
             self.state.is_dirty = True
             process(topic, run)
+        self.async_calls.next_calls()
         self.records_processed += count_before - self.queues.count
         return count_before - self.queues.count
 
