@@ -8,6 +8,7 @@ value, and a client setting that the runtime has to control are errors.
 from __future__ import annotations
 
 import logging
+import os
 import re
 from collections.abc import Mapping
 from typing import Final, TypeVar, final
@@ -125,6 +126,7 @@ class StreamsSettings:
 
     def __init__(self, application_id: str, given: Mapping[str, object]) -> None:
         """Raises SettingError."""
+        given = {name: os.fspath(value) if isinstance(value, os.PathLike) else value for name, value in given.items()}
         self._given = _with_current_names({name: value for name, value in given.items() if value is not None})
         for name in self._given:
             _check_known(name)

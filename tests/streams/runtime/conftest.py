@@ -1,0 +1,31 @@
+"""One node in this process for the runtime's tests. Each test has its own application id and topics."""
+
+import itertools
+
+import pytest
+
+from tests.streams.runtime.harness import Harness
+from tests.support.node_in_process import NodeInProcess
+
+SETTINGS = {
+    "auto.create.topics.enable": "false",
+    "group.initial.rebalance.delay.ms": "0",
+    "group.min.session.timeout.ms": "500",
+    "offsets.topic.num.partitions": "1",
+    "transaction.state.log.num.partitions": "1",
+    "transaction.state.log.replication.factor": "1",
+    "transaction.state.log.min.isr": "1",
+    "transaction.abort.timed.out.transaction.cleanup.interval.ms": "100",
+}
+_NUMBERS = itertools.count()
+
+
+@pytest.fixture(scope="module")
+def node():
+    with NodeInProcess(SETTINGS) as started:
+        yield started
+
+
+@pytest.fixture
+def kafka(node, tmp_path):
+    return Harness(f"127.0.0.1:{node.port}", f"app{next(_NUMBERS)}", tmp_path)
