@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 import signal
+import sys
 import threading
 from collections.abc import Callable, Sequence
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
 
 from odradek.base.errors import Misuse
+from odradek.base.structured_log import LogFormat, configure
 from odradek.streams.runtime.instance import CLOSE_TIMEOUT_S, Instance
 from odradek.streams.settings import NUM_STREAM_THREADS
 
@@ -17,13 +20,18 @@ Service = Callable[[Instance], AbstractAsyncContextManager[object]]
 
 
 def run(instance: Instance, services: Sequence[Service] = ()) -> None:
-    """The first signal starts a graceful shutdown. A second one, or `CLOSE_TIMEOUT_S`, ends it without a commit."""
+    """The first signal starts a graceful shutdown. A second one, or `CLOSE_TIMEOUT_S`, ends it without a commit.
+
+    A program that has not set up logging gets INFO lines on standard error.
+    """
     try:
         asyncio.get_running_loop()
     except RuntimeError:
         pass
     else:
         raise Misuse("run() blocks, so it cannot be called in an event loop; use `async with app.start() as instance`")
+    if not logging.getLogger("odradek.streams").hasHandlers():
+        configure(sys.stderr, LogFormat.HUMAN, "INFO")
     if instance.settings[NUM_STREAM_THREADS] > 1:
         instance.fork_workers()
     asyncio.run(_run(instance, services))
