@@ -186,7 +186,9 @@ class _Scenario:
         drawn = {name: rng.choice(values) for name, values in CHOICES.items()}
         self._is_exact = drawn["processing.guarantee"] == "exactly_once_v2"
         self._is_cached = drawn["statestore.cache.max.bytes"] != 0
-        app = Streams(APPLICATION, FIXED | drawn | {"bootstrap.servers": [f"{host}:{port}" for host, port in scene.view.addresses.values()]})
+        app = Streams(
+            APPLICATION, FIXED | drawn | {"bootstrap.servers": [f"{host}:{port}" for host, port in scene.view.addresses.values()]}
+        )
         words = app.stream(SOURCE, value=str).flat_map_values(str.split)
         if rng.random() < 0.3:
             words = words.map_values_async(self._look_up, concurrency=2)
@@ -269,7 +271,9 @@ class _Scenario:
             counts[word].append(int(count))
         for word, total in sorted(expected.items()):
             found = counts[word]
-            if self._is_exact and (found != (sorted(set(found)) if self._is_cached else list(range(1, len(found) + 1))) or found[-1:] > [total]):
+            if self._is_exact and (
+                found != (sorted(set(found)) if self._is_cached else list(range(1, len(found) + 1))) or found[-1:] > [total]
+            ):
                 raise BrokenPromise("exactly once", f"{word} occurs {total} times, and has the counts {found}")
             if max(found, default=0) < total:
                 return f"{word} occurs {total} times, and has the counts {found}"

@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from odradek.streams.dsl.builder import StreamsBuilder
 from odradek.streams.testing.driver import TestDriver
+
+if TYPE_CHECKING:
+    from odradek.client.connection.connector import Connector, TokenSource
+    from odradek.streams.runtime.instance import Instance
 
 
 class Streams(StreamsBuilder):
@@ -15,3 +19,23 @@ class Streams(StreamsBuilder):
     def test(self, settings: Mapping[str, Any] | None = None, *, start_time: int = 0) -> TestDriver:
         """Return a driver that runs the topology without a broker, in virtual time. `settings` override the application's."""
         return TestDriver(self.topology(), {**self.settings, **(settings or {})}, start_time=start_time)
+
+    def run(self) -> None:
+        """Process records until SIGINT or SIGTERM, and then commit and return. Raises the error of a worker that fails.
+
+        With `num.stream.threads` above 1, each worker is a forked process, so call this before the program starts any thread.
+        """
+        from odradek.streams.runtime.launcher import run
+
+        run(self.start())
+
+    def start(self, *, connector: Connector | None = None, token: TokenSource | None = None) -> Instance:
+        """For asyncio programs: `async with app.start() as instance` runs the application during the block.
+
+        `connector` and `token` are those of the clients. Raises SettingError.
+        """
+        from odradek.streams.runtime.clients import Environment
+        from odradek.streams.runtime.instance import Instance
+        from odradek.streams.settings import StreamsSettings
+
+        return Instance(self.topology(), StreamsSettings(self.application_id, self.settings), Environment(connector=connector, token=token))

@@ -65,7 +65,9 @@ EXPLICIT_NAMING = boolean("ensure.explicit.internal.resource.naming", False, "Wh
 TOPOLOGY_CHANGE = string(
     "topology.change.check", "fail", "What an incompatible topology change causes at startup.", validator=OneOf(("fail", "warn"))
 )
-DEFAULT_DSL_STORE = string("default.dsl.store", "rocksDB", "in_memory keeps all state in memory.", validator=OneOf(("rocksDB", "in_memory")))
+DEFAULT_DSL_STORE = string(
+    "default.dsl.store", "rocksDB", "in_memory keeps all state in memory.", validator=OneOf(("rocksDB", "in_memory"))
+)
 DEAD_LETTER_TOPIC = optional_string("errors.dead.letter.queue.topic.name", "The topic for records that an error handler receives.")
 DESERIALIZATION_HANDLER = string("deserialization.exception.handler", "fail", "fail, continue, or a function.")
 PROCESSING_HANDLER = string("processing.exception.handler", "fail", "fail, continue, or a function.")
@@ -81,7 +83,11 @@ _JAVA_CLASS: Final = "it names a Java class"
 _SERDES: Final = "pass key= and value= to the source or operator"
 _UNSUPPORTED: Final = (
     *(optional_string(f"default.{side}.serde", _SERDES, effect=REFUSED) for side in ("key", "value")),
-    *(optional_string(f"default.list.{side}.serde.{part}", _SERDES, effect=REFUSED) for side in ("key", "value") for part in ("inner", "type")),
+    *(
+        optional_string(f"default.list.{side}.serde.{part}", _SERDES, effect=REFUSED)
+        for side in ("key", "value")
+        for part in ("inner", "type")
+    ),
     optional_string("windowed.inner.class.serde", _SERDES, effect=REFUSED),
     optional_string("window.size.ms", _SERDES, effect=REFUSED),
     optional_string("default.timestamp.extractor", "pass a timestamp function to the source", effect=REFUSED),

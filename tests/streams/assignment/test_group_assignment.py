@@ -39,7 +39,9 @@ def after(members, assignments, layout, *, standby_sum=END):
         given = assignments.get(one.member_id)
         if given is not None:
             sums = {task: END if total == RUNNING else total for task, total in one.info.offset_sums.items()}
-            sums |= dict.fromkeys(given.info.standby, standby_sum) | {task: RUNNING for task in given.info.active if task in layout.changelogs}
+            sums |= dict.fromkeys(given.info.standby, standby_sum) | {
+                task: RUNNING for task in given.info.active if task in layout.changelogs
+            }
             one = Member(one.member_id, replace(one.info, offset_sums=sums), given.partitions)
         found.append(one)
     return found

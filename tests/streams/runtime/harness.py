@@ -70,7 +70,9 @@ class Harness:
 
     async def create(self, partition_count=1, *others, **settings):
         async with self.admin() as admin:
-            (await admin.create_topics(dict.fromkeys((self.source, self.sink, *others), NewTopic(partition_count, settings=settings)))).all()
+            (
+                await admin.create_topics(dict.fromkeys((self.source, self.sink, *others), NewTopic(partition_count, settings=settings)))
+            ).all()
 
     async def write(self, values, topic=None, **columns):
         async with Producer(self.bootstrap) as producer:

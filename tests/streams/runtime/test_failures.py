@@ -26,7 +26,11 @@ async def test_bad_records_go_to_the_dead_letter_topic_and_take_no_others_with_t
         assert await kafka.values(3) == ["x", "xx", "xxxx"]
         letters = {record.value: dict(record.headers) for record in await kafka.read(3, dead)}
     details = {value: [headers[f"__streams.errors.{name}"] for name in ("exception", "offset")] for value, headers in letters.items()}
-    assert details == {b"\xff": [b"UnicodeDecodeError", b"1"], b"three": [b"ValueError", b"3"], b"30000": [b"odradek.base.errors.Misuse", b"4"]}
+    assert details == {
+        b"\xff": [b"UnicodeDecodeError", b"1"],
+        b"three": [b"ValueError", b"3"],
+        b"30000": [b"odradek.base.errors.Misuse", b"4"],
+    }
     assert (letters[b"three"]["mine"], letters[b"three"]["__streams.errors.topic"]) == (b"kept", kafka.source.encode())
 
 
@@ -101,12 +105,18 @@ async def test_an_aborted_transaction_rolls_the_state_back_without_a_full_restor
         await kafka.write(["a", "slow"], keys=["k"] * 2)
         await is_holding.wait()
         await kafka.read(4, isolation="read_uncommitted")
-        if cause == "timeout":
-            await asyncio.sleep(1.5)
-        else:
-            async with kafka.admin() as admin:
-                (own,) = [one.transactional_id for one in await admin.list_transactions() if one.transactional_id.startswith(f"{kafka.name}-")]
-            await (await Producer(kafka.bootstrap, {"transactional.id": own}).start()).close()
+        async with kafka.admin() as admin:
+
+            async def own():
+                return next(one for one in await admin.list_transactions() if one.transactional_id.startswith(f"{kafka.name}-"))
+
+            async def is_aborted():
+                return (await own()).state == "CompleteAbort"
+
+            if cause == "timeout":
+                await until(is_aborted)
+            else:
+                await (await Producer(kafka.bootstrap, {"transactional.id": (await own()).transactional_id}).start()).close()
         may_continue.set()
         assert await kafka.values(5) == ["1", "2", "3", "4", "5"]
         assert (await counter(instance, "recoveries") >= 1, await counter(instance, "records_restored")) == (True, 0)

@@ -27,7 +27,9 @@ async def count_words(kafka, lines, total, settings=None, store="counts"):
         return counts, await counter(instance, "records_restored")
 
 
-@pytest.mark.parametrize("settings", [{}, EXACTLY_ONCE, EXACTLY_ONCE | {"state.backend": "rocksdb"}], ids=["at-least-once", "sqlite", "rocksdb"])
+@pytest.mark.parametrize(
+    "settings", [{}, EXACTLY_ONCE, EXACTLY_ONCE | {"state.backend": "rocksdb"}], ids=["at-least-once", "sqlite", "rocksdb"]
+)
 @in_loop
 async def test_a_restart_reuses_local_state_and_restores_lost_state(kafka, settings):
     await kafka.create(2)
@@ -109,7 +111,10 @@ async def test_a_new_instance_warms_up_and_a_standby_takes_over(kafka):
             assert {one.active for one in (await second.hosts("counts")).values()} == {HostInfo("one", 1), HostInfo("two", 2)}
             await kafka.write(words)
             assert await kafka.counts(80) == dict.fromkeys(words, 2)
-            stored = [await one.call(lambda worker: [dict(store.items()) for store in worker.local_stores("counts").values()]) for one in (first, second)]
+            stored = [
+                await one.call(lambda worker: [dict(store.items()) for store in worker.local_stores("counts").values()])
+                for one in (first, second)
+            ]
             assert stored[0][0][0] | stored[1][0][0] == dict.fromkeys(words, 2)
         await kafka.write(words)
         assert await kafka.counts(120) == dict.fromkeys(words, 3)
@@ -123,6 +128,7 @@ async def test_a_standby_follows_a_source_topic_only_to_the_committed_offset(kaf
     def table(settings):
         app = kafka.app({"topology.optimization": "all", "num.standby.replicas": 1, "commit.interval.ms": 600_000} | settings)
         app.table(kafka.source, Materialized("rows", caching=False), value=str).to_stream().to(kafka.sink)
+        app.topology().source_changelogs["rows"] = kafka.source
         return app
 
     def rows(worker):
@@ -132,7 +138,6 @@ async def test_a_standby_follows_a_source_topic_only_to_the_committed_offset(kaf
     async with table({}).start():
         await kafka.read(1)
     async with table({}).start() as one, table({}).start() as two:
-        await until(lambda: asyncio.gather(one.wait_until_running(), two.wait_until_running()))
 
         async def have_roles():
             return sorted([*(await roles(one)).values(), *(await roles(two)).values()]) == ["running", "standby"]
@@ -233,7 +238,7 @@ async def test_a_global_table_is_loaded_first_and_kept_up_to_date(kafka):
             await instance.wait_until_running()
             assert (await counter(instance, "records_restored"), await instance.call(size)) == (restored, [[501 - restored // 500]])
             await kafka.write(["new"], names, keys=["new"])
-            await until(lambda: _equals(instance.call(size), [[501]]))  # noqa: B023
+            await until(lambda: _equals(instance.call(size), [[501]]))
             await asyncio.sleep(0.2)
 
 
@@ -247,7 +252,7 @@ async def test_an_inserted_operator_is_detected_before_state_is_lost(kafka):
         app.stream(kafka.source, value=str).filter(bool).flat_map_values(str.split).group_by(lambda word: word, key=str, value=str).count()
         return app
 
-    with pytest.raises(IncompatibleTopology, match="no longer uses .*0000000003-changelog"):
+    with pytest.raises(IncompatibleTopology, match=r"no longer uses .*0000000003-changelog"):
         async with changed({}).start() as instance:
             await instance.wait_until_running()
     async with changed({"topology.change.check": "warn"}).start() as instance:

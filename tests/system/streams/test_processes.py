@@ -80,7 +80,9 @@ class Deployment(Harness):
     def java(self):
         arguments = [self.bootstrap, self.name, str(self.directory / "java"), self.source, self.sink, "0"]
         classes = reference_kafka.compiled_classes(JAVA_SOURCE)
-        return self._spawn(reference_kafka.java_command(reference_kafka.short_run("-Xmx256m"), "WARN", "WordCount", arguments, classes=classes))
+        return self._spawn(
+            reference_kafka.java_command(reference_kafka.short_run("-Xmx256m"), "WARN", "WordCount", arguments, classes=classes)
+        )
 
     def log(self, process):
         return (self.directory / f"{self.processes.index(process)}.log").read_text()

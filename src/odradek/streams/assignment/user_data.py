@@ -235,7 +235,9 @@ class _Reader:
 
     def version(self) -> int:
         if (version := self.int32()) < OLDEST_VERSION:
-            raise AssignmentError(f"a member of the group sent a {self._what} of version {version}; upgrade it to Kafka Streams 2.6 or later")
+            raise AssignmentError(
+                f"a member of the group sent a {self._what} of version {version}; upgrade it to Kafka Streams 2.6 or later"
+            )
         return version
 
     def no_topology_name(self, length: int) -> None:

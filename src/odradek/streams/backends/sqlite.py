@@ -42,7 +42,9 @@ class SqliteDatabase:
         self.is_corrupt = False
         self._path = directory / FILE_NAME
         try:
-            self._connection = sqlite3.connect(self._path, isolation_level=None)
+            self._connection = sqlite3.connect(self._path, isolation_level=None, timeout=0)
+            # A cursor that outlives `close` would keep the file locked, so all statements share this one.
+            self._cursor = self._connection.cursor()
         except sqlite3.Error as error:
             raise StoreError(f"the state database {self._path} cannot be opened: {error}") from error
         self._run(
@@ -55,7 +57,7 @@ class SqliteDatabase:
         )
 
     def backend(self, store: str) -> SqliteBackend:
-        return SqliteBackend(self, self._connection.cursor(), _table(store))
+        return SqliteBackend(self, self._cursor, _table(store))
 
     def checkpoint(self) -> bytes | None:
         rows = self.query("SELECT data FROM checkpoint")
@@ -70,6 +72,8 @@ class SqliteDatabase:
 
     def close(self) -> None:
         with suppress(sqlite3.Error):
+            self._cursor.close()
+        with suppress(sqlite3.Error):
             self._connection.close()
 
     def _run(self, *statements: str) -> None:
@@ -79,7 +83,7 @@ class SqliteDatabase:
     def query(self, statement: str, *parameters: object) -> list[Any]:
         """Execute a statement and return its rows."""
         try:
-            return self._connection.execute(statement, parameters).fetchall()
+            return self._cursor.execute(statement, parameters).fetchall()
         except sqlite3.Error as error:
             raise self.failure(error) from error
 

@@ -14,7 +14,16 @@ from dataclasses import dataclass, field
 from typing import Final, final
 
 from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, ZERO_UUID
-from odradek.client import ClientError, Consumer, ConsumerRecord, NoOffset, OffsetAndMetadata, OperationTimedOut, RecordsLost, TopicPartition
+from odradek.client import (
+    ClientError,
+    Consumer,
+    ConsumerRecord,
+    NoOffset,
+    OffsetAndMetadata,
+    OperationTimedOut,
+    RecordsLost,
+    TopicPartition,
+)
 from odradek.client.admin.admin_client import AdminClient
 from odradek.streams.errors import FatalError
 from odradek.streams.runtime.input_queues import by_partition

@@ -61,7 +61,9 @@ class Clients:
     def producer(self) -> Producer:
         """The producer of output and changelog records."""
         given = self.environment
-        return Producer(None, self.producer_settings, connector=given.connector, token=given.token, rng=given.new_rng(), time_ns=given.time_ns)
+        return Producer(
+            None, self.producer_settings, connector=given.connector, token=given.token, rng=given.new_rng(), time_ns=given.time_ns
+        )
 
     def admin(self) -> Admin:
         """The admin client."""

@@ -35,7 +35,9 @@ from odradek.streams.settings import BUFFERED_RECORDS, MAX_TASK_IDLE_MS
 class TaskSet:
     """Each task in `states` is running, restoring, a standby, or stopped until the next `reconcile`."""
 
-    def __init__(self, factory: TaskFactory, clients: Clients, directory: StateDirectory, reader: ChangelogReader, consumer: Consumer) -> None:
+    def __init__(
+        self, factory: TaskFactory, clients: Clients, directory: StateDirectory, reader: ChangelogReader, consumer: Consumer
+    ) -> None:
         self.assignment = TaskAssignment()
         self.states: dict[TaskId, TaskState] = {}
         self.running: dict[TaskId, RunningTask] = {}
@@ -78,7 +80,9 @@ class TaskSet:
         active = self.assignment.active
         kept = {task_id: inputs for task_id, inputs in active.items() if partitions is not None and inputs.isdisjoint(partitions)}
         self.assignment = replace(self.assignment, active=kept)
-        self._start_offsets = {one: offset for one, offset in self._start_offsets.items() if partitions is not None and one not in partitions}
+        self._start_offsets = {
+            one: offset for one, offset in self._start_offsets.items() if partitions is not None and one not in partitions
+        }
         self.stop([task_id for task_id in active if task_id not in kept])
 
     def stop(self, task_ids: Iterable[TaskId]) -> None:
@@ -147,7 +151,9 @@ class TaskSet:
                 previous.close()
         self.states[task_id] = state
         limited = partitions.intersection(state.changelogs)
-        read_committed = partial(self._consumer.committed_offsets, limited) if is_standby else partial(self._find_offsets, task_id, partitions)
+        read_committed = (
+            partial(self._consumer.committed_offsets, limited) if is_standby else partial(self._find_offsets, task_id, partitions)
+        )
         replica = Replica(state=state, read_committed=read_committed, limited=limited, is_continuous=is_standby)
         self._reader.add(replica)
         return replica

@@ -146,7 +146,7 @@ class Worker:
         return reader
 
     def _spawn(self, stack: AsyncExitStack, work: Coroutine[Any, Any, None]) -> None:
-        task = asyncio.create_task(work, name=f"{self._clients.name} {work.__qualname__}")
+        task = asyncio.create_task(work, name=f"{self._clients.name} background")
         self._background.append(task)
         stack.push_async_callback(_cancel, task)
 
@@ -276,7 +276,8 @@ class Worker:
 
     def _is_commit_due(self) -> bool:
         return self._clock() >= self._commit_due_s or any(
-            task.core.context.commit_requested or task.state.uncommitted_bytes > UNCOMMITTED_BYTES_MAX for task in self._tasks.running.values()
+            task.core.context.commit_requested or task.state.uncommitted_bytes > UNCOMMITTED_BYTES_MAX
+            for task in self._tasks.running.values()
         )
 
     async def _commit(self) -> bool:
@@ -385,7 +386,9 @@ class Worker:
     def status(self) -> WorkerStatus:
         """A snapshot of the worker."""
         tasks, assignment = (self._tasks.status(), self._tasks.assignment) if self.has_started else ([], TaskAssignment())
-        return WorkerStatus(number=self._clients.worker_number, state=self._state, counters=copy(self.counters), tasks=tasks, assignment=assignment)
+        return WorkerStatus(
+            number=self._clients.worker_number, state=self._state, counters=copy(self.counters), tasks=tasks, assignment=assignment
+        )
 
     def local_stores(self, name: str, *, include_stale: bool = False) -> dict[int, StateStore]:
         """This worker's instances of a store, by partition; a global store is partition 0. They are valid only until the next `await`.
@@ -406,7 +409,9 @@ def _is_recoverable(error: BaseException) -> bool:
 
 
 async def _first_finished(tasks: Collection[RunningTask]) -> None:
-    await asyncio.wait([call for task in tasks for call in task.async_calls.next_calls()], timeout=_SHORT_POLL_S, return_when=asyncio.FIRST_COMPLETED)
+    await asyncio.wait(
+        [call for task in tasks for call in task.async_calls.next_calls()], timeout=_SHORT_POLL_S, return_when=asyncio.FIRST_COMPLETED
+    )
 
 
 async def _cancel(task: asyncio.Task[None]) -> None:

@@ -63,7 +63,7 @@ class WorkerSupervisor:
         while True:
             self._worker = Worker(self._topology, self._clients, self._directory, self._counters, self._on_worker_state)
             if self._is_stopping:
-                return
+                return None
             try:
                 return await self._worker.run()
             except Exception as error:
