@@ -198,7 +198,7 @@ def test_simple_converter_gives_back_what_it_wrote(name: str, value: object, dat
 
 
 @pytest.mark.parametrize(
-    ("name", "told"), [("JsonConvertor", "did you mean org.apache.kafka.connect.json.JsonConverter"), ("x", "there are")]
+    ("name", "told"), [("JsonConvertor", "did you mean org.apache.kafka.connect.json.JsonConverter"), ("x", "choose from")]
 )
 def test_unknown_converter_is_refused_with_those_that_there_are(name: str, told: str) -> None:
     with pytest.raises(SettingError, match=told):

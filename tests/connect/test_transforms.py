@@ -252,14 +252,14 @@ def test_filter_drops_what_its_predicate_lets_in(predicate: dict[str, str], is_d
     [
         ({"transforms": "a"}, 'Missing required configuration "transforms.a.type"'),
         ({"transforms": "a", "transforms.a.type": "org.apache.kafka.connect.transforms.MaskFeld$Value"}, "did you mean MaskField"),
-        ({"transforms": "a", "transforms.a.type": "org.apache.kafka.connect.transforms.MaskField"}, r"write .*MaskField\$Key or"),
+        ({"transforms": "a", "transforms.a.type": "org.apache.kafka.connect.transforms.MaskField"}, r"use .*MaskField\$Key or"),
         ({"transforms": "a", "transforms.a.type": "MaskField$Value"}, 'transforms.a: .*"fields"'),
         ({"transforms": "a", "transforms.a.type": "Filter", "transforms.a.predicate": "p"}, "predicate=p is not one of"),
         (
             {"transforms": "a", "transforms.a.type": "TimestampRouter", "transforms.a.timestamp.format": "yyyyb"},
             "b is not a pattern letter",
         ),
-        ({"transforms": "a,a"}, "twice"),
+        ({"transforms": "a,a"}, "duplicate name"),
     ],
 )
 def test_chain_is_refused_with_the_setting_that_is_wrong(config: dict[str, str], told: str) -> None:

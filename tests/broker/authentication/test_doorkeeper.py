@@ -71,7 +71,7 @@ def test_nothing_is_served_when_the_login_failed() -> None:
     ((delay_s, end),) = door.later
     end()
     assert (delay_s, len(door.connection.outgoing)) == (0.2, 2)
-    assert "login of 'anna' by PLAIN failed" in str(door.connection.close_reason)
+    assert "authentication of 'anna' with PLAIN failed" in str(door.connection.close_reason)
 
 
 def test_connection_ends_when_its_session_is_over() -> None:

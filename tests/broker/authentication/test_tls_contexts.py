@@ -73,10 +73,10 @@ def test_certificate_is_shown_whichever_way_it_is_stored(store: Callable[[Path, 
     ("content", "given", "sentence"),
     [
         (b"\xfe\xed\xfe\xed\0\0\0\2", {}, "keytool -importkeystore"),
-        (AUTHORITY.issue().pkcs12("secret"), {"ssl_keystore_password": "wrong"}, "the password is wrong"),
+        (AUTHORITY.issue().pkcs12("secret"), {"ssl_keystore_password": "wrong"}, "the password is incorrect"),
         (AUTHORITY.pem().encode(), {}, "has no private key"),
         (b"hello", {}, "neither a PEM nor a PKCS12 file"),
-        (AUTHORITY.issue().pem().encode(), {"ssl_enabled_protocols": "TLSv1"}, "there are TLSv1.2, TLSv1.3"),
+        (AUTHORITY.issue().pem().encode(), {"ssl_enabled_protocols": "TLSv1"}, "choose from TLSv1.2, TLSv1.3"),
         (None, {}, "cannot be read: no such file"),
     ],
 )

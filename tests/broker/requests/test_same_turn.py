@@ -163,5 +163,5 @@ def test_value_is_given_once() -> None:
     later: Later[int] = Later()
     later.give(1)
 
-    with pytest.raises(AssertionError, match="given once"):
+    with pytest.raises(AssertionError, match="set only once"):
         later.give(2)

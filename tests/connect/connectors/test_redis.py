@@ -94,7 +94,7 @@ def test_entries_of_a_stream_count_once_when_a_batch_comes_again(server: RedisSe
 
 
 def test_a_server_that_is_away_or_lacks_replicas_is_asked_again(server: RedisServer, redis: Any) -> None:
-    with pytest.raises(RetriableError, match="0 of 1 replicas"):
+    with pytest.raises(RetriableError, match="0 of 1 Redis replicas"):
         write(server, [record("a", "1")], redis_command="SET", redis_wait_replicas="1", redis_wait_timeout="1")
     redis.config_set("requirepass", "secret")
     try:

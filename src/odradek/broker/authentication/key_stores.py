@@ -49,7 +49,7 @@ class KeyStore:
         """Make `context` present these certificates.
 
         Raises:
-            SettingError: the key does not match the certificate, or the password is wrong.
+            SettingError: the key does not match the certificate, or the password is incorrect.
         """
         if not self.key:
             raise SettingError(f"{self._name} has no private key")
@@ -159,7 +159,7 @@ def _from_pkcs12(data: bytes, name: str, path: str, password: str) -> KeyStore:
     try:
         store = pkcs12.load_pkcs12(data, password.encode())
     except ValueError as error:
-        raise SettingError(f"{name} cannot be opened: the password is wrong, or the file is corrupt") from error
+        raise SettingError(f"{name} cannot be opened: the password is incorrect, or the file is corrupt") from error
     found = [store.cert, *store.additional_certs]
     certificates = "\n".join(one.certificate.public_bytes(Encoding.PEM).decode() for one in found if one is not None)
     if not certificates:
