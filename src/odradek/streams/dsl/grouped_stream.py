@@ -1,37 +1,97 @@
-"""Aggregations of grouped streams."""
+"""Aggregations of grouped streams, with and without windows."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, Generic, TypeVar, overload
+from dataclasses import dataclass
+from typing import Any, Generic, Literal, TypeVar, overload
 
-from odradek.streams.dsl.graph import ProcessorStep, RepartitionStep
+from odradek.streams.dsl.graph import Graph, ProcessorStep, RepartitionStep
 from odradek.streams.dsl.handles import StreamHandle
-from odradek.streams.dsl.materialized import AnySerde, Materialized, StoreLike, materialized, table_store
+from odradek.streams.dsl.materialized import AnySerde, Materialized, StoreLike, materialized, spec_arguments, table_store
 from odradek.streams.dsl.result_serdes import aggregate_serde
 from odradek.streams.dsl.table import Table
-from odradek.streams.processors.aggregates import Aggregation, StreamAggregate
+from odradek.streams.dsl.windows import Windows
+from odradek.streams.durations import to_ms
+from odradek.streams.errors import TopologyError
+from odradek.streams.processors.aggregates import Aggregation, CogroupMerge, StreamAggregate
 from odradek.streams.processors.functions import UserFunction
+from odradek.streams.processors.tables import TableOperator
+from odradek.streams.records import Windowed
 from odradek.streams.serdes.primitives import LONG
 from odradek.streams.serdes.serde import Serde
+from odradek.streams.stores.store import StoreSpec
 
 K = TypeVar("K")
 V = TypeVar("V")
+V2 = TypeVar("V2")
 A = TypeVar("A")
+ResultKey = TypeVar("ResultKey")
 
 
-class GroupedStream(Generic[K, V]):
-    def __init__(self, stream: StreamHandle[K, V], topic_name: str | None) -> None:
-        self._stream, self._topic_name = stream, topic_name
-        self._repartition: RepartitionStep | None = None
+@dataclass(eq=False)
+class _Grouping:
+    """A stream that is about to be aggregated. Several aggregations share its repartition topic if the topic has a name."""
 
-    def count(self, store: StoreLike = None, *, name: str | None = None) -> Table[K, int]:
+    stream: StreamHandle[Any, Any]
+    topic_name: str | None
+    _repartition: RepartitionStep | None = None
+
+    def partitioned_by_key(self, store_name: str) -> StreamHandle[Any, Any]:
+        stream = self.stream
+        if stream.needs_repartition:
+            created = stream.graph.repartition_step(self.topic_name or store_name, stream.key_serde, stream.value_serde)
+            if self._repartition is None or self.topic_name is None:
+                self._repartition = created
+            stream = stream._through(self._repartition, stream.key_serde, stream.value_serde)
+        return stream
+
+
+@dataclass(frozen=True)
+class _Windowing:
+    """The parts of an aggregation that depend on its windows, if it has any."""
+
+    windows: Windows | None = None
+    emits_on_close: bool = False
+
+    def store(self, graph: Graph, options: Materialized, prefix: str, key: Serde[Any] | None, value: Serde[Any] | None) -> StoreSpec:
+        if self.windows is None:
+            return table_store(graph, options, prefix, key, value)
+        if options.history is not None:
+            raise TopologyError("the result of a window aggregation cannot be versioned")
+        least = self.windows.retention_ms_min()
+        retention_ms = least if options.retention is None else to_ms(options.retention, "retention", minimum=least)
+        arguments = spec_arguments(graph, options, prefix, key, value)
+        return self.windows.store(arguments | {"retention_ms": retention_ms, "is_time_indexed": self.emits_on_close})
+
+    def step(self, name: str, store: StoreSpec, aggregation: Aggregation, options: Materialized) -> ProcessorStep:
+        if self.windows is None:
+            return ProcessorStep(name, StreamAggregate(store, aggregation), is_versioned=options.history is not None)
+        return ProcessorStep(name, self.windows.operator(store, aggregation), is_versioned=False, grace_ms=self.windows.close_delay_ms())
+
+    def key_serde(self, store: StoreSpec) -> Serde[Any]:
+        return store.key_serde if self.windows is None else self.windows.key_serde(store.key_serde)
+
+    def aggregation(self, initializer: Callable[[], Any], adder: UserFunction, merger: Callable[..., Any] | None) -> Aggregation:
+        if merger is not None and not (self.windows and self.windows.needs_merger):
+            raise TopologyError("merger= applies only to session windows")
+        return Aggregation(initializer, adder, None, None if merger is None else UserFunction(merger, 2))
+
+
+class AggregatableStream(Generic[K, V, ResultKey]):
+    """The aggregations of a stream. `store` names or configures the result's store. Records with a null key are dropped."""
+
+    def __init__(self, grouping: _Grouping, windowing: _Windowing) -> None:
+        self._grouping, self._windowing, self._graph = grouping, windowing, grouping.stream.graph
+
+    def count(self, store: StoreLike = None, *, name: str | None = None) -> Table[ResultKey, int]:
         if isinstance(store, Materialized) and store.name is None:
-            self._stream.graph.names.store("")
+            self._graph.names.store("")  # Java skips a number here.
         return self._aggregate("KSTREAM-AGGREGATE-", Aggregation.count(), materialized(store), LONG, name)
 
-    def reduce(self, reducer: Callable[[V, V], V], store: StoreLike = None, *, name: str | None = None) -> Table[K, V]:
-        return self._aggregate("KSTREAM-REDUCE-", Aggregation.reduce(reducer), materialized(store), self._stream.value_serde, name)
+    def reduce(self, reducer: Callable[[V, V], V], store: StoreLike = None, *, name: str | None = None) -> Table[ResultKey, V]:
+        """Combine values of one type. The function takes the result so far and the new value."""
+        return self._aggregate("KSTREAM-REDUCE-", Aggregation.reduce(reducer), materialized(store), self._grouping.stream.value_serde, name)
 
     @overload
     def aggregate(
@@ -40,9 +100,10 @@ class GroupedStream(Generic[K, V]):
         aggregator: Callable[[V, A], A],
         store: StoreLike = None,
         *,
+        merger: Callable[[A, A], A] | None = None,
         value: AnySerde = None,
         name: str | None = None,
-    ) -> Table[K, A]: ...
+    ) -> Table[ResultKey, A]: ...
     @overload
     def aggregate(
         self,
@@ -50,31 +111,105 @@ class GroupedStream(Generic[K, V]):
         aggregator: Callable[[K, V, A], A],
         store: StoreLike = None,
         *,
+        merger: Callable[[K, A, A], A] | None = None,
         value: AnySerde = None,
         name: str | None = None,
-    ) -> Table[K, A]: ...
+    ) -> Table[ResultKey, A]: ...
     def aggregate(
         self,
         initializer: Callable[[], Any],
         aggregator: Callable[..., Any],
         store: StoreLike = None,
         *,
+        merger: Callable[..., Any] | None = None,
         value: AnySerde = None,
         name: str | None = None,
     ) -> Any:
-        options, aggregation = materialized(store, None, value), Aggregation(initializer, UserFunction(aggregator, 2))
-        return self._aggregate("KSTREAM-AGGREGATE-", aggregation, options, aggregate_serde(self._stream.graph, options, aggregation), name)
+        """Fold values into an aggregate. The aggregator takes (value, aggregate) or (key, value, aggregate).
+
+        It returns the new aggregate, which may be its modified argument. Returning None deletes the key. Session windows also need
+        `merger`, which combines two aggregates.
+        """
+        options, aggregation = (
+            materialized(store, None, value),
+            self._windowing.aggregation(initializer, UserFunction(aggregator, 2), merger),
+        )
+        return self._aggregate("KSTREAM-AGGREGATE-", aggregation, options, aggregate_serde(self._graph, options, aggregation), name)
 
     def _aggregate(
         self, prefix: str, aggregation: Aggregation, options: Materialized, value_serde: Serde[Any] | None, name: str | None
-    ) -> Table[K, Any]:
-        stream, graph = self._stream, self._stream.graph
-        store = table_store(graph, options, prefix, stream.key_serde, value_serde)
-        operator = StreamAggregate(store, aggregation)
-        step = ProcessorStep(graph.names.node(prefix, name), operator, is_versioned=options.history is not None)
-        if stream.needs_repartition:
-            created = graph.repartition_step(self._topic_name or store.name, stream.key_serde, stream.value_serde)
-            if self._repartition is None or self._topic_name is None:
-                self._repartition = created
-            stream = stream._through(self._repartition, stream.key_serde, stream.value_serde)
-        return Table(graph, graph.add(stream.step, step), store.key_serde, store.value_serde, stream.sources, operator=operator)
+    ) -> Table[ResultKey, Any]:
+        graph, windowing = self._graph, self._windowing
+        store = windowing.store(graph, options, prefix, self._grouping.stream.key_serde, value_serde)
+        step = windowing.step(graph.names.node(prefix, name), store, aggregation, options)
+        stream = self._grouping.partitioned_by_key(store.name)
+        graph.add(stream.step, step)
+        return Table(graph, step, windowing.key_serde(store), store.value_serde, stream.sources, operator=_table_operator(step))
+
+
+class GroupedStream(AggregatableStream[K, V, K]):
+    """The result of `group_by` and `group_by_key`."""
+
+    def __init__(self, stream: StreamHandle[K, V], topic_name: str | None) -> None:
+        super().__init__(_Grouping(stream, topic_name), _Windowing())
+
+    def windowed_by(self, windows: Windows, *, emit: Literal["update", "close"] = "update") -> AggregatableStream[K, V, Windowed[K]]:
+        """Aggregate per window. `emit="close"` produces one result per window, when stream time passes its end plus the grace period."""
+        if emit not in ("update", "close"):
+            raise TopologyError(f"emit must be 'update' or 'close', not {emit!r}")
+        return AggregatableStream(self._grouping, _Windowing(windows, emit == "close"))
+
+    @overload
+    def cogroup(self, aggregator: Callable[[V, A], A]) -> CogroupedStreams[K, A, K]: ...
+    @overload
+    def cogroup(self, aggregator: Callable[[K, V, A], A]) -> CogroupedStreams[K, A, K]: ...
+    def cogroup(self, aggregator: Callable[..., Any]) -> Any:
+        """Start an aggregation of several streams into one table, with one aggregator for each stream."""
+        return CogroupedStreams({self._grouping: UserFunction(aggregator, 2)}, _Windowing())
+
+
+class CogroupedStreams(Generic[K, A, ResultKey]):
+    def __init__(self, aggregators: dict[_Grouping, UserFunction], windowing: _Windowing) -> None:
+        self._aggregators, self._windowing = aggregators, windowing
+
+    @overload
+    def cogroup(self, stream: GroupedStream[K, V2], aggregator: Callable[[V2, A], A]) -> CogroupedStreams[K, A, ResultKey]: ...
+    @overload
+    def cogroup(self, stream: GroupedStream[K, V2], aggregator: Callable[[K, V2, A], A]) -> CogroupedStreams[K, A, ResultKey]: ...
+    def cogroup(self, stream: GroupedStream[K, Any], aggregator: Callable[..., Any]) -> Any:
+        """Add another stream."""
+        if stream._grouping in self._aggregators:
+            raise TopologyError("this grouped stream is already part of the cogroup")
+        return CogroupedStreams(self._aggregators | {stream._grouping: UserFunction(aggregator, 2)}, self._windowing)
+
+    def windowed_by(self, windows: Windows) -> CogroupedStreams[K, A, Windowed[K]]:
+        return CogroupedStreams(self._aggregators, _Windowing(windows))
+
+    def aggregate(
+        self,
+        initializer: Callable[[], A],
+        store: StoreLike = None,
+        *,
+        merger: Callable[..., A] | None = None,
+        value: AnySerde = None,
+        name: str | None = None,
+    ) -> Table[ResultKey, A]:
+        """Create the table. Session windows also need `merger`, which combines two aggregates."""
+        first, windowing, options = next(iter(self._aggregators)).stream, self._windowing, materialized(store, None, value)
+        graph, prefix = first.graph, "COGROUPKSTREAM-AGGREGATE-"
+        aggregations = [windowing.aggregation(initializer, adder, merger) for adder in self._aggregators.values()]
+        spec = windowing.store(graph, options, prefix, first.key_serde, aggregate_serde(graph, options, aggregations[0]))
+        streams = [grouping.partitioned_by_key(spec.name) for grouping in self._aggregators]
+        sources = streams[0]._copartition_with(*streams[1:])
+        steps = []
+        for number, (stream, aggregation) in enumerate(zip(streams, aggregations, strict=True)):
+            steps.append(windowing.step(graph.names.node(prefix, name, f"-cogroup-agg-{number}"), spec, aggregation, options))
+            graph.add(stream.step, steps[-1])
+        operator = CogroupMerge([_table_operator(step) for step in steps])
+        merge = graph.add(steps, ProcessorStep(graph.names.node("COGROUPKSTREAM-MERGE-", name, "-cogroup-merge"), operator))
+        return Table(graph, merge, windowing.key_serde(spec), spec.value_serde, sources, operator=operator)
+
+
+def _table_operator(step: ProcessorStep) -> TableOperator:
+    assert isinstance(step.operator, TableOperator)
+    return step.operator

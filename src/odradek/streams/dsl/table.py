@@ -2,25 +2,31 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, overload
 
-from odradek.streams.dsl.graph import ProcessorStep, RepartitionStep
+from odradek.streams.dsl.graph import GraphNode, ProcessorStep, RepartitionStep
 from odradek.streams.dsl.handles import Handle
-from odradek.streams.dsl.materialized import AnySerde, Materialized, StoreLike, materialized, table_store
+from odradek.streams.dsl.materialized import AnySerde, Materialized, StoreLike, materialized, spec_arguments, table_store
 from odradek.streams.dsl.result_serdes import aggregate_serde
 from odradek.streams.dsl.table_joins import TableJoins
+from odradek.streams.errors import TopologyError
 from odradek.streams.processors import tables
 from odradek.streams.processors.aggregates import Aggregation, TableAggregate
+from odradek.streams.processors.api import StoreDefinition
 from odradek.streams.processors.functions import UserFunction
+from odradek.streams.processors.suppress import Suppress, Suppression
+from odradek.streams.processors.table_transformer import TableTransformValues, ValueTransformer
 from odradek.streams.records import RecordMetadata
 from odradek.streams.serdes.change import ChangeSerde
 from odradek.streams.serdes.inference import inferred_serde, pair_serdes, result_type, serde_or
 from odradek.streams.serdes.primitives import LONG
 from odradek.streams.serdes.serde import Serde
 from odradek.streams.stores.store import StoreSpec
+from odradek.streams.stores.suppression_buffer import SuppressionSpec
+from odradek.streams.topology.names import checked_name
 from odradek.streams.topology.nodes import Partitioner
 
 if TYPE_CHECKING:
@@ -86,15 +92,55 @@ class Table(TableJoins[K, V]):
         spec = self._optional_store("KTABLE-MAPVALUES-", store, options, inferred)
         return self._derive("KTABLE-MAPVALUES-", name, tables.TableMapValues(self.operator, spec, UserFunction(mapper)), options, inferred)
 
+    def transform_values(
+        self,
+        supplier: Callable[[], ValueTransformer[K, V, V2]],
+        store: StoreLike = None,
+        *,
+        stores: Iterable[StoreDefinition[Any] | str] = (),
+        value: AnySerde = None,
+        name: str | None = None,
+    ) -> Table[K, V2]:
+        """Replace each value with a transformer, which can use the stores in `stores`."""
+        options = materialized(store, None, value)
+        spec = None if options.name is None else table_store(self.graph, options, "", self.key_serde, None)
+        used = [each if isinstance(each, str) else each.spec for each in stores]
+        return self._derive("KTABLE-TRANSFORMVALUES-", name, TableTransformValues(self.operator, spec, supplier), options, None, used)
+
+    def suppress(
+        self, rule: Suppression, *, name: str | None = None, logging: bool = True, topic_settings: Mapping[str, str] | None = None
+    ) -> Table[K, V]:
+        """Hold back updates according to `until_window_closes()` or `until_time_limit()`.
+
+        Both rules use stream time, so the last results of a quiet topic wait for the next record.
+        """
+        if self.step.output_is_versioned():
+            raise TopologyError("a versioned table cannot be suppressed, because that would drop versions")
+        graph, wait_ms = self.graph, _window_grace(self.step) if rule.wait_ms is None else rule.wait_ms
+        step_name = graph.names.node("KTABLE-SUPPRESS-") if name is None else checked_name(name)
+        options = Materialized(
+            name and name + "-store", logging=logging, caching=False, in_memory=True, topic_settings=topic_settings or {}
+        )
+        arguments = spec_arguments(graph, options, "KTABLE-SUPPRESS-", self.key_serde, self.value_serde)
+        operator = Suppress(self.operator, SuppressionSpec(**arguments | {"is_queryable": False}), rule, wait_ms)
+        step = graph.add(self.step, ProcessorStep(step_name, operator, is_versioned=False))
+        return Table(graph, step, self.key_serde, self.value_serde, self.sources, operator=operator)
+
     def _optional_store(self, prefix: str, store: StoreLike, options: Materialized, value_serde: Serde[Any] | None) -> StoreSpec | None:
         """As in Java, an unnamed `Materialized` uses up a number but creates no store."""
         spec = None if store is None else table_store(self.graph, options, prefix, self.key_serde, value_serde)
         return spec if spec is not None and spec.is_queryable else None
 
     def _derive(
-        self, prefix: str, name: str | None, operator: tables.TableOperator, options: Materialized, value_serde: Serde[Any] | None
+        self,
+        prefix: str,
+        name: str | None,
+        operator: tables.TableOperator,
+        options: Materialized,
+        value_serde: Serde[Any] | None,
+        stores: Iterable[StoreSpec | str] = (),
     ) -> Table[K, Any]:
-        step = ProcessorStep(self.graph.names.node(prefix, name), operator)
+        step = ProcessorStep(self.graph.names.node(prefix, name), operator, stores)
         step.is_versioned = self.step.is_versioned if operator.store is None else options.history is not None
         self.graph.add(self.step, step)
         key_serde, value_serde = serde_or(options.key, self.key_serde), serde_or(options.value, value_serde)
@@ -134,6 +180,15 @@ class Table(TableJoins[K, V]):
         self.operator.enable_old_values(True)
         key_serde, value_serde = pair_serdes(result_type(selector))
         return GroupedTable(Handle(self.graph, step, serde_or(key, key_serde), serde_or(value, value_serde), self.sources), name)
+
+
+def _window_grace(step: GraphNode) -> int:
+    """The longest grace period of the window aggregations that feed a step."""
+    if step.grace_ms is not None:
+        return step.grace_ms
+    if not step.parents:
+        raise TopologyError("until_window_closes() applies only to the results of window aggregations; use until_time_limit()")
+    return max(map(_window_grace, step.parents))
 
 
 @dataclass(eq=False)

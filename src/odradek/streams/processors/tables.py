@@ -105,13 +105,16 @@ class TableSource(TableOperator):
 class DerivedTable(TableOperator):
     """Computes each row from the parent's row with the same key. Without a store, lookups repeat that computation."""
 
+    # Whether the row function is also called with None.
+    computes_deletions = False
+
     def __init__(self, parent: TableOperator, store: StoreSpec | None) -> None:
         super().__init__(store)
         self.parent = parent
 
     @abstractmethod
     def row_function(self, node: NodeContext) -> Callable[[Any, Any], Any]:
-        """Return the function from a key and a value that is not None to the new value."""
+        """Return the function from a key and a value to the new value."""
 
     def skips_absent_rows(self) -> bool:
         return False
@@ -131,8 +134,8 @@ class DerivedTable(TableOperator):
 
             def get(key: Any, as_of: int | None = None) -> tuple[Any, int] | None:
                 row = read(key, as_of)
-                value = None if row is None else compute(key, row[0])
-                return None if row is None or value is None else (value, row[1])
+                value = None if row is None and not self.computes_deletions else compute(key, value_of(row))
+                return None if value is None else (value, -1 if row is None else row[1])
 
             return get
 
@@ -140,12 +143,12 @@ class DerivedTable(TableOperator):
 
     def __call__(self, node: NodeContext) -> Process:
         context, forward, compute, sends_old = node.context, node.forward, self.row_function(node), self.sends_old
-        skips_absent = sends_old and self.skips_absent_rows()
+        skips_absent, always = sends_old and self.skips_absent_rows(), self.computes_deletions
 
         def unmaterialized(key: Any, change: Change) -> None:
             new, old, is_latest = change
-            new = None if new is None else compute(key, new)
-            old = compute(key, old) if sends_old and old is not None else None
+            new = compute(key, new) if always or new is not None else None
+            old = compute(key, old) if sends_old and (always or old is not None) else None
             if new is not None or old is not None or not skips_absent:
                 forward(key, (new, old, is_latest))
 
@@ -154,7 +157,7 @@ class DerivedTable(TableOperator):
         read, write = self.open_store(node).read, self.writer(node)
 
         def materialized(key: Any, change: Change) -> None:
-            new = None if change[0] is None else compute(key, change[0])
+            new = compute(key, change[0]) if always or change[0] is not None else None
             old = value_of(read(key)) if sends_old else None
             if new is not None or old is not None or not skips_absent:
                 write(key, new, old, context.timestamp)

@@ -14,8 +14,8 @@ import msgspec
 from odradek.streams.durations import Duration, to_ms
 from odradek.streams.errors import TopologyError
 from odradek.streams.records import Windowed
-from odradek.streams.serdes import primitives
 from odradek.streams.serdes.json_serde import encode_json, is_json_type, json
+from odradek.streams.serdes.primitives import BOOLEAN, BYTES, DOUBLE, LONG, STRING, UUID
 from odradek.streams.serdes.registry import RegistrySerde
 from odradek.streams.serdes.serde import Serde, SerdeUse
 from odradek.streams.serdes.windowed import SessionWindowedSerde, TimeWindowedSerde
@@ -33,12 +33,12 @@ class ClientSerde(Protocol):
 SerdeLike: TypeAlias = type[T] | Serde[T]
 
 _PRIMITIVES: dict[Any, Serde[Any]] = {
-    str: primitives.STRING,
-    bytes: primitives.BYTES,
-    int: primitives.LONG,
-    float: primitives.DOUBLE,
-    bool: primitives.BOOLEAN,
-    uuid.UUID: primitives.UUID,
+    str: STRING,
+    bytes: BYTES,
+    int: LONG,
+    float: DOUBLE,
+    bool: BOOLEAN,
+    uuid.UUID: UUID,
 }
 
 
@@ -156,7 +156,7 @@ class _ByRuntimeType(Serde[Any]):
     """Writes each object with the serde of its class. It reads the class that it wrote last, which is what the test driver needs."""
 
     def __init__(self) -> None:
-        self._last: Serde[Any] = primitives.BYTES
+        self._last: Serde[Any] = BYTES
 
     def encoder(self, use: SerdeUse) -> Callable[[Any], bytes]:
         kind: Any = None

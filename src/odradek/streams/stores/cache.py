@@ -185,9 +185,15 @@ class StoreCache:
         """Flush if updates take most of the space, and forget the older half of the other entries."""
         if self._dirty_bytes > self._clean_bytes:
             self.flush()
-        clean = self._clean
-        self._clean = dict(islice(clean.items(), (len(clean) + 1) // 2, None))
-        self._clean_bytes = sum(_ENTRY_BYTES + len(key) + len(self._serialized(entry[0]) or b"") for key, entry in self._clean.items())
+        self._keep(dict(islice(self._clean.items(), (len(self._clean) + 1) // 2, None)))
+
+    def forget_before(self, first_key: bytes) -> None:
+        """Forget what was read below a key, after that range was deleted from the backend."""
+        self._keep({key: entry for key, entry in self._clean.items() if key >= first_key})
+
+    def _keep(self, entries: dict[bytes, tuple[Any, int]]) -> None:
+        self._clean = entries
+        self._clean_bytes = sum(_ENTRY_BYTES + len(key) + len(self._serialized(entry[0]) or b"") for key, entry in entries.items())
 
     def invalidate(self) -> None:
         """Forget what was read, after the backend was changed directly."""

@@ -1,0 +1,183 @@
+"""The layout that window and session stores share: entries grouped into segments by time, so that old ones expire together."""
+
+from __future__ import annotations
+
+import struct
+from abc import abstractmethod
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, replace
+from typing import Any, ClassVar, Generic, TypeVar
+
+from odradek.streams.durations import TIME_MAX
+from odradek.streams.records import RawRecord, Windowed
+from odradek.streams.stores.backend import Backend, iterate
+from odradek.streams.stores.cache import StoreCache, stored_form
+from odradek.streams.stores.store import FlushListener, StateStore, StoreContext, StoreSpec
+
+K = TypeVar("K")
+V = TypeVar("V")
+
+TIME = struct.Struct(">q")
+_SEGMENT_MS_MIN = 60_000
+# Entries start with a non-negative segment number, so they sort before the one-byte keys of metadata and before the index.
+_STREAM_TIME_KEY = b"\xfd"
+_INDEX_PREFIX = b"\xfe"
+
+
+@dataclass(kw_only=True, eq=False)
+class SegmentedSpec(StoreSpec):
+    retention_ms: int
+    # Whether the store keeps a second index by time, which emit-on-close scans.
+    is_time_indexed: bool = False
+
+    def changelog_defaults(self, additional_retention_ms: int) -> dict[str, str]:
+        return {"cleanup.policy": "compact,delete", "retention.ms": str(min(self.retention_ms + additional_retention_ms, TIME_MAX))}
+
+
+class SegmentedStore(StateStore, Generic[K, V]):
+    """A changelog key is the serialized key plus a suffix that starts with the entry's time: a window's start or a session's end.
+
+    A backend key is the segment number, the escaped key, two zero bytes and the same suffix. Escaping keeps each key's entries together
+    even if one key is a prefix of another.
+    """
+
+    suffix_bytes: ClassVar[int]
+
+    def __init__(self, spec: SegmentedSpec, context: StoreContext) -> None:
+        super().__init__(spec.name)
+        if spec.is_time_indexed:
+            context = replace(context, backend=_TimeIndexedBackend(context.backend, self))
+        self._context, self._retention_ms = context, spec.retention_ms
+        self.segment_ms = max(spec.retention_ms // 2, _SEGMENT_MS_MIN)
+        use = context.serde_use(is_key=True)
+        self.encode_key, self._decode_key = spec.key_serde.encoder(use), spec.key_serde.decoder(use)
+        self.cache = StoreCache(context, spec.value_serde, self._changelog_key, self.windowed_key)
+        saved = context.backend.get(_STREAM_TIME_KEY)
+        # The highest time of any entry. Retention is measured from it.
+        self.observed_time: int = -1 if saved is None else TIME.unpack(saved)[0]
+        self._saved_time, self._first_segment = self.observed_time, 0
+
+    @abstractmethod
+    def _bounds(self, suffix: bytes) -> tuple[int, int]:
+        """The start and end of the window that a suffix describes."""
+
+    @abstractmethod
+    def time_ordered(self, key: bytes, suffix: bytes) -> bytes:
+        """Arrange an entry's key in the order in which closed windows are emitted."""
+
+    def backend_key(self, key: bytes, time: int, suffix: bytes) -> bytes:
+        return b"".join((TIME.pack(time // self.segment_ms), key.replace(b"\0", b"\0\xff"), b"\0\0", suffix))
+
+    def split(self, backend_key: bytes) -> tuple[bytes, bytes]:
+        """Return the serialized key and the suffix."""
+        return backend_key[8 : -self.suffix_bytes - 2].replace(b"\0\xff", b"\0"), backend_key[-self.suffix_bytes :]
+
+    def _changelog_key(self, backend_key: bytes) -> bytes:
+        return b"".join(self.split(backend_key))
+
+    def windowed_key(self, backend_key: bytes) -> Windowed[K]:
+        key, suffix = self.split(backend_key)
+        return Windowed(self._decode_key(key), *self._bounds(suffix))
+
+    def _earliest_live_time(self) -> int:
+        return max(self.observed_time - self._retention_ms + 1, 0)
+
+    def _get(self, key: K, time: int, suffix: bytes) -> tuple[V, int] | None:
+        return None if time < self._earliest_live_time() else self.cache.get(self.backend_key(self.encode_key(key), time, suffix))
+
+    def _put(self, key: K, time: int, suffix: bytes, value: V | None, timestamp: int) -> None:
+        if time < 0:
+            raise ValueError(f"a window's time must not be negative, but it is {time}")
+        self.cache.put(self.backend_key(self.encode_key(key), time, suffix), value, timestamp)
+        self.observed_time = max(self.observed_time, time)
+
+    def _is_expired(self, time: int) -> bool:
+        """Whether a write is too old for the retention period, in which case it is counted as dropped."""
+        is_expired = 0 <= time < self._earliest_live_time()
+        if is_expired:
+            self._context.task.drop(self.name, "expired")
+        return is_expired
+
+    def scan_key(self, key: K, time_from: int, time_to: int, reverse: bool = False) -> Iterator[tuple[bytes, bytes]]:
+        """Iterate over the backend keys and stored values of one key, with both times inclusive."""
+        key_bytes = self.encode_key(key)
+        time_from, time_to = max(time_from, self._earliest_live_time()), min(time_to, self.observed_time)
+        if time_from > time_to:
+            return
+        segments = range(time_from // self.segment_ms, time_to // self.segment_ms + 1)
+        for segment in reversed(segments) if reverse else segments:
+            prefix = self.backend_key(key_bytes, segment * self.segment_ms, b"")
+            yield from self.cache.scan(prefix + TIME.pack(time_from), prefix + (time_to + 1).to_bytes(8), reverse)
+
+    def _scan_all(self, time_from: int, time_to: int, reverse: bool) -> Iterator[tuple[Windowed[K], V]]:
+        time_from, time_to = max(time_from, self._earliest_live_time()), min(time_to, self.observed_time)
+        if time_from > time_to:
+            return
+        for key, stored in self.cache.scan(TIME.pack(time_from // self.segment_ms), TIME.pack(time_to // self.segment_ms + 1), reverse):
+            if time_from <= TIME.unpack_from(key, len(key) - self.suffix_bytes)[0] <= time_to:
+                yield self.windowed_key(key), self.cache.decoded(stored)[0]
+
+    def items(self) -> Iterator[tuple[Windowed[K], V]]:
+        """Iterate over all windows within the retention period."""
+        return self._scan_all(0, TIME_MAX, False)
+
+    def scan_by_time(self, time_from: int) -> Iterator[tuple[int, bytes]]:
+        """Iterate over the times and backend keys in the time index. This includes expired entries, which still have to be emitted."""
+        self.cache.flush()
+        for index_key, backend_key in iterate(self._context.backend, _INDEX_PREFIX + TIME.pack(time_from), None):
+            yield TIME.unpack_from(index_key, 1)[0], backend_key
+
+    def forward_on_flush(self, listener: FlushListener, sends_old: bool) -> bool:
+        return self.cache.forward_on_flush(listener, sends_old)
+
+    def restore(self, records: Iterable[RawRecord]) -> None:
+        entries = []
+        for record in records:
+            if record.key is not None:
+                key, suffix = record.key[: -self.suffix_bytes], record.key[-self.suffix_bytes :]
+                time = TIME.unpack_from(suffix)[0]
+                self.observed_time = max(self.observed_time, time)
+                entries.append((self.backend_key(key, time, suffix), stored_form(record.value, record.timestamp_ms)))
+        self._context.backend.write(entries)
+        self.cache.invalidate()
+        self._expire()
+
+    def flush(self) -> bool:
+        had_updates = self.cache.flush()
+        self._expire()
+        return had_updates
+
+    def _expire(self) -> None:
+        backend, first_live = self._context.backend, self._earliest_live_time() // self.segment_ms
+        if self.observed_time != self._saved_time:
+            backend.put(_STREAM_TIME_KEY, TIME.pack(self.observed_time))
+            self._saved_time = self.observed_time
+        if first_live > self._first_segment:
+            backend.delete_range(b"", TIME.pack(first_live))
+            backend.delete_range(_INDEX_PREFIX, _INDEX_PREFIX + TIME.pack(first_live * self.segment_ms))
+            self._first_segment = first_live
+            self.cache.forget_before(TIME.pack(first_live))
+
+    def cache_bytes(self) -> int:
+        return self.cache.size_bytes()
+
+    def evict(self) -> None:
+        self.cache.evict()
+
+
+class _TimeIndexedBackend:
+    """Adds an index entry, whose value is the entry's backend key, to each write."""
+
+    def __init__(self, backend: Backend, store: SegmentedStore[Any, Any]) -> None:
+        self._backend, self._store = backend, store
+        self.get, self.scan, self.delete_range = backend.get, backend.scan, backend.delete_range
+
+    def put(self, key: bytes, value: bytes | None) -> None:
+        self.write([(key, value)])
+
+    def write(self, entries: Iterable[tuple[bytes, bytes | None]]) -> None:
+        store, writes = self._store, list(entries)
+        writes += [
+            (_INDEX_PREFIX + store.time_ordered(*store.split(key)), None if value is None else key) for key, value in writes if len(key) > 1
+        ]
+        self._backend.write(writes)
