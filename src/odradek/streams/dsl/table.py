@@ -122,7 +122,8 @@ class Table(TableJoins[K, V]):
             name and name + "-store", logging=logging, caching=False, in_memory=True, topic_settings=topic_settings or {}
         )
         arguments = spec_arguments(graph, options, "KTABLE-SUPPRESS-", self.key_serde, self.value_serde)
-        operator = Suppress(self.operator, SuppressionSpec(**arguments | {"is_queryable": False}), rule, wait_ms)
+        arguments["is_queryable"] = False
+        operator = Suppress(self.operator, SuppressionSpec(**arguments), rule, wait_ms)
         step = graph.add(self.step, ProcessorStep(step_name, operator, is_versioned=False))
         return Table(graph, step, self.key_serde, self.value_serde, self.sources, operator=operator)
 

@@ -42,7 +42,7 @@ class TableTransformValues(DerivedTable):
 
     def row_function(self, node: NodeContext) -> Callable[[Any, Any], Any]:
         transformer = self._supplier()
-        transformer.context = context = ProcessorContext(replace(node, forward=_reject_forwarding, children={}))
+        transformer.context = context = ProcessorContext[Any, Any](replace(node, forward=_reject_forwarding, children={}))
         # The node can be a join that looks up several tables, each with a transformer.
         node.on_start = _both(node.on_start, lambda: transformer.init(context))
         node.on_close = _both(node.on_close, transformer.close)

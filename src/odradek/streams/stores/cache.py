@@ -65,6 +65,13 @@ class StoreCache:
             return None
         return (held if self._holds_objects else self._decode(held)), entry[1]
 
+    def serialized(self, key: bytes) -> bytes | None:
+        """The value's bytes as they were written, which can differ from a new serialization if another program wrote them."""
+        if key in self._dirty:
+            return self._serialized(self._dirty[key][0])
+        stored = self._backend.get(key)
+        return None if stored is None else stored[8:]
+
     def _load(self, key: bytes) -> tuple[Any, int]:
         stored = self._backend.get(key)
         entry: tuple[Any, int] = _ABSENT

@@ -76,6 +76,9 @@ class KeyValueStore(StateStore, Generic[K, V]):
         """Return the value and its timestamp."""
         return self.cache.get(self.encode_key(key))
 
+    def serialized(self, key: K) -> bytes | None:
+        return self.cache.serialized(self.encode_key(key))
+
     def write(self, key: K, value: V | None, timestamp: int) -> bool:
         self.cache.put(self.encode_key(key), value, timestamp)
         return True

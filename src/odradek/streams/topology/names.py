@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 import sys
 from pathlib import Path
@@ -10,7 +11,7 @@ from types import FrameType
 from odradek.streams.errors import TopologyError
 
 _VALID_NAME = re.compile(r"[a-zA-Z0-9._-]{1,249}")
-_PACKAGE = str(Path(__file__).parent.parent)
+_PACKAGE = str(Path(__file__).parent.parent) + os.sep
 
 
 class NameCounter:
@@ -35,9 +36,15 @@ def checked_name(name: str) -> str:
     return name
 
 
+def _is_internal(frame: FrameType) -> bool:
+    code = frame.f_code
+    is_dataclass_constructor = code.co_filename.startswith("<") and code.co_name == "__init__"
+    return is_dataclass_constructor or code.co_filename.startswith(_PACKAGE)
+
+
 def caller_location() -> str:
     """The file and line of the innermost caller outside this package."""
     frame: FrameType | None = sys._getframe(1)
-    while frame is not None and frame.f_code.co_filename.startswith(_PACKAGE):
+    while frame is not None and _is_internal(frame):
         frame = frame.f_back
     return "" if frame is None else f"{frame.f_code.co_filename}:{frame.f_lineno}"
