@@ -24,6 +24,7 @@ from tests.simulator.cluster_simulation import plan_of, simulate_cluster, tiered
 from tests.simulator.coordinator_simulation import CoordinatedPlan, simulate_coordinators
 from tests.simulator.durability.simulation import simulate_durability
 from tests.simulator.record_simulation import SECONDS_DEFAULT, Outcome, SimulationPlan, simulate
+from tests.simulator.streams_simulation import simulate_streams
 
 SEEDS_DEFAULT = 200
 # The collector rests while a simulation runs, so what a run leaves is taken away behind every few.
@@ -46,6 +47,7 @@ SCENARIOS: Mapping[str, Callable[[int, int, int | None], Outcome]] = {
     "cluster-moments": lambda seed, seconds, lines_max: simulate_cluster_moments(seed, seconds, lines_max=lines_max),
     "durability": lambda seed, seconds, lines_max: simulate_durability(seed, seconds, lines_max=lines_max),
     "client": lambda seed, seconds, lines_max: simulate_client(seed, plan_of(seed, seconds), lines_max=lines_max),
+    "streams": lambda seed, seconds, lines_max: simulate_streams(seed, plan_of(seed, seconds), lines_max=lines_max),
     "application": lambda seed, seconds, lines_max: simulate_application(seed, plan_of(seed, seconds), lines_max=lines_max),
 }
 

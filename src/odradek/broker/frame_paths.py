@@ -6,7 +6,7 @@ Register new paths here. Frames of other APIs, and those that a path declines, g
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 
 from odradek.broker.access.client_quotas import ClientQuotas
 from odradek.broker.access.metered_path import CallLater, MeteredPath, Silence
@@ -26,7 +26,7 @@ from odradek.broker.produce.metered_path import MeteredProducePath
 from odradek.broker.produce.path import ProducePath
 from odradek.broker.produce.slow_path import ProduceSlowPath
 from odradek.broker.replicas.replication_throttle import ReplicationThrottle
-from odradek.broker.requests.frame_path import FramePath
+from odradek.broker.requests.frame_path import FramePath, LazyPath, Serve
 from odradek.broker.transactions.path import AddPartitionsToTxnPath, EndTxnPath
 from odradek.broker.transactions.transactional_produce import TransactionalProduce
 from odradek.config.broker import table as setting
@@ -36,18 +36,25 @@ from odradek.protocol.apis import API_BY_KEY
 
 if TYPE_CHECKING:
     from odradek.broker.fetch.remote_access import RemoteAccess
+    from odradek.broker.quorum.controller_channel import ControllerLine
     from odradek.broker.tiering.tiered_storage import TieredStorage
 
 
 def frame_paths(node: Node, parts: CoordinatorParts, conversions: Conversions) -> dict[int, FramePath]:
     """Return the fast paths by API key. The coordinators of `node` must already exist."""
-    produce, fetch = _produce_path(node, parts, conversions), _fetch_path(node, parts)
+    cold_reads = ColdReads(parts.loop, parts.pool)
+    remote = None if node.tiered is None else _remote_access(node, node.tiered, parts)
+    if remote is not None:
+        node.remote_times = remote.times
+    produce, fetch = _produce_path(node, parts, conversions), _fetch_path(node, parts, cold_reads, remote)
+    share = LazyPath(lambda: _share_path(node, parts, cold_reads, remote))
+    common: dict[int, FramePath] = {api_keys.FETCH: fetch, api_keys.SHARE_FETCH: share, api_keys.SHARE_ACKNOWLEDGE: share}
     if node.access is not None:
         # The other fast paths do not check ACLs, so their requests go to the guarded handlers.
-        return {api_keys.PRODUCE: GuardedProducePath(produce, node.access), api_keys.FETCH: fetch}
+        return {api_keys.PRODUCE: GuardedProducePath(produce, node.access), **common}
     return {
         api_keys.PRODUCE: produce,
-        api_keys.FETCH: fetch,
+        **common,
         api_keys.LIST_OFFSETS: ListOffsetsPath(parts.partitions),
         api_keys.OFFSET_COMMIT: CommitPath(node.groups, parts.metadata),
         api_keys.ADD_PARTITIONS_TO_TXN: AddPartitionsToTxnPath(node.transactions, parts.metadata),
@@ -79,13 +86,10 @@ def _produce_path(node: Node, parts: CoordinatorParts, conversions: Conversions)
     return ProducePath(parts.partitions, parts.appends, parts.clock, slow_path, transactional, conversions)
 
 
-def _fetch_path(node: Node, parts: CoordinatorParts) -> FetchPath:
+def _fetch_path(node: Node, parts: CoordinatorParts, cold_reads: ColdReads, remote: RemoteAccess | None) -> FetchPath:
     configuration = parts.configuration
     throttle = ReplicationThrottle.as_leader(parts.clock, node.node_id, parts.settings)
     parts.metadata.add(throttle)
-    remote = None if node.tiered is None else _remote_access(node, node.tiered, parts)
-    if remote is not None:
-        node.remote_times = remote.times
     gate: FetchGate | None = read_replicas(parts.settings[setting.REPLICA_SELECTOR_CLASS], parts.partitions, parts.metadata, node.endpoints)
     return FetchPath(
         FetchParts(
@@ -94,7 +98,7 @@ def _fetch_path(node: Node, parts: CoordinatorParts) -> FetchPath:
             metadata=parts.metadata,
             endpoints=node.endpoints,
             purgatory=parts.purgatory,
-            cold_reads=ColdReads(parts.loop, parts.pool),
+            cold_reads=cold_reads,
             clock=parts.clock,
             response_bytes_max=parts.settings[setting.FETCH_MAX_BYTES],
             throttle=throttle,
@@ -102,6 +106,28 @@ def _fetch_path(node: Node, parts: CoordinatorParts) -> FetchPath:
             gate=gate if node.access is None else GuardedReads(node.access, gate),
         )
     )
+
+
+def _share_path(node: Node, parts: CoordinatorParts, cold_reads: ColdReads, remote: RemoteAccess | None) -> Serve:
+    # A node without share consumers does not need these modules.
+    from odradek.broker.share.leaders import SharePartitionLeaders
+    from odradek.broker.share.parts import ShareParts
+    from odradek.broker.share.path import SharePath
+
+    leaders = node.share_partitions = SharePartitionLeaders(
+        ShareParts(
+            node=parts,
+            persister=node.share_state,
+            controller=cast("ControllerLine", node.controller),
+            endpoints=node.endpoints,
+            access=node.access,
+            cold_reads=cold_reads,
+            remote_fetches=None if remote is None else remote.fetches,
+            remote_times=node.remote_times,
+        )
+    )
+    parts.metadata.add(leaders)
+    return SharePath(leaders).serve
 
 
 def _remote_access(node: Node, tiered: TieredStorage, parts: CoordinatorParts) -> RemoteAccess:

@@ -33,6 +33,7 @@ OTHERS: Final = (
     "odradek.broker.logs.cleaner_runner",
     "odradek.broker.metrics.pushed_metrics",
     "odradek.broker.quorum.log_end_queries",
+    "odradek.broker.share.path",
     "odradek.broker.transactions.effects",
     "odradek.broker.transactions.markers",
     "odradek.config.client_metrics.table",

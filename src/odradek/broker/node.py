@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     from odradek.broker.quorum.producer_ids import ProducerIdSource
     from odradek.broker.quorum.raft_driver import RaftDriver
     from odradek.broker.replicas.registry import PartitionRegistry
+    from odradek.broker.share.leaders import SharePartitionLeaders
     from odradek.broker.share_state.coordinator import ShareCoordinator
     from odradek.broker.share_state.persister import StatePersister
     from odradek.broker.tiering.tiered_storage import TieredStorage
@@ -60,6 +61,8 @@ class Node:
     groups: GroupCoordinator = field(init=False)
     transactions: TransactionCoordinator = field(init=False)
     share_coordinator: ShareCoordinator = field(init=False)
+    # None until the first request of a share consumer.
+    share_partitions: SharePartitionLeaders | None = field(init=False, default=None)
     # The other brokers.
     brokers: BrokerPeers = field(init=False)
     moves: ReplicaMoves = field(init=False)

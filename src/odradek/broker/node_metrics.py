@@ -5,7 +5,7 @@ A node without a metrics address does not import the endpoint or its sources.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Iterable
 from typing import TYPE_CHECKING, final
 
 from odradek.broker.background import Background
@@ -61,6 +61,7 @@ class NodeMetrics:
         from odradek.broker.metrics.process import ProcessMetrics
         from odradek.broker.metrics.quorum import QuorumMetrics
         from odradek.broker.metrics.replicas import ReplicaMetrics
+        from odradek.broker.metrics.share_groups import share_group_families
         from odradek.broker.metrics.text import at_hand, exposition
         from odradek.broker.metrics.topics import TopicMetrics
 
@@ -76,6 +77,8 @@ class NodeMetrics:
             from odradek.broker.metrics.tiering import TieringMetrics
 
             self._sources.append(at_hand(TieringMetrics(node.tiered, node.partitions).families))
+        self._sources.append(at_hand(lambda: share_group_families(node.groups.loaded_shards(), node.share_coordinator.loaded_shards())))
+        self._sources.append(at_hand(lambda: _share_families(node)))
         node.telemetry.is_receiving = True
         self._sources.append(at_hand(lambda: node.telemetry.families(node.clock.monotonic_ms())))
         await self._endpoint.open(tasks, lambda: exposition(self._sources))
@@ -84,3 +87,11 @@ class NodeMetrics:
         """Stop serving."""
         if self._endpoint is not None:
             self._endpoint.close()
+
+
+def _share_families(node: Node) -> Iterable[Family]:
+    if node.share_partitions is None:
+        return ()
+    from odradek.broker.share.metrics import share_families
+
+    return share_families(node.share_partitions)

@@ -90,6 +90,7 @@ class FrameConnection:
         "is_over_for_this_turn",
         "is_paused",
         "listener_name",
+        "on_closed",
         "on_output",
         "outgoing",
         "outgoing_size",
@@ -127,6 +128,8 @@ class FrameConnection:
         self.frames_count = 0
         self.on_output = on_output
         self.waiting_request: WaitingRequest | None = None
+        # Called once after the transport has closed. Share sessions end with their connection.
+        self.on_closed: Callable[[FrameConnection], None] | None = None
         # Both change when the client has authenticated.
         self.handler = handler
         self.frame_size_max = frame_size_max
@@ -354,6 +357,9 @@ class FrameConnection:
         if self.waiting_request is not None:
             waiting, self.waiting_request = self.waiting_request, None
             waiting.cancel()
+        if self.on_closed is not None:
+            on_closed, self.on_closed = self.on_closed, None
+            on_closed(self)
 
 
 def _nothing_to_send() -> None:

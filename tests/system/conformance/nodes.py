@@ -36,6 +36,8 @@ _COORDINATING_SETTINGS: Final = {
     "transaction.state.log.replication.factor": "1",
     "transaction.state.log.min.isr": "1",
 }
+# Share groups are assigned immediately, and their locks can be short.
+SHARING: Final = "sharing"
 # Everything that coordinators do by the clock comes soon, and each of their topics is one partition.
 COORDINATOR_LOGS: Final = "coordinator-logs"
 EXPIRING_COORDINATOR_LOGS: Final = "expiring-coordinator-logs"
@@ -71,6 +73,12 @@ _SETTINGS_BY_FLAVOUR: Final[Mapping[str, Mapping[str, str]]] = {
         "group.consumer.max.size": "3",
         "group.consumer.assignment.interval.ms": "0",
         "transaction.abort.timed.out.transaction.cleanup.interval.ms": "100",
+    },
+    SHARING: {
+        **_COORDINATING_SETTINGS,
+        "group.share.assignment.interval.ms": "0",
+        "group.share.min.record.lock.duration.ms": "1000",
+        "share.coordinator.state.topic.num.partitions": "1",
     },
     COORDINATOR_LOGS: COORDINATOR_LOGS_SETTINGS,
     EXPIRING_COORDINATOR_LOGS: {

@@ -2,6 +2,7 @@
 
 The response is sent immediately with the throttle time (KIP-219). A throttled consumer gets an empty response and repeats the fetch. If a
 single response exceeds the quota, as a large batch can, it is sent anyway, because the consumer could not make progress otherwise.
+A throttled share consumer gets its response, because its records are already locked and its acknowledgements applied.
 Followers are exempt, because replication has separate quotas.
 
 mypyc compiles this module; it also runs interpreted.
@@ -25,6 +26,7 @@ from odradek.protocol.field_versions import FETCH_FLEXIBLE_SINCE, FETCH_REPLICA_
 from odradek.protocol.headers import decode_request_header, decode_response_header, encode_response_header
 from odradek.protocol.messages.fetch import FetchRequest, FetchResponse
 from odradek.security.quota_keys import CONSUMER_BYTE_RATE, REQUEST_PERCENTAGE
+from odradek.wire.frame_cursor import FrameCursor
 
 if TYPE_CHECKING:
     from odradek.protocol.headers import RequestHeader
@@ -84,7 +86,8 @@ class MeteredPath(FramePath):
         frame = data[start:end]
         header, position = decode_request_header(frame, 0)
         is_consumer = self._api_key == api_keys.FETCH and not _is_follower(frame, position, header)
-        if is_consumer:
+        is_share_consumer = self._api_key == api_keys.SHARE_FETCH
+        if is_consumer or is_share_consumer:
             frame = _limited(frame, position, header, self._quotas.fetch_bytes_max(connection.identity, header.client_id))
         queued_before = len(connection.outgoing)
         began_ns = time.perf_counter_ns()
@@ -96,11 +99,12 @@ class MeteredPath(FramePath):
 
         def finish(pieces: Pieces) -> Pieces:
             wait_ms = self._quotas.record(REQUEST_PERCENTAGE, connection.identity, header.client_id, spent)
-            if is_consumer:
+            if is_consumer or is_share_consumer:
                 size = sum(piece.size if isinstance(piece, FileRange) else len(piece) for piece in pieces)
                 fetch_wait_ms = self._quotas.record(CONSUMER_BYTE_RATE, connection.identity, header.client_id, size)
                 wait_ms = max(wait_ms, fetch_wait_ms)
-                if fetch_wait_ms > 0 and self._quotas.take_back(CONSUMER_BYTE_RATE, connection.identity, header.client_id, size):
+                is_droppable = is_consumer and fetch_wait_ms > 0
+                if is_droppable and self._quotas.take_back(CONSUMER_BYTE_RATE, connection.identity, header.client_id, size):
                     self._silence.keep(connection, wait_ms)
                     return self._without_records(pieces, header, is_new_session, wait_ms)
             if self._api_key in CHANGES_OF_TOPICS:
@@ -140,9 +144,9 @@ def with_throttle_time(pieces: Pieces, header: RequestHeader, wait_ms: int) -> P
         return pieces
     key, version = header.api_key, header.api_version
     first = pieces[0]
-    if key == api_keys.FETCH:
+    if key in (api_keys.FETCH, api_keys.SHARE_FETCH):
         # Patch the field in place, so that the records are not decoded.
-        position = _throttle_time_position(version)
+        position = _throttle_time_position(version if key == api_keys.FETCH else FETCH_FLEXIBLE_SINCE)
         return [first[:position] + wait_ms.to_bytes(4, "big") + first[position + 4 :], *pieces[1:]]
     response = _response_in(first, header)
     if not hasattr(response, "throttle_time_ms"):
@@ -191,5 +195,11 @@ def _begins_session(frame: bytes, position: int, header: RequestHeader) -> bool:
 def _limited(frame: bytes, position: int, header: RequestHeader, bytes_max: int) -> bytes:
     """Cap the request's `max_bytes`. It follows `max_wait_ms`, `min_bytes` and, in old versions, `replica_id`."""
     place = position + (8 if header.api_version >= FETCH_REPLICA_STATE_SINCE else 12)
+    if header.api_key == api_keys.SHARE_FETCH:
+        # Here the group id, the member id and the session epoch come first.
+        cursor = FrameCursor(frame, position, len(frame))
+        cursor.nullable_string(True)
+        cursor.nullable_string(True)
+        place = cursor.position + 12
     asked = int.from_bytes(frame[place : place + 4], "big", signed=True)
     return frame if asked <= bytes_max else frame[:place] + bytes_max.to_bytes(4, "big") + frame[place + 4 :]

@@ -13,10 +13,12 @@ from inspect import isawaitable
 from typing import TYPE_CHECKING, Any, Final
 
 from odradek.base.error_codes import ErrorCode
+from odradek.base.errors import SettingError
 from odradek.broker.access.rules import RULES, RULES_ON_CONTROLLER, Need, Rule
 from odradek.broker.handlers import guarded_topics
 from odradek.broker.handlers import unsupported as refusals
 from odradek.broker.quorum.controller_listeners import is_for_controller
+from odradek.config.group.settings import ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE, ERRORS_DEADLETTERQUEUE_TOPIC_NAME
 from odradek.config.resource_type import ResourceType
 from odradek.protocol import api_keys, apis
 from odradek.security.acl import CLUSTER_NAME, AclOperation, ResourceKind
@@ -38,6 +40,7 @@ CODE_BY_RESOURCE: Final[Mapping[ResourceKind, ErrorCode]] = {
     ResourceKind.DELEGATION_TOKEN: ErrorCode.DELEGATION_TOKEN_AUTHORIZATION_FAILED,
 }
 REFUSED: Final = "Authorization failed."
+CONFIG_CHANGES: Final = (api_keys.ALTER_CONFIGS, api_keys.INCREMENTAL_ALTER_CONFIGS)
 
 # Principals and hosts whose denied inter-node request has already been logged.
 STRANGERS_MAX: Final = 100
@@ -129,6 +132,8 @@ def _take_out(access: Access, node: Node, need: Need, request: Message, context:
             code = guarded_topics.deletion_by_name(access, node, name, context)
         else:
             code = ErrorCode.NONE if access.may(context, need.operation, kind, name) else CODE_BY_RESOURCE[kind]
+        if code is ErrorCode.NONE and kind is ResourceKind.GROUP and context.api_key in CONFIG_CHANGES:
+            code = _dead_letter_refusal(access, node, element, context)
         if code is ErrorCode.NONE:
             kept.append(element)
         else:
@@ -146,6 +151,24 @@ def _take_out(access: Access, node: Node, need: Need, request: Message, context:
         responses.append(response)
     setattr(request, list_name, kept)
     return responses
+
+
+def _dead_letter_refusal(access: Access, node: Node, resource: Any, context: RequestContext) -> ErrorCode:
+    """Require WRITE on a share group's dead letter topic to set it or to have records copied there. Brokers write to it as themselves."""
+    topic_setting, copy_setting = ERRORS_DEADLETTERQUEUE_TOPIC_NAME, ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE
+    given = [config for config in resource.configs if config.value is not None]
+    topics = [config.value for config in given if config.name == topic_setting.name]
+    if any(config.name == copy_setting.name for config in given):
+        topics = topics or [node.image.configs.of(ResourceType.GROUP, resource.resource_name).get(topic_setting.name, "")]
+    for text in topics:
+        try:
+            topic = topic_setting.parse(text)
+        except SettingError:
+            # The controller rejects the value.
+            continue
+        if topic and not access.may(context, AclOperation.WRITE, ResourceKind.TOPIC, topic):
+            return ErrorCode.TOPIC_AUTHORIZATION_FAILED
+    return ErrorCode.NONE
 
 
 def _list_name(need: Need, context: RequestContext) -> str:

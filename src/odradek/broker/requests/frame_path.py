@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
+from collections.abc import Callable
+from typing import final
 
 from mypy_extensions import i64
 
@@ -21,3 +23,24 @@ class FramePath(ABC):
         Raises:
             ProtocolViolation: the frame is malformed; nothing was changed.
         """
+
+
+Serve = Callable[[FrameConnection, bytes], None]
+
+
+@final
+class LazyPath(FramePath):
+    """Passes every frame to a function that `load` returns for the first one. A node that never gets the API does not import its code."""
+
+    __slots__ = ("_load", "_serve")
+
+    def __init__(self, load: Callable[[], Serve]) -> None:
+        self._load = load
+        self._serve: Serve | None = None
+
+    def handle(self, connection: FrameConnection, data: bytes, start: i64, end: i64) -> bool:
+        serve = self._serve
+        if serve is None:
+            serve = self._serve = self._load()
+        serve(connection, data[start:end])
+        return True

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from odradek.config.declaration import CLUSTER_WIDE, HIGH, INERT, LOW, integer, listing, short, string
+from odradek.config.declaration import CLUSTER_WIDE, HIGH, INERT, LOW, boolean, integer, listing, short, string
 from odradek.config.validators import Elements
 
 GROUP_SHARE_SESSION_TIMEOUT_MS = integer(
@@ -178,6 +178,24 @@ GROUP_SHARE_PERSISTER_CLASS_NAME = string(
     "org.apache.kafka.server.share.persister.DefaultStatePersister",
     "The Java class that keeps the state of share groups.",
     effect=INERT,
+    internal=True,
+)
+
+
+ERRORS_DEADLETTERQUEUE_AUTO_CREATE_TOPICS_ENABLE = boolean(
+    "errors.deadletterqueue.auto.create.topics.enable",
+    False,
+    "Whether the broker creates a share group's dead letter topic if it does not exist.",
+    scope=CLUSTER_WIDE,
+    internal=True,
+)
+
+
+ERRORS_DEADLETTERQUEUE_TOPIC_NAME_PREFIX = string(
+    "errors.deadletterqueue.topic.name.prefix",
+    "dlq.",
+    "The prefix that the dead letter topics of share groups must have; empty allows any name.",
+    scope=CLUSTER_WIDE,
     internal=True,
 )
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 from odradek.config.broker import group_settings as broker
 from odradek.config.broker import share_group_settings as broker_share
 from odradek.config.broker import streams_group_settings as broker_streams
-from odradek.config.declaration import boolean, inherited, string
+from odradek.config.declaration import boolean, inherited, integer, string
+from odradek.config.group.dead_letter_topic import DeadLetterTopicName
 from odradek.config.group.offset_reset import OffsetResetStrategy
 from odradek.config.validators import OneOf
 
@@ -25,6 +26,22 @@ CONSUMER_SESSION_TIMEOUT_MS = inherited(
     "consumer.session.timeout.ms",
     broker.GROUP_CONSUMER_SESSION_TIMEOUT_MS,
     "A member of this consumer group that sends no heartbeat for this long is removed.",
+)
+
+# The dead letter queue (KIP-1191) and the redelivery backoff are not in Apache Kafka 4.3, so DescribeConfigs lists them only if set.
+ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE = boolean(
+    "errors.deadletterqueue.copy.record.enable",
+    False,
+    "Whether this share group's dead letter records contain the original key and value in addition to the headers that locate them.",
+    internal=True,
+)
+
+ERRORS_DEADLETTERQUEUE_TOPIC_NAME = string(
+    "errors.deadletterqueue.topic.name",
+    "",
+    "The topic for records that this share group rejects or that reach its delivery limit; empty for none.",
+    validator=DeadLetterTopicName(),
+    internal=True,
 )
 
 SHARE_ASSIGNMENT_INTERVAL_MS = inherited(
@@ -72,6 +89,24 @@ SHARE_RECORD_LOCK_DURATION_MS = inherited(
     broker_share.GROUP_SHARE_RECORD_LOCK_DURATION_MS,
     "How long a consumer of this share group holds the lock on a record before the record is redelivered.",
     minimum=1000,
+)
+
+SHARE_REDELIVERY_BACKOFF_MAX_MS = integer(
+    "share.redelivery.backoff.max.ms",
+    60_000,
+    "The maximum delay before this share group redelivers a record.",
+    minimum=1,
+    maximum=3_600_000,
+    internal=True,
+)
+
+SHARE_REDELIVERY_BACKOFF_MS = integer(
+    "share.redelivery.backoff.ms",
+    0,
+    "The delay before this share group redelivers a record for the first time. It doubles with each attempt; 0 disables it.",
+    minimum=0,
+    maximum=3_600_000,
+    internal=True,
 )
 
 SHARE_RENEW_ACKNOWLEDGE_ENABLE = boolean(

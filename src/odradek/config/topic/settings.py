@@ -23,6 +23,10 @@ COMPRESSION_ZSTD_LEVEL = inherited("compression.zstd.level", log.COMPRESSION_ZST
 
 DELETE_RETENTION_MS = inherited("delete.retention.ms", log.LOG_CLEANER_DELETE_RETENTION_MS)
 
+ERRORS_DEADLETTERQUEUE_GROUP_ENABLE = boolean(
+    "errors.deadletterqueue.group.enable", False, "Whether share groups may use this topic as their dead letter queue.", internal=True
+)
+
 FILE_DELETE_DELAY_MS = inherited("file.delete.delay.ms", log.LOG_SEGMENT_DELETE_DELAY_MS)
 
 FLUSH_MESSAGES = inherited("flush.messages", log.LOG_FLUSH_INTERVAL_MESSAGES)

@@ -1,0 +1,52 @@
+"""The acknowledgement batches of ShareFetch and ShareAcknowledge, and the checks that need no partition state."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from itertools import groupby
+from typing import Final, Protocol
+
+# The offset has no record that the consumer can see: it was compacted away, or is a transaction marker.
+GAP: Final = 0
+ACCEPT: Final = 1
+RELEASE: Final = 2
+REJECT: Final = 3
+# Extends the acquisition lock (KIP-1222).
+RENEW: Final = 4
+
+
+class AcknowledgementBatch(Protocol):
+    """A range of offsets with one type for all of them, or one type for each."""
+
+    first_offset: int
+    last_offset: int
+    acknowledge_types: list[int]
+
+
+def are_well_formed(batches: Sequence[AcknowledgementBatch], *, may_renew: bool) -> bool:
+    """Whether the batches are in ascending order and have a valid type for each offset."""
+    type_max = RENEW if may_renew else REJECT
+    previous_offset = -1
+    for batch in batches:
+        types = batch.acknowledge_types
+        if not previous_offset <= batch.first_offset <= batch.last_offset:
+            return False
+        if len(types) != 1 and len(types) != batch.last_offset - batch.first_offset + 1:
+            return False
+        if min(types) < GAP or max(types) > type_max:
+            return False
+        previous_offset = batch.last_offset
+    return True
+
+
+def typed_ranges(batch: AcknowledgementBatch) -> Iterator[tuple[int, int, int]]:
+    """Yield the first offset, the last offset and the type of each range of the batch that has one type."""
+    types = batch.acknowledge_types
+    first_offset = batch.first_offset
+    if len(types) == 1:
+        yield first_offset, batch.last_offset, types[0]
+        return
+    for acknowledge_type, same in groupby(types):
+        end_offset = first_offset + len(list(same))
+        yield first_offset, end_offset - 1, acknowledge_type
+        first_offset = end_offset

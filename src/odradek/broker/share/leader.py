@@ -1,0 +1,328 @@
+"""Drives one share partition on the leader of its topic partition: loads its state, stores its transitions, and runs its timer.
+
+Waiting fetches are parked with this object as their key. It is closed for good when the leadership ends, when the share coordinator fences
+it, or when no member of the group has a session here and no work is left. The next fetch then loads the state again.
+
+Unlike Kafka, a new share partition stores its start offset before it delivers anything. Otherwise a group that starts at `latest` would
+skip the records that arrive between its first fetch and a leader change.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Hashable, Sequence
+from functools import partial
+from typing import Final, final
+
+from odradek.base.error_codes import NO_ERROR, ErrorCode
+from odradek.base.errors import RequestRefused
+from odradek.broker.replicas.partition import Partition
+from odradek.broker.requests.later import Later
+from odradek.broker.requests.purgatory import Parking
+from odradek.broker.share.acknowledgements import AcknowledgementBatch
+from odradek.broker.share.acquisition import AcquiredRange, Demand
+from odradek.broker.share.dead_letter_queue import DeadLetterFailure, DeadLetterQueue
+from odradek.broker.share.in_flight import ACQUIRED, Run
+from odradek.broker.share.log_reader import LogReader, Source
+from odradek.broker.share.parts import ShareParts
+from odradek.broker.share.rules import DeliveryRules
+from odradek.broker.share.share_partition import NEVER, NO_OFFSET, NOTHING_IN_FLIGHT, RETRY_MS, SharePartition, Transition, state_batches
+from odradek.broker.share.start_offset import initial_start_offset
+from odradek.coordinator.shard import Refusal
+from odradek.coordinator.share.state import UNSET, ShareKey, StateUpdate
+from odradek.net.output import FileRange
+
+log = logging.getLogger("odradek.broker.share")
+
+Written = Callable[[Refusal | None], None]
+
+# The count is an int32 on the wire. Only a gap in a compacted log can make it larger.
+COMPLETE_COUNT_MAX: Final = 0x7FFF_FFFF
+
+# What a client gets for the share coordinator's errors. Any other is UNKNOWN_SERVER_ERROR (`SharePartition.fetchPersisterError`).
+CLIENT_ERRORS: Final = {
+    ErrorCode.NOT_COORDINATOR: ErrorCode.COORDINATOR_NOT_AVAILABLE,
+    ErrorCode.COORDINATOR_NOT_AVAILABLE: ErrorCode.COORDINATOR_NOT_AVAILABLE,
+    ErrorCode.COORDINATOR_LOAD_IN_PROGRESS: ErrorCode.COORDINATOR_NOT_AVAILABLE,
+    ErrorCode.GROUP_ID_NOT_FOUND: ErrorCode.GROUP_ID_NOT_FOUND,
+    ErrorCode.UNKNOWN_TOPIC_OR_PARTITION: ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
+    ErrorCode.FENCED_LEADER_EPOCH: ErrorCode.NOT_LEADER_OR_FOLLOWER,
+    ErrorCode.FENCED_STATE_EPOCH: ErrorCode.NOT_LEADER_OR_FOLLOWER,
+}
+# After these errors the state in memory is obsolete. INVALID_REQUEST means that the stored state has been deleted.
+FENCING_ERRORS: Final = frozenset(
+    {
+        ErrorCode.FENCED_LEADER_EPOCH,
+        ErrorCode.FENCED_STATE_EPOCH,
+        ErrorCode.GROUP_ID_NOT_FOUND,
+        ErrorCode.INVALID_REQUEST,
+        ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
+    }
+)
+
+
+@final
+class SharePartitionLeader:
+    """`state` is None until it is loaded and after `close`. `load_error` is set if loading has failed."""
+
+    def __init__(
+        self, key: ShareKey, partition: Partition, parts: ShareParts, on_idle: Callable[[SharePartitionLeader], None], backoffs: list[Run]
+    ) -> None:
+        """`on_idle` is called when this closes, and when its background work pauses. `backoffs` come from an earlier instance."""
+        self.key = key
+        self.partition = partition
+        self.leader_epoch = partition.leader_epoch
+        self.state: SharePartition | None = None
+        self.load_error = NO_ERROR
+        self.is_closed = False
+        self._parts = parts
+        self._clock = parts.node.clock
+        self._purgatory = parts.node.purgatory
+        self._on_idle: Callable[[SharePartitionLeader], None] | None = on_idle
+        self._reader: LogReader | None = LogReader(partition, parts.cold_reads, parts.remote_fetches, self._purgatory, self._wake)
+        self._earlier_backoffs = backoffs
+        self._state_epoch = 0
+        # The loads, state writes and dead letter writes in progress.
+        self._work_count = 0
+        self._timer: Parking | None = None
+        self._timer_ms = NEVER
+        # When the next dead letter write may start; NEVER while one is in progress.
+        self._dead_letters_ms = 0
+        self._dead_letter_problem = ""
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether a read or write of the state, or a write to the dead letter queue, is in progress."""
+        return self._work_count > 0
+
+    @property
+    def is_reading(self) -> bool:
+        """Whether records are being loaded from the disk or from remote storage."""
+        return self._reader is not None and self._reader.is_loading
+
+    @property
+    def backoffs(self) -> list[Run]:
+        return self._earlier_backoffs if self.state is None else self.state.backoffs()
+
+    # Loading and closing
+
+    def load(self) -> None:
+        """Start reading the state from the share coordinator."""
+        self._work_count += 1
+        self._parts.persister.spawn(self._load())
+
+    async def _load(self) -> None:
+        error = ErrorCode.UNKNOWN_SERVER_ERROR
+        try:
+            state = await self._stored_state()
+            error = NO_ERROR
+        except RequestRefused as refused:
+            error = refused.code
+            return
+        finally:
+            if error != NO_ERROR:
+                self.load_error = error
+                self.close()
+        if not self.is_closed:
+            state.resume_backoffs(self._earlier_backoffs)
+            self._earlier_backoffs = []
+            self.state = state
+        self._finish_work()
+
+    async def _stored_state(self) -> SharePartition:
+        parts = self._parts
+        try:
+            stored = await parts.persister.read(self.key, self.leader_epoch)
+        except RequestRefused as refused:
+            raise RequestRefused(_client_error(refused.code)) from refused
+        self._state_epoch = stored.state_epoch
+        start_offset = stored.start_offset
+        if start_offset == UNSET:
+            start_offset = await initial_start_offset(parts, self.partition, parts.rules_of(self.key.group_id).offset_reset)
+            written: Later[Refusal | None] = Later()
+            parts.persister.write(self.key, StateUpdate(stored.state_epoch, self.leader_epoch, start_offset, 0, ()), written.give)
+            if refusal := await written:
+                raise RequestRefused(_client_error(refusal.code))
+        return SharePartition(start_offset, stored.batches)
+
+    def check_leadership(self) -> None:
+        """Close if this node has stopped leading the partition, or if another node may have led it in between."""
+        partition = self.partition
+        if partition.refusal(-1, is_leader_required=True) != NO_ERROR or partition.leader_epoch > self.leader_epoch + 1:
+            self.close()
+        else:
+            self.leader_epoch = partition.leader_epoch
+
+    def close(self) -> None:
+        """Forget the state and its locks. Writes in progress still report their outcome."""
+        on_idle, self._on_idle = self._on_idle, None
+        if on_idle is None:
+            return
+        self.is_closed = True
+        self.state = self._reader = None
+        if self._timer is not None:
+            self._timer.cancel()
+        on_idle(self)
+        self._wake()
+
+    def _wake(self) -> None:
+        self._purgatory.complete(self)
+
+    def _finish_work(self) -> None:
+        self._work_count -= 1
+        self._schedule()
+        self._wake()
+        if not self._work_count and self._on_idle is not None:
+            self._on_idle(self)
+
+    # Fetching
+
+    def fetch_offset(self, rules: DeliveryRules) -> int:
+        """Return the offset of the next record to deliver, or NO_OFFSET if nothing can be acquired now."""
+        state = self.state
+        if state is None:
+            return NO_OFFSET
+        offset = state.fetch_offset(rules)
+        log_start_offset = self.partition.log.log_start_offset
+        if offset == NO_OFFSET or offset >= log_start_offset:
+            return offset
+        state.on_log_start(log_start_offset)
+        # The share coordinator needs the new start offset to report the lag.
+        self._store([])
+        return state.fetch_offset(rules)
+
+    def open(self, offset: int, rules: DeliveryRules) -> Source | None:
+        """Like `LogReader.open`."""
+        return None if self._reader is None else self._reader.open(offset, rules.is_read_committed)
+
+    def acquire(
+        self, demand: Demand, rules: DeliveryRules, source: Source, offset: int, bytes_max: int, *, at_least_one: bool
+    ) -> tuple[list[AcquiredRange], FileRange | None] | None:
+        """Lock records from `source`, and return them with their batches. Returns None if there was nothing to read.
+
+        The result is empty if all the records that were read are aborted or compacted away.
+
+        Raises:
+            RequestRefused: the log cannot be read.
+        """
+        state, reader = self.state, self._reader
+        if state is None or reader is None:
+            return None
+        last_wanted = partial(state.last_offset_wanted, records_max=demand.records_max, rules=rules)
+        scan = reader.scan(source, offset, last_wanted, bytes_max, at_least_one=at_least_one, is_committed=rules.is_read_committed)
+        if scan is None:
+            return None
+        acquired = state.acquire(demand, scan.batches, rules, self._clock.monotonic_ms())
+        if not acquired:
+            return acquired, None
+        self._schedule()
+        return acquired, scan.range_of(acquired[0][0], acquired[-1][1])
+
+    # Ending deliveries
+
+    def acknowledge(self, member_id: str, batches: Sequence[AcknowledgementBatch], rules: DeliveryRules, then: Written) -> None:
+        """Apply well-formed acknowledgements. `then` gets their outcome once it is durable, possibly before this returns."""
+        if self.state is None:
+            then(Refusal(ErrorCode.INVALID_RECORD_STATE, NOTHING_IN_FLIGHT))
+            return
+        try:
+            transition = self.state.acknowledge(member_id, batches, rules, self._clock.monotonic_ms())
+        except RequestRefused as refused:
+            then(Refusal(refused.code, refused.message))
+            return
+        if transition:
+            self._store(transition, then)
+        else:
+            self._schedule()
+            then(None)
+
+    def release_member(self, member_id: str, rules: DeliveryRules) -> None:
+        """Release the records of a member whose session has ended."""
+        if self.state is not None and (transition := self.state.release_member(member_id, rules)):
+            self._store(transition)
+
+    def _store(self, transition: Transition, then: Written | None = None) -> None:
+        assert self.state is not None, "only a loaded share partition has transitions"
+        records = self.state.records
+        complete_count = min(records.complete_count, COMPLETE_COUNT_MAX)
+        update = StateUpdate(self._state_epoch, self.leader_epoch, records.start_offset, complete_count, state_batches(transition))
+        self._work_count += 1
+        self._parts.persister.write(self.key, update, partial(self._on_stored, transition, then))
+
+    def _on_stored(self, transition: Transition, then: Written | None, refusal: Refusal | None) -> None:
+        state = self.state
+        if state is not None:
+            if refusal is None:
+                state.commit(transition, self._parts.rules_of(self.key.group_id), self._clock.monotonic_ms())
+            elif refusal.code in FENCING_ERRORS:
+                self.close()
+            else:
+                state.roll_back(transition, self._clock.monotonic_ms())
+        self._finish_work()
+        if then is not None:
+            then(None if refusal is None else Refusal(_client_error(refusal.code), refusal.message))
+
+    # The timer
+
+    def _schedule(self) -> None:
+        """Start a dead letter write that is due, and arm the timer for the next deadline."""
+        state = self.state
+        if state is None:
+            return
+        deadline_ms = state.deadline_ms
+        if state.has_dead_letters:
+            if self._dead_letters_ms <= self._clock.monotonic_ms():
+                self._dead_letters_ms = NEVER
+                self._work_count += 1
+                self._parts.persister.spawn(self._write_dead_letters(state))
+            deadline_ms = min(deadline_ms, self._dead_letters_ms)
+        if deadline_ms < self._timer_ms:
+            if self._timer is not None:
+                self._timer.cancel()
+            self._timer_ms = deadline_ms
+            self._timer = self._purgatory.park(self, (), deadline_ms, is_limited=False)
+
+    def try_complete(self, key: Hashable) -> bool:
+        """Never called: the timer waits for no key."""
+        return False
+
+    def expire(self) -> None:
+        """Handle the timer."""
+        self._timer, self._timer_ms = None, NEVER
+        if self.state is None:
+            return
+        transition = self.state.expire(self._parts.rules_of(self.key.group_id), self._clock.monotonic_ms())
+        if transition:
+            self._parts.counts.expired_locks += sum(run.size for run in transition if run.previous_state == ACQUIRED)
+            self._store(transition)
+        self._schedule()
+        self._wake()
+
+    # The dead letter queue
+
+    async def _write_dead_letters(self, state: SharePartition) -> None:
+        """Write one batch of the waiting records, and archive those. After a failure they keep waiting."""
+        pause_ms = RETRY_MS
+        try:
+            waiting = state.dead_letters()
+            if waiting and not self.is_closed:
+                rules = self._parts.rules_of(self.key.group_id)
+                queue = DeadLetterQueue(self._parts, self.key.group_id, self.partition, rules)
+                # If the group's dead letter queue has been turned off, the records are archived as in any group without one.
+                written = await queue.write(waiting) if rules.dead_letter_topic else waiting
+                if not self.is_closed:
+                    self._store([run for it in written for run in state.on_dead_lettered(it.first_offset, it.last_offset)])
+            pause_ms, self._dead_letter_problem = 0, ""
+        except DeadLetterFailure as failure:
+            self._parts.counts.failed_dead_letter_writes += 1
+            if str(failure) != self._dead_letter_problem:
+                self._dead_letter_problem = str(failure)
+                extra = {"group": self.key.group_id, "partition": str(self.partition.topic_partition), "reason": str(failure)}
+                log.warning("records cannot be written to the dead letter queue; they stay in flight and are retried", extra=extra)
+        finally:
+            self._dead_letters_ms = self._clock.monotonic_ms() + pause_ms
+            self._finish_work()
+
+
+def _client_error(code: ErrorCode) -> ErrorCode:
+    return CLIENT_ERRORS.get(code, ErrorCode.UNKNOWN_SERVER_ERROR)

@@ -1,0 +1,78 @@
+"""The node components that share partition leaders use, and the rules of each share group."""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Final
+
+from odradek.broker.share.rules import DeliveryRules
+from odradek.config.group import table as group_setting
+from odradek.config.resource_type import ResourceType
+
+if TYPE_CHECKING:
+    from odradek.broker.access.permissions import Access
+    from odradek.broker.cluster_view.client_endpoints import ClientEndpoints
+    from odradek.broker.coordinators.parts import CoordinatorParts
+    from odradek.broker.fetch.cold_reads import ColdReads
+    from odradek.broker.fetch.remote_fetch import RemoteFetches
+    from odradek.broker.fetch.remote_times import RemoteTimes
+    from odradek.broker.quorum.controller_channel import ControllerDoor
+    from odradek.broker.share_state.persister import StatePersister
+    from odradek.config.settings import Settings
+
+RULES_CACHED_MAX: Final = 1_000
+
+
+@dataclass(slots=True)
+class ShareCounts:
+    """Counters for the metrics. `acknowledged` counts records by acknowledgement type."""
+
+    acknowledged: Counter[int] = field(default_factory=Counter)
+    expired_locks: int = 0
+    dead_letters: int = 0
+    failed_dead_letter_writes: int = 0
+
+
+@dataclass(slots=True, kw_only=True, eq=False)
+class ShareParts:
+    """`access` is None without an authorizer. The two remote readers are None without tiered storage."""
+
+    node: CoordinatorParts
+    persister: StatePersister
+    controller: ControllerDoor
+    endpoints: ClientEndpoints
+    access: Access | None
+    cold_reads: ColdReads
+    remote_fetches: RemoteFetches | None
+    remote_times: RemoteTimes | None
+    counts: ShareCounts = field(default_factory=ShareCounts)
+    _rules_by_group: dict[str, DeliveryRules] = field(default_factory=dict)
+    _cached_for: tuple[object, object] = (None, None)
+
+    def rules_of(self, group_id: str) -> DeliveryRules:
+        """Return the group's current rules."""
+        configs, broker = self.node.metadata.image.configs, self.node.configuration.current
+        cache = self._rules_by_group
+        if configs is not self._cached_for[0] or broker is not self._cached_for[1] or len(cache) > RULES_CACHED_MAX:
+            self._cached_for = (configs, broker)
+            cache.clear()
+        rules = cache.get(group_id)
+        if rules is None:
+            rules = cache[group_id] = _rules(group_setting.effective_group_values(configs.of(ResourceType.GROUP, group_id), broker))
+        return rules
+
+
+def _rules(values: Settings) -> DeliveryRules:
+    return DeliveryRules(
+        lock_duration_ms=values[group_setting.SHARE_RECORD_LOCK_DURATION_MS],
+        delivery_count_limit=values[group_setting.SHARE_DELIVERY_COUNT_LIMIT],
+        record_locks_max=values[group_setting.SHARE_PARTITION_MAX_RECORD_LOCKS],
+        is_renew_enabled=values[group_setting.SHARE_RENEW_ACKNOWLEDGE_ENABLE],
+        is_read_committed=values[group_setting.SHARE_ISOLATION_LEVEL] == "read_committed",
+        offset_reset=values[group_setting.SHARE_AUTO_OFFSET_RESET],
+        backoff_ms=values[group_setting.SHARE_REDELIVERY_BACKOFF_MS],
+        backoff_max_ms=values[group_setting.SHARE_REDELIVERY_BACKOFF_MAX_MS],
+        dead_letter_topic=values[group_setting.ERRORS_DEADLETTERQUEUE_TOPIC_NAME],
+        copies_dead_letters=values[group_setting.ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE],
+    )

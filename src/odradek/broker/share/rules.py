@@ -1,0 +1,29 @@
+"""The settings of one share group that the leader of a share partition applies."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Final
+
+# The exponent is capped so that a corrupt delivery count cannot build a huge number.
+DOUBLINGS_MAX: Final = 32
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DeliveryRules:
+    """The defaults are Kafka's. An empty `dead_letter_topic` and a `backoff_ms` of 0 turn those features off."""
+
+    lock_duration_ms: int = 30_000
+    delivery_count_limit: int = 5
+    record_locks_max: int = 2_000
+    is_renew_enabled: bool = True
+    is_read_committed: bool = False
+    offset_reset: str = "latest"
+    backoff_ms: int = 0
+    backoff_max_ms: int = 60_000
+    dead_letter_topic: str = ""
+    copies_dead_letters: bool = False
+
+    def backoff_after(self, delivery_count: int) -> int:
+        """Return the delay in milliseconds between a record's failed delivery number `delivery_count` and its next one."""
+        return min(self.backoff_ms << min(max(delivery_count - 1, 0), DOUBLINGS_MAX), self.backoff_max_ms)

@@ -1,0 +1,323 @@
+"""The state machine of a share partition: the delivery state of one topic partition for one share group (KIP-932).
+
+    AVAILABLE -> ACQUIRED -> ACKNOWLEDGED                       accepted
+                          -> (BACKING_OFF ->) AVAILABLE         released, or the lock expired
+                          -> (ARCHIVING ->) ARCHIVED            rejected, or the delivery limit is reached
+
+It is pure: the time and the group's rules are arguments. An acquisition is not stored. Every change out of ACQUIRED or ARCHIVING is a
+`Transition`, which the caller stores with the share coordinator and then passes to `commit` or `roll_back`. Until then its records can be
+neither acquired nor acknowledged, and the start offset does not pass them. A record is therefore redelivered only after its previous
+delivery has been counted durably, and an acknowledgement below the start offset can be confirmed without a write.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import Final, final
+
+from odradek.base.error_codes import ErrorCode
+from odradek.base.errors import RequestRefused
+from odradek.broker.share.acknowledgements import ACCEPT, GAP, REJECT, RENEW, AcknowledgementBatch, typed_ranges
+from odradek.broker.share.acquisition import AcquiredRange, Acquisition, Demand, FetchedBatches, without_aborted
+from odradek.broker.share.in_flight import (
+    ACKNOWLEDGED,
+    ACQUIRED,
+    ARCHIVED,
+    ARCHIVING,
+    AVAILABLE,
+    BACKING_OFF,
+    DEAD_LETTERED,
+    NO_MEMBER,
+    WRITING,
+    InFlightRecords,
+    Run,
+    is_complete,
+)
+from odradek.broker.share.rules import DeliveryRules
+from odradek.coordinator.share.state import StateBatch
+
+# The runs that one state write changes.
+Transition = list[Run]
+
+NO_OFFSET: Final = -1
+NEVER: Final = 1 << 62
+# The delay before the leader repeats a failed state write that no client will repeat.
+RETRY_MS: Final = 1_000
+
+# Kafka's error messages.
+NOTHING_IN_FLIGHT: Final = "Batch record not found. The request batch offsets are not found in the cache."
+FIRST_PAST_END: Final = "Batch record not found. The first offset in request is past acquired records."
+LAST_PAST_END: Final = "Batch record not found. The last offset in request is past acquired records."
+BATCH_NOT_ACQUIRED: Final = "The batch cannot be acknowledged. The batch is not in the acquired state."
+OFFSET_NOT_ACQUIRED: Final = "The offset cannot be acknowledged. The offset is not acquired."
+RENEW_DISABLED: Final = "Renewing acquisition locks is not enabled for the group."
+
+
+@final
+class SharePartition:
+    """`deadline_ms` is never later than the next time at which `expire` has work."""
+
+    __slots__ = ("_available_from", "deadline_ms", "has_dead_letters", "records")
+
+    def __init__(self, start_offset: int, stored: Iterable[StateBatch] = ()) -> None:
+        """`stored` is the share coordinator's state: sorted batches that do not overlap.
+
+        Raises:
+            RequestRefused: the stored state is invalid.
+        """
+        self.records = records = InFlightRecords(start_offset)
+        for first_offset, last_offset, state, delivery_count in stored:
+            if not records.end_offset <= first_offset <= last_offset or state not in (AVAILABLE, ACKNOWLEDGED, ARCHIVING, ARCHIVED):
+                raise RequestRefused(ErrorCode.UNKNOWN_SERVER_ERROR, f"The stored share state is invalid at offset {first_offset}.")
+            if first_offset > records.end_offset:
+                records.append(Run(records.end_offset, first_offset - 1, AVAILABLE, 0, 0))
+            records.append(Run(first_offset, last_offset, state, delivery_count, last_offset - first_offset + 1))
+        records.advance()
+        self.deadline_ms = NEVER
+        # May be true although no record is ARCHIVING; `dead_letters` corrects it.
+        self.has_dead_letters = any(run.state == ARCHIVING for run in records.runs)
+        # No record below this offset is available.
+        self._available_from = start_offset
+
+    # Acquiring
+
+    def fetch_offset(self, rules: DeliveryRules) -> int:
+        """Return the offset of the next record to deliver, or NO_OFFSET if none is available and the in-flight limit is reached."""
+        records = self.records
+        if self._available_from < records.end_offset:
+            runs = records.runs
+            for index in range(max(records.index_of(self._available_from), 0), len(runs)):
+                if runs[index].state == AVAILABLE:
+                    self._available_from = runs[index].first_offset
+                    return self._available_from
+        self._available_from = records.end_offset
+        return records.end_offset if records.end_offset - records.start_offset < rules.record_locks_max else NO_OFFSET
+
+    def last_offset_wanted(self, first_offset: int, records_max: int, rules: DeliveryRules) -> int:
+        """Return the highest offset that `acquire` needs to see if the fetched batches start at `first_offset`."""
+        records = self.records
+        room = rules.record_locks_max - (records.end_offset - records.start_offset)
+        left = min(records_max, room) if room > 0 else records_max
+        last_offset = first_offset
+        if self._available_from < records.end_offset:
+            runs = records.runs
+            for index in range(max(records.index_of(max(first_offset, self._available_from)), 0), len(runs)):
+                run = runs[index]
+                if run.state != AVAILABLE or run.last_offset < first_offset:
+                    continue
+                begin = max(run.first_offset, first_offset)
+                last_offset = run.batch_offset + run.batch_size - 1 if run.batch_size else min(run.last_offset, begin + left - 1)
+                left -= run.last_offset - begin + 1
+                if left <= 0:
+                    return last_offset
+        return max(first_offset, records.end_offset) + left - 1 if room > 0 else last_offset
+
+    def acquire(self, demand: Demand, batches: FetchedBatches, rules: DeliveryRules, now_ms: int) -> list[AcquiredRange]:
+        """Lock records for a member. `batches` were read from `fetch_offset`, and there is at least one."""
+        records = self.records
+        fetch_offset = self.fetch_offset(rules)
+        if fetch_offset == NO_OFFSET:
+            return []
+        room = rules.record_locks_max - (records.end_offset - records.start_offset)
+        if batches.first_offsets[0] > fetch_offset:
+            # Compaction has removed the offsets in between.
+            fetch_offset = batches.first_offsets[0]
+            records.skip_to(fetch_offset, (AVAILABLE,))
+        deadline_ms = now_ms + rules.lock_duration_ms
+        records_max = min(demand.records_max, room) if room > 0 else demand.records_max
+        acquisition = Acquisition(records, batches, demand, records_max, deadline_ms, rules.delivery_count_limit)
+        if fetch_offset < records.end_offset:
+            acquisition.take_available(fetch_offset, batches.last_offsets[-1])
+        if room > 0:
+            acquisition.take_new()
+        acquired = acquisition.acquired
+        if batches.aborted:
+            for first_offset, last_offset in batches.aborted:
+                records.archive(first_offset, last_offset, (ACQUIRED, AVAILABLE))
+            records.advance()
+            acquired = without_aborted(acquired, batches.aborted)
+        if acquired and deadline_ms < self.deadline_ms:
+            self.deadline_ms = deadline_ms
+        return acquired
+
+    def on_log_start(self, log_start_offset: int) -> None:
+        """Archive the records that retention or DeleteRecords has removed. Those that wait for the dead letter queue keep waiting."""
+        self.records.skip_to(log_start_offset, (AVAILABLE, ACQUIRED, BACKING_OFF))
+
+    # Ending a delivery
+
+    def acknowledge(self, member_id: str, batches: Sequence[AcknowledgementBatch], rules: DeliveryRules, now_ms: int) -> Transition:
+        """Apply well-formed acknowledgements: all of them, or none. Offsets below the start offset are ignored.
+
+        Raises:
+            RequestRefused: the member does not hold one of the records.
+        """
+        records = self.records
+        ended_offset = NO_OFFSET
+        for batch in batches:
+            if batch.last_offset >= records.start_offset:
+                self._check_held(member_id, batch, rules)
+                if batch.first_offset == ended_offset:
+                    raise RequestRefused(ErrorCode.INVALID_RECORD_STATE, OFFSET_NOT_ACQUIRED)
+                ended_offset = NO_OFFSET if batch.acknowledge_types[-1] == RENEW else batch.last_offset
+        transition: Transition = []
+        for batch in batches:
+            for first_offset, last_offset, acknowledge_type in typed_ranges(batch):
+                for run in records.isolate(first_offset, last_offset, (ACQUIRED,)):
+                    if acknowledge_type == RENEW:
+                        run.deadline_ms = now_ms + rules.lock_duration_ms
+                        self.deadline_ms = min(self.deadline_ms, run.deadline_ms)
+                    else:
+                        run.is_rejected = acknowledge_type == REJECT
+                        transition.append(self._begin(run, _state_after(acknowledge_type, run, rules)))
+        return transition
+
+    def _check_held(self, member_id: str, batch: AcknowledgementBatch, rules: DeliveryRules) -> None:
+        records = self.records
+        runs = records.runs
+        if not runs:
+            raise RequestRefused(ErrorCode.INVALID_RECORD_STATE, NOTHING_IN_FLIGHT)
+        if batch.last_offset >= records.end_offset:
+            raise RequestRefused(ErrorCode.INVALID_REQUEST, FIRST_PAST_END if batch.first_offset >= records.end_offset else LAST_PAST_END)
+        for index in range(max(records.index_of(batch.first_offset), 0), len(runs)):
+            run = runs[index]
+            if run.first_offset > batch.last_offset:
+                break
+            if run.state != ACQUIRED or run.member_id != member_id:
+                raise RequestRefused(ErrorCode.INVALID_RECORD_STATE, _why_not_held(run))
+        if not rules.is_renew_enabled and RENEW in batch.acknowledge_types:
+            raise RequestRefused(ErrorCode.INVALID_RECORD_STATE, RENEW_DISABLED)
+
+    def release_member(self, member_id: str, rules: DeliveryRules) -> Transition:
+        """Release the records of a member whose share session has ended."""
+        held = [run for run in self.records.runs if run.state == ACQUIRED and run.member_id == member_id]
+        return [self._take_away(run, rules) for run in held]
+
+    def expire(self, rules: DeliveryRules, now_ms: int) -> Transition:
+        """End the locks and backoffs that are due, and retry failed writes."""
+        transition: Transition = []
+        self.deadline_ms = NEVER
+        for run in self.records.runs:
+            if run.state not in (ACQUIRED, BACKING_OFF, DEAD_LETTERED):
+                continue
+            if run.deadline_ms > now_ms:
+                self.deadline_ms = min(self.deadline_ms, run.deadline_ms)
+            elif run.state == ACQUIRED:
+                transition.append(self._take_away(run, rules))
+            elif run.state == DEAD_LETTERED:
+                transition.append(self._begin(run, ARCHIVED))
+            else:
+                self._make_available(run)
+        return transition
+
+    def _take_away(self, run: Run, rules: DeliveryRules) -> Run:
+        run.member_id = NO_MEMBER
+        run.is_rejected = False
+        return self._begin(run, _state_after_failure(run, rules))
+
+    # The dead letter queue
+
+    def dead_letters(self) -> list[Run]:
+        """Return the runs that wait for the dead letter queue. They stay unchanged until they are passed to `on_dead_lettered`."""
+        waiting = [run for run in self.records.runs if run.state == ARCHIVING]
+        self.has_dead_letters = bool(waiting)
+        return waiting
+
+    def on_dead_lettered(self, first_offset: int, last_offset: int) -> Transition:
+        """Archive the waiting records of the range, which are now in the dead letter queue."""
+        transition = self.records.isolate(first_offset, last_offset, (ARCHIVING,))
+        for run in transition:
+            run.state = DEAD_LETTERED
+            self._begin(run, ARCHIVED)
+        return transition
+
+    # State writes
+
+    def _begin(self, run: Run, next_state: int) -> Run:
+        run.previous_state = run.state
+        run.next_state = next_state
+        run.state = WRITING
+        if is_complete(next_state):
+            self.records.complete_count += run.size
+        return run
+
+    def commit(self, transition: Transition, rules: DeliveryRules, now_ms: int) -> None:
+        """Finish a transition that the share coordinator has stored."""
+        for run in transition:
+            run.state = run.next_state
+            run.member_id = NO_MEMBER
+            if run.state == ARCHIVING:
+                self.has_dead_letters = True
+            elif run.state == AVAILABLE:
+                backoff_ms = rules.backoff_after(run.delivery_count)
+                if backoff_ms:
+                    self._back_off(run, now_ms + backoff_ms)
+                else:
+                    self._make_available(run)
+        self.records.advance()
+
+    def roll_back(self, transition: Transition, now_ms: int) -> None:
+        """Undo a transition that could not be stored. A member keeps its lock and may acknowledge again; `expire` retries the others."""
+        for run in transition:
+            if is_complete(run.next_state):
+                self.records.complete_count -= run.size
+            run.state = run.previous_state
+            if run.member_id == NO_MEMBER:
+                run.deadline_ms = now_ms + RETRY_MS
+            self.deadline_ms = min(self.deadline_ms, run.deadline_ms)
+
+    def _make_available(self, run: Run) -> None:
+        run.state = AVAILABLE
+        self._available_from = min(self._available_from, run.first_offset)
+
+    # Backoff
+
+    def _back_off(self, run: Run, deadline_ms: int) -> None:
+        run.state = BACKING_OFF
+        run.deadline_ms = deadline_ms
+        self.deadline_ms = min(self.deadline_ms, deadline_ms)
+
+    def backoffs(self) -> list[Run]:
+        """Return the runs that wait for their redelivery."""
+        return [run for run in self.records.runs if run.state == BACKING_OFF]
+
+    def resume_backoffs(self, backoffs: Iterable[Run]) -> None:
+        """Continue the `backoffs` of an earlier instance. The share coordinator does not store them."""
+        for earlier in backoffs:
+            for run in self.records.isolate(earlier.first_offset, earlier.last_offset, (AVAILABLE,)):
+                if run.delivery_count == earlier.delivery_count:
+                    self._back_off(run, earlier.deadline_ms)
+
+
+def state_batches(transition: Transition) -> tuple[StateBatch, ...]:
+    """Return what the share coordinator must store for a transition. Adjacent runs with the same outcome are merged."""
+    batches: list[StateBatch] = []
+    for run in transition:
+        first_offset = run.first_offset
+        if batches and batches[-1][1:] == (first_offset - 1, run.next_state, run.delivery_count):
+            first_offset = batches.pop().first_offset
+        batches.append(StateBatch(first_offset, run.last_offset, run.next_state, run.delivery_count))
+    return tuple(batches)
+
+
+def _state_after(acknowledge_type: int, run: Run, rules: DeliveryRules) -> int:
+    if acknowledge_type == ACCEPT:
+        return ACKNOWLEDGED
+    if acknowledge_type == GAP:
+        return ARCHIVED
+    if acknowledge_type == REJECT:
+        return ARCHIVING if rules.dead_letter_topic else ARCHIVED
+    return _state_after_failure(run, rules)
+
+
+def _state_after_failure(run: Run, rules: DeliveryRules) -> int:
+    if run.delivery_count < rules.delivery_count_limit:
+        return AVAILABLE
+    return ARCHIVING if rules.dead_letter_topic else ARCHIVED
+
+
+def _why_not_held(run: Run) -> str:
+    is_whole_batch = run.size == run.batch_size
+    if run.state == ACQUIRED and run.member_id != NO_MEMBER:
+        return "Member is not the owner of batch record" if is_whole_batch else "Member is not the owner of offset"
+    return BATCH_NOT_ACQUIRED if is_whole_batch else OFFSET_NOT_ACQUIRED
