@@ -9,6 +9,7 @@ import pytest
 
 from odradek.net import http_client
 from odradek.net.http_client import HttpClient
+from tests.connect.scripted_http import ScriptedServer
 
 
 @contextmanager
@@ -49,3 +50,11 @@ def test_redirect_is_returned_and_not_followed():
         response = client.request("GET", "/", None, {})
 
     assert (response.status, response.headers["location"]) == (307, "/elsewhere")
+
+
+def test_proxy_gets_the_whole_url():
+    with ScriptedServer() as proxy:
+        client = HttpClient("registry.invalid", 8081, is_tls=False, timeout_s=30, proxy=("127.0.0.1", int(proxy.url.rpartition(":")[2])))
+        client.request("GET", "/subjects", None, {})
+
+    assert [(one.path, one.headers["host"]) for one in proxy.asked] == [("http://registry.invalid:8081/subjects", "registry.invalid:8081")]

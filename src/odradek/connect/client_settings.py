@@ -44,11 +44,20 @@ class ClientSettings:
         table = _TABLES[kind]
         plain = {name: text for name, text in self.worker.items() if name in table and name not in _NOT_FOR_CLIENTS}
         beside = {name: text for name, text in _below(f"{kind}.", self.worker).items() if name in table}
-        return plain | dict(needed) | beside | _below(f"{kind}.override.", self.connector)
+        return plain | dict(needed) | beside | _without_monitoring(_below(f"{kind}.override.", self.connector))
 
 
 # Worker settings that share their names with unrelated client settings.
 _NOT_FOR_CLIENTS: Final = frozenset({"group.id", "session.timeout.ms", "heartbeat.interval.ms", "client.id"})
+
+
+def _without_monitoring(settings: Mapping[str, str]) -> dict[str, str]:
+    """Remove Confluent's monitoring interceptors, which only send metrics to Control Center. Validation warns about their settings."""
+    kept = {name: text for name, text in settings.items() if not name.startswith("confluent.monitoring.interceptor.")}
+    classes = [
+        one for one in kept.pop("interceptor.classes", "").replace(",", " ").split() if not one.startswith("io.confluent.monitoring.")
+    ]
+    return kept | ({"interceptor.classes": ",".join(classes)} if classes else {})
 
 
 def _below(prefix: str, settings: Mapping[str, str]) -> dict[str, str]:

@@ -40,10 +40,15 @@ class HttpClient:
         timeout_s: float,
         connect_timeout_s: float | None = None,
         tls: ssl.SSLContext | None = None,
+        proxy: tuple[str, int] | None = None,
         reuses_connections: bool = False,
     ) -> None:
         self._host, self._port = host, port
         self._is_tls, self._tls = is_tls, tls
+        self._proxy = proxy
+        # A proxy gets plain requests with the whole URL as their target, and tunnels TLS.
+        authority = (f"[{host}]" if ":" in host else host) + ("" if port is None else f":{port}")
+        self._target_prefix = f"http://{authority}" if proxy is not None and not is_tls else ""
         self._timeout_s = timeout_s
         self._connect_timeout_s = timeout_s if connect_timeout_s is None else connect_timeout_s
         self._idle_max = IDLE_CONNECTIONS_MAX if reuses_connections else 0
@@ -61,7 +66,7 @@ class HttpClient:
                 reused = self._idle.pop() if self._idle else None
             connection = reused or self._connect()
             try:
-                connection.request(method, target, body, dict(headers))
+                connection.request(method, self._target_prefix + target, body, dict(headers))
                 response = connection.getresponse()
                 content = response.read(RESPONSE_BYTES_MAX + 1)
                 if len(content) > RESPONSE_BYTES_MAX:
@@ -86,11 +91,14 @@ class HttpClient:
             connection.close()
 
     def _connect(self) -> HTTPConnection:
+        host, port = self._proxy or (self._host, self._port)
         connection: HTTPConnection
         if self._is_tls:
-            connection = HTTPSConnection(self._host, self._port, timeout=self._connect_timeout_s, context=self._tls)
+            connection = HTTPSConnection(host, port, timeout=self._connect_timeout_s, context=self._tls)
+            if self._proxy is not None:
+                connection.set_tunnel(self._host, self._port)
         else:
-            connection = HTTPConnection(self._host, self._port, timeout=self._connect_timeout_s)
+            connection = HTTPConnection(host, port, timeout=self._connect_timeout_s)
         connection.connect()
         connection.sock.settimeout(self._timeout_s)
         return connection

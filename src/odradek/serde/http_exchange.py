@@ -91,6 +91,7 @@ class HttpExchange:
         patience: Patience,
         tls: ssl.SSLContext | None,
         rng: random.Random,
+        proxy: tuple[str, int] | None = None,
         sleep: Callable[[float], None] = time.sleep,
     ) -> None:
         self._addresses = list(addresses)
@@ -107,6 +108,7 @@ class HttpExchange:
                 timeout_s=patience.read_s,
                 connect_timeout_s=patience.connect_s,
                 tls=tls,
+                proxy=proxy,
                 reuses_connections=True,
             )
             for address in addresses

@@ -62,10 +62,14 @@ class RegistryClient:
         }
         rows = load_client_settings(setting.REGISTRY_SETTINGS, given)
         addresses = [parse_registry_address(one) for one in rows[setting.SCHEMA_REGISTRY_URL]]
+        proxy_host, proxy_port = rows[setting.PROXY_HOST].strip(), rows[setting.PROXY_PORT]
+        if bool(proxy_host) is not (proxy_port > 0):
+            raise Misuse("proxy.host and proxy.port must be set together")
         self._exchange = HttpExchange(
             addresses,
             _authorization(rows, token),
             headers=_headers(rows),
+            proxy=(proxy_host, proxy_port) if proxy_host else None,
             patience=Patience(
                 connect_s=rows[setting.HTTP_CONNECT_TIMEOUT_MS] / 1_000,
                 read_s=rows[setting.HTTP_READ_TIMEOUT_MS] / 1_000,

@@ -27,6 +27,8 @@ BEARER_AUTH_LOGICAL_CLUSTER = optional_string("bearer.auth.logical.cluster", "Th
 BEARER_AUTH_IDENTITY_POOL_ID = optional_string("bearer.auth.identity.pool.id", "The identity pool that a token belongs to.")
 HTTP_CONNECT_TIMEOUT_MS = integer("http.connect.timeout.ms", 10_000, "The timeout for opening a connection.", minimum=1)
 HTTP_READ_TIMEOUT_MS = integer("http.read.timeout.ms", 30_000, "How long the client waits for a response.", minimum=1)
+PROXY_HOST = string("proxy.host", "", "The host of an HTTP proxy for requests to the registry.", importance=LOW)
+PROXY_PORT = integer("proxy.port", -1, "The port of that proxy.", minimum=-1, maximum=65_535)
 MAX_RETRIES = integer(
     "max.retries", 3, "The maximum number of retries when the registry is temporarily unavailable.", minimum=0, maximum=100
 )
@@ -47,6 +49,8 @@ REGISTRY_SETTINGS: Mapping[str, Setting[object]] = {
         BEARER_AUTH_IDENTITY_POOL_ID,
         HTTP_CONNECT_TIMEOUT_MS,
         HTTP_READ_TIMEOUT_MS,
+        PROXY_HOST,
+        PROXY_PORT,
         MAX_RETRIES,
         RETRIES_WAIT_MS,
         RETRIES_MAX_WAIT_MS,

@@ -88,7 +88,7 @@ class ClickHouseSink(SinkConnector[ClickHouseSettings]):
         "auto.evolve": Unsupported("the connector does not alter tables", ("false",)),
         "proxyType": Unsupported("proxies are not implemented", ("IGNORE", "DIRECT")),
         "jdbcConnectionProperties": Unsupported(
-            "use ssl, tls.* and clickhouseSettings", ("?ssl=true", "?sslmode=STRICT", "?ssl=true&sslmode=strict")
+            "use ssl, tls.* and clickhouseSettings", ("?ssl=true", "sslmode=STRICT", "?sslmode=STRICT", "?ssl=true&sslmode=strict")
         ),
         "ssl_socket_sni": Unsupported("the server name is always hostname"),
     }

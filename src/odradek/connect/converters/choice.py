@@ -42,6 +42,7 @@ CONVERTERS: Final[Mapping[str, str]] = {
     "io.confluent.connect.avro.AvroConverter": "odradek.connect.converters.avro_converter:AvroConverter",
     "io.confluent.connect.protobuf.ProtobufConverter": "odradek.connect.converters.protobuf_converter:ProtobufConverter",
     "io.confluent.connect.json.JsonSchemaConverter": "odradek.connect.converters.json_schema_converter:JsonSchemaConverter",
+    "io.debezium.converters.CloudEventsConverter": "odradek.connect.converters.cloud_events:CloudEventsConverter",
     SIMPLE_HEADER: "odradek.connect.converters.header_text:SimpleHeaderConverter",
 }
 

@@ -30,4 +30,8 @@ def findings_of(connector: ConnectorClass, config: Mapping[str, str], chain_sett
     is_sink = issubclass(connector, SinkConnector)
     definitions = (*definitions_of(SinkSettings if is_sink else SourceSettings), *definitions_of(connector.settings_class))
     implemented = [*(one.name for one in definitions), *_DELEGATED, *(() if is_sink else _DELEGATED_BY_SOURCES), *chain_settings]
-    return classify(config, implemented, {**_IGNORED, **connector.ignored_settings}, connector.unsupported_settings)
+    findings = classify(config, implemented, {**_IGNORED, **connector.ignored_settings}, connector.unsupported_settings)
+    for name, text in config.items():
+        if ".override.confluent.monitoring." in name or (name.endswith(".interceptor.classes") and "io.confluent.monitoring." in text):
+            findings.warnings[name] = f"{name} has no effect: Confluent's monitoring interceptors are not run; use the worker's /metrics"
+    return findings

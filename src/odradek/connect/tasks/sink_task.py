@@ -158,7 +158,7 @@ class SinkTask:
                 break
             except RetriableError as error:
                 self._being_written = {}
-                pause_s = error.retry_s if error.retry_s is not None else min(RETRY_S * 2**attempt, RETRY_S_MAX)
+                pause_s = error.retry_s if error.retry_s is not None else min(RETRY_S * 2 ** min(attempt, 30), RETRY_S_MAX)
                 log.warning("a connector is retrying", extra={"task": str(self._plan.id), "reason": str(error), "pause_s": pause_s})
                 await self._busy(self._signals.pause_s(pause_s))
                 attempt += 1

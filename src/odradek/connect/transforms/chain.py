@@ -28,6 +28,7 @@ from odradek.connect.transforms.restructuring import Flatten, ValueToKey
 from odradek.connect.transforms.routing import DropHeaders, Filter, HeaderFrom, InsertHeader, RegexRouter, TimestampRouter
 from odradek.connect.transforms.third_party import THIRD_PARTY
 from odradek.connect.transforms.timestamps import TimestampConverter
+from odradek.connect.transforms.timezones import TimezoneConverter
 
 ENTRY_POINTS: Final = "odradek.connect.transforms"
 PACKAGE: Final = "org.apache.kafka.connect.transforms."
@@ -47,6 +48,7 @@ OF_RECORDS: Final[Mapping[str, Callable[[Any], Transformation]]] = {
     "InsertHeader": InsertHeader,
     "RegexRouter": RegexRouter,
     "TimestampRouter": TimestampRouter,
+    "TimezoneConverter": TimezoneConverter,
     "UnwrapFromEnvelope": ExtractNewRecordState,  # its name before Debezium 0.10
     "ValueToKey": ValueToKey,
 }
@@ -54,6 +56,7 @@ _DEBEZIUM_PACKAGES: Final = {
     "ByLogicalTableRouter": "io.debezium.transforms.",
     "EventRouter": "io.debezium.transforms.outbox.",
     "ExtractNewRecordState": "io.debezium.transforms.",
+    "TimezoneConverter": "io.debezium.transforms.",
     "UnwrapFromEnvelope": "io.debezium.transforms.",
 }
 PREDICATES: Final[Mapping[str, Callable[[Any], Predicate]]] = {

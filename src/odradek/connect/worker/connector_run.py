@@ -84,7 +84,7 @@ class ConnectorRun:
                 await self._divide(connector)
             except Exception as error:  # any connector error
                 end_if_cancelled(error)
-                pause_s = min(FIRST_PAUSE_S * 2**attempt, PAUSE_S_MAX)
+                pause_s = min(FIRST_PAUSE_S * 2 ** min(attempt, 30), PAUSE_S_MAX)
                 log.warning(
                     "a connector failed to generate its task configurations",
                     extra={"connector": self._id.connector, "reason": str(error), "pause_s": pause_s},

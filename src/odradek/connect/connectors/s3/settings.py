@@ -27,6 +27,15 @@ class BucketSettings(TlsSettings):
     )
     aws_access_key_id: str | None = setting("The access key ID; taken from the environment if unset.", default=None)
     aws_secret_access_key: Password | None = setting("The secret access key.", default=None)
+    s3_credentials_provider_class: str = setting(
+        "Set it to io.confluent.connect.s3.auth.AwsAssumeRoleCredentialsProvider to assume an IAM role.", default="", importance=LOW
+    )
+    s3_credentials_provider_sts_role_arn: str = setting("The IAM role to assume.", default="", importance=LOW)
+    s3_credentials_provider_sts_role_session_name: str = setting("The name of the role session.", default="odradek", importance=LOW)
+    s3_credentials_provider_sts_role_external_id: str = setting("The external ID that the role requires.", default="", importance=LOW)
+    s3_credentials_provider_sts_region: str = setting("The region of STS; s3.region if unset.", default="", importance=LOW)
+    s3_credentials_provider_aws_access_key_id: str = setting("Replaces aws.access.key.id for STS.", default="", importance=LOW)
+    s3_credentials_provider_aws_secret_access_key: Password | None = setting("The secret of that key.", default=None, importance=LOW)
     s3_path_style_access_enabled: bool = setting(
         "Whether the bucket name is in the URL's path instead of its host name.", default=True, importance=LOW
     )
@@ -97,10 +106,7 @@ IGNORED: Final[Mapping[str, str]] = {
            "it configures a feature that is not supported"),
 }  # fmt: skip
 UNSUPPORTED: Final[Mapping[str, Unsupported]] = {
-    "s3.credentials.provider.*": Unsupported(
-        "credentials come from aws.access.key.id or from the worker's environment",
-        ("com.amazonaws.auth.DefaultAWSCredentialsProviderChain", "software.amazon.awssdk.auth.credentials.DefaultCredentialsProvider"),
-    ),
+    "s3.credentials.provider.*": Unsupported("it configures a credentials provider that is not supported"),
     "s3.object.tagging": Unsupported("objects are not tagged", ("false",)),
     "enable.conditional.writes": Unsupported("an object that is written again is overwritten", ("false",)),
     "s3.schema.partition.affix.type": Unsupported("paths do not contain the schema name", ("NONE",)),

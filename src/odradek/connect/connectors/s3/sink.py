@@ -18,6 +18,7 @@ from typing import ClassVar, Final, final
 
 from odradek.base.errors import SettingError
 from odradek.base.identifiers import TopicPartition
+from odradek.connect.connectors.s3.assumed_role import assume_role_arguments
 from odradek.connect.connectors.s3.folders import Folders
 from odradek.connect.connectors.s3.formats import ObjectFormat, format_named
 from odradek.connect.connectors.s3.settings import IGNORED, UNSUPPORTED, S3Settings
@@ -65,6 +66,7 @@ class S3Sink(SinkConnector[S3Settings]):
             "headers.format.class": lambda: format_named(settings.headers_format_class, is_compressed=False),
             "partitioner.class": lambda: Folders(settings, lambda: 0),
             "s3.ssea.name": lambda: encryption_options(settings),
+            "s3.credentials.provider.class": lambda: assume_role_arguments(settings),
             "tls.mode": lambda: client_options(settings),
         }
         problems = {}

@@ -16,6 +16,7 @@ from itertools import islice
 from typing import Any, ClassVar, Final, NamedTuple, final
 
 from odradek.base.errors import SettingError
+from odradek.connect.connectors.s3.assumed_role import assume_role_arguments
 from odradek.connect.connectors.s3.formats import format_named
 from odradek.connect.connectors.s3.object_reading import values_in
 from odradek.connect.connectors.s3.settings import UNSUPPORTED, BucketSettings
@@ -90,7 +91,13 @@ class S3Source(SourceConnector[S3SourceSettings]):
     async def validate(cls, settings: S3SourceSettings) -> Mapping[str, str]:
         """Check the format, the topic mapping, encryption and TLS."""
         problems = {}
-        checks = {"format.class": _suffix, "topic.regex.list": _topic_rules, "s3.ssea.name": encryption_options, "tls.mode": client_options}
+        checks = {
+            "format.class": _suffix,
+            "topic.regex.list": _topic_rules,
+            "s3.ssea.name": encryption_options,
+            "tls.mode": client_options,
+            "s3.credentials.provider.class": assume_role_arguments,
+        }
         for name, check in checks.items():
             try:
                 check(settings)

@@ -10,6 +10,7 @@ from urllib.parse import quote
 
 from odradek.base.errors import Misuse, OdradekError, SettingError
 from odradek.base.install_hint import install_command
+from odradek.connect.connectors.s3.assumed_role import credential_provider
 from odradek.connect.connectors.s3.settings import BucketSettings
 from odradek.connect.connectors.tls import Tls
 from odradek.tables.object_stores import OBJECT_SCHEMES, object_store
@@ -60,12 +61,12 @@ def store_of(settings: BucketSettings) -> Any:
     except ImportError as error:
         raise Misuse(f"the S3 connectors need obstore: {install_command('tiered')}") from error
     url = settings.store_url or ""
-    given = {
-        "endpoint": url or None,
+    keys = {
         "access_key_id": settings.aws_access_key_id,
         "secret_access_key": settings.aws_secret_access_key and str.__str__(settings.aws_secret_access_key),
-        **encryption_options(settings),
     }
+    provider = credential_provider(settings)
+    given = {"endpoint": url or None, **({"credential_provider": provider} if provider else keys), **encryption_options(settings)}
     http: Any = client_options(settings)
     if url.startswith("file://"):
         return LocalStore(f"{url.removeprefix('file://')}/{settings.s3_bucket_name}", mkdir=True)
