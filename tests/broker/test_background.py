@@ -101,7 +101,7 @@ def test_what_is_kept_begins_again_after_a_failure(caplog: pytest.LogCaptureFixt
 
     asyncio.run(run())
     assert failing.begun_count == 3
-    assert [record.getMessage() for record in caplog.records] == ["background work failed and begins again"] * 2
+    assert [record.getMessage() for record in caplog.records] == ["background task failed; restarting it"] * 2
 
 
 def test_what_fails_while_it_is_cancelled_does_not_begin_again() -> None:
@@ -136,7 +136,7 @@ def test_what_is_done_once_fails_alone(caplog: pytest.LogCaptureFixture) -> None
         assert not neighbour.cancelled()
 
     asyncio.run(run())
-    assert [record.getMessage() for record in caplog.records] == ["background work failed and is given up"]
+    assert [record.getMessage() for record in caplog.records] == ["background task failed and was abandoned"]
 
 
 @pytest.mark.parametrize(("name", "error"), [("controller", ValueError("a mistake")), ("heartbeats", NodeMustEnd("the last directory"))])

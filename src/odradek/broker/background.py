@@ -29,10 +29,10 @@ PAUSE_S: Final = 1.0
 class Consequence(Enum):
     """What happens when a task or callback fails unexpectedly."""
 
-    NODE_ENDS = "the node ends"
-    BEGINS_AGAIN = "it is logged, and done again"
-    GIVEN_UP = "it is logged, and what the part was for is given up"
-    RAISED = "whoever waits for it gets the exception, and decides"
+    NODE_ENDS = "the node shuts down"
+    BEGINS_AGAIN = "the failure is logged, and the task restarts"
+    GIVEN_UP = "the failure is logged, and the task is abandoned"
+    RAISED = "the exception is raised to the caller that awaits the task"
 
 
 @final
@@ -47,83 +47,85 @@ class Failure:
 AGAIN, GIVEN_UP, RAISED = Consequence.BEGINS_AGAIN, Consequence.GIVEN_UP, Consequence.RAISED
 
 TASKS: Final[Mapping[str, Failure]] = {
-    "controller": Failure(Consequence.NODE_ENDS, "the metadata log took a part of a change, or none and will not take another"),
+    "controller": Failure(Consequence.NODE_ENDS, "the metadata log holds a partial change, or rejects all further changes"),
     "controller registration": Failure(AGAIN, "clients find this controller a second later"),
-    "processes of brokers": Failure(AGAIN, "a broker that has ended is fenced a second later"),
+    "processes of brokers": Failure(AGAIN, "a broker that has exited is fenced a second later"),
     "unclean recovery": Failure(AGAIN, "a partition without a complete replica gets its leader a second later"),
-    "heartbeats": Failure(AGAIN, "the controller hears of this node a second later"),
-    "log directories": Failure(AGAIN, "nothing: the watch looks at all directories when it begins"),
-    "follower fetcher": Failure(AGAIN, "replicas that follow one broker are copied a second later"),
-    "start of a tiered replica": Failure(GIVEN_UP, "nothing: the next fetch of the replica begins it anew"),
-    "in-sync replicas": Failure(AGAIN, "a follower leaves or joins the replicas in sync a second later"),
-    "directory assignments": Failure(AGAIN, "the controller learns a second later where a replica lies"),
+    "heartbeats": Failure(AGAIN, "the controller receives this node's heartbeat a second later"),
+    "log directories": Failure(AGAIN, "nothing: the watcher checks all directories when it starts"),
+    "follower fetcher": Failure(AGAIN, "replication from one broker resumes a second later"),
+    "start of a tiered replica": Failure(GIVEN_UP, "nothing: the replica's next fetch restarts it"),
+    "in-sync replicas": Failure(AGAIN, "the ISR shrinks or expands a second later"),
+    "directory assignments": Failure(AGAIN, "the controller learns a replica's directory a second later"),
     "log housekeeping": Failure(AGAIN, "retention, flushes and checkpoints come a second later"),
-    "log cleaner": Failure(AGAIN, "compaction begins a second later"),
+    "log cleaner": Failure(AGAIN, "compaction starts a second later"),
     "compaction of a log": Failure(GIVEN_UP, "one log is compacted later"),
     "timed flush": Failure(AGAIN, "flush.ms is exceeded by a second"),
-    "loading of a coordinator": Failure(GIVEN_UP, "one partition's groups or transactions, until this node leads it anew"),
-    "move between log directories": Failure(GIVEN_UP, "one replica stays in the log directory in which it is"),
+    "loading of a coordinator": Failure(GIVEN_UP, "one partition's groups or transactions, until this node is elected its leader again"),
+    "move between log directories": Failure(GIVEN_UP, "one replica stays in its current log directory"),
     "tiered storage": Failure(AGAIN, "segments are copied to the remote store and deleted there a second later"),
-    "tiering": Failure(GIVEN_UP, "one look at a partition's remote segments, until the next"),
-    "remote log metadata": Failure(GIVEN_UP, "what one broker leads of __remote_log_metadata is read with the next look"),
+    "tiering": Failure(GIVEN_UP, "one check of a partition's remote segments, until the next interval"),
+    "remote log metadata": Failure(GIVEN_UP, "one broker's partitions of __remote_log_metadata are read at the next poll"),
     "tables": Failure(AGAIN, "Iceberg tables of topics are brought up to date a second later"),
-    "audit": Failure(AGAIN, "lines that were about to be written are missing, and the next one does not say so"),
+    "audit": Failure(AGAIN, "pending lines are lost, and the next line does not report the gap"),
     "re-authentication": Failure(GIVEN_UP, "one request to another node times out, and the connection is reopened"),
     "response": Failure(GIVEN_UP, "one request has no response"),
-    "transaction": Failure(GIVEN_UP, "one step of a transaction, which its client or its timeout takes again"),
+    "transaction": Failure(GIVEN_UP, "one step of a transaction, which the client or the timeout retries"),
     "share state": Failure(GIVEN_UP, "one call to a share coordinator fails, and its client or group retries"),
-    "metrics": Failure(GIVEN_UP, "one look at the metrics"),
+    "metrics": Failure(GIVEN_UP, "one metrics scrape"),
     "spare memory": Failure(AGAIN, "memory that no client needs any more goes back to the system later"),
     "handlers": Failure(GIVEN_UP, "the first request of a kind loads its handler itself"),
 }
 
 CALLBACKS: Final[Mapping[str, Failure]] = {
-    "broker.dispatch._handle": Failure(GIVEN_UP, "nothing: the call closes what is over"),
+    "broker.dispatch._handle": Failure(GIVEN_UP, "nothing: the callback only cleans up"),
     "broker.fetch.cold_reads._begin": Failure(GIVEN_UP, "one fetch waits for its deadline"),
-    "broker.fetch.remote_threads._begin_waiting": Failure(
-        GIVEN_UP, "one look into the remote store, whose client hears of it at its deadline"
-    ),
-    "broker.produce.conversions.finish": Failure(GIVEN_UP, "nothing: the call closes the connection whose request it costs"),
-    "broker.replicas.large_writes.tell": Failure(AGAIN, "what a thread has written is shown with the next write to that log"),
+    "broker.fetch.remote_threads._begin_waiting": Failure(GIVEN_UP, "one remote read, whose client times out"),
+    "broker.produce.conversions.finish": Failure(GIVEN_UP, "nothing: the call closes the connection of the failed request"),
+    "broker.replicas.large_writes.tell": Failure(AGAIN, "a thread's write becomes visible with the next write to that log"),
     "broker.quorum.controller_driver._follow_quorum": Failure(AGAIN, "nothing: the call sets an event"),
     "broker.quorum.controller_driver._wait_for_work": Failure(AGAIN, "nothing: the call sets an event"),
-    "broker.quorum.snapshot_writer._remove": Failure(AGAIN, "old metadata goes with the next snapshot"),
+    "broker.quorum.snapshot_writer._remove": Failure(AGAIN, "old metadata is deleted with the next snapshot"),
     "broker.quorum.snapshot_writer.write_when_due": Failure(AGAIN, "the next snapshot is due as if this one had been written"),
     "broker.assembly._until": Failure(RAISED, "the node does not start"),
     "broker.quorum.controller_link._ask": Failure(RAISED, "one request to the controller"),
-    "broker.quorum.raft_driver._arm": Failure(AGAIN, "nothing: an error of the disk ends the node at the controller's next step"),
-    "broker.quorum.metadata_flush._flush_later": Failure(AGAIN, "nothing: an error of the disk ends the node at its next step"),
-    "broker.quorum.metadata_flush._flush": Failure(AGAIN, "nothing: an error of the disk ends the node at the controller's next step"),
-    "broker.quorum.disk_work._on_done": Failure(AGAIN, "nothing: the call puts a work into the pool"),
-    "broker.quorum.disk_work.do": Failure(AGAIN, "nothing: an error of the disk ends the node at the controller's next step"),
+    "broker.quorum.raft_driver._arm": Failure(AGAIN, "nothing: a disk error stops the node at the controller's next step"),
+    "broker.quorum.metadata_flush._flush_later": Failure(AGAIN, "nothing: a disk error stops the node at its next step"),
+    "broker.quorum.metadata_flush._flush": Failure(AGAIN, "nothing: a disk error stops the node at the controller's next step"),
+    "broker.quorum.disk_work._on_done": Failure(AGAIN, "nothing: the call submits a job to the pool"),
+    "broker.quorum.disk_work.do": Failure(AGAIN, "nothing: a disk error stops the node at the controller's next step"),
     "broker.quorum.raft_peers.send": Failure(GIVEN_UP, "one request to another controller, which the replica sends again"),
-    "broker.access.metered_path.keep": Failure(GIVEN_UP, "one connection of a client that was too fast"),
-    "broker.authentication.sasl_gate._turn_away": Failure(GIVEN_UP, "one connection of a client that could not log in"),
-    "broker.authentication.node_network._secured": Failure(GIVEN_UP, "one connection to another node, which is made again"),
-    "broker.coordinators.driver._arm_for": Failure(AGAIN, "what was due then is done at the next deadline"),
-    "broker.coordinators.driver._reload": Failure(GIVEN_UP, "one partition's groups or transactions, until this node leads it anew"),
-    "broker.replicas.directory_watch.on_failure": Failure(GIVEN_UP, "clients of one directory find its partitions offline when they ask"),
-    "broker.logs.group_commit._begin": Failure(GIVEN_UP, "who waits for one flush gets REQUEST_TIMED_OUT"),
+    "broker.access.metered_path.keep": Failure(GIVEN_UP, "one connection of a throttled client"),
+    "broker.authentication.sasl_gate._turn_away": Failure(GIVEN_UP, "one connection of a client that failed authentication"),
+    "broker.authentication.node_network._secured": Failure(GIVEN_UP, "one connection to another node, which is reopened"),
+    "broker.coordinators.driver._arm_for": Failure(AGAIN, "overdue work is done at the next deadline"),
+    "broker.coordinators.driver._reload": Failure(
+        GIVEN_UP, "one partition's groups or transactions, until this node is elected its leader again"
+    ),
+    "broker.replicas.directory_watch.on_failure": Failure(
+        GIVEN_UP, "clients of one directory find its partitions offline on their next request"
+    ),
+    "broker.logs.group_commit._begin": Failure(GIVEN_UP, "requests that wait for one flush get REQUEST_TIMED_OUT"),
     "broker.logs.housekeeping._remove_leftovers": Failure(GIVEN_UP, "deleted files stay until the next start"),
     "broker.logs.opener._do_all": Failure(RAISED, "the node does not start"),
     "broker.logs.opener.open_all": Failure(RAISED, "the node does not start"),
-    "broker.main._serve": Failure(GIVEN_UP, "one signal is not heard"),
-    "broker.metrics.endpoint.begin": Failure(GIVEN_UP, "one look at the metrics is counted for ever"),
-    "broker.metrics.endpoint.open": Failure(GIVEN_UP, "one look at the metrics"),
+    "broker.main._serve": Failure(GIVEN_UP, "one signal is missed"),
+    "broker.metrics.endpoint.begin": Failure(GIVEN_UP, "one metrics scrape is counted as active forever"),
+    "broker.metrics.endpoint.open": Failure(GIVEN_UP, "one metrics scrape"),
     "broker.requests.same_turn._end_of": Failure(GIVEN_UP, "one request has no response"),
     "broker.requests.purgatory._arm": Failure(AGAIN, "waiting requests expire with the next one that waits"),
-    "broker.server.configure": Failure(GIVEN_UP, "limits for hosts by name hold after the next change of settings"),
+    "broker.server.configure": Failure(GIVEN_UP, "limits for host names apply after the next settings change"),
     "broker.share_state.persister.spawn": Failure(GIVEN_UP, "nothing: the call forgets a finished task"),
-    "broker.tiering.tiered_storage._begin": Failure(GIVEN_UP, "nothing: the call closes what is over"),
-    "broker.transactions.coordinator._retry_later": Failure(GIVEN_UP, "one marker of a transaction, until its coordinator is loaded anew"),
-    "broker.transactions.coordinator.spawn": Failure(GIVEN_UP, "nothing: the call forgets a task that is over"),
+    "broker.tiering.tiered_storage._begin": Failure(GIVEN_UP, "nothing: the callback only cleans up"),
+    "broker.transactions.coordinator._retry_later": Failure(GIVEN_UP, "one transaction marker, until its coordinator is reloaded"),
+    "broker.transactions.coordinator.spawn": Failure(GIVEN_UP, "nothing: the call removes a finished task"),
     "net.frame_exchange.rest": Failure(GIVEN_UP, "another node that stops waits some seconds for one connection"),
     "net.listener._arm_sweep": Failure(AGAIN, "idle connections stay until the next sweep"),
     "net.listener._turn_away": Failure(GIVEN_UP, "one connection that was not served stays open until its client closes it"),
-    "net.listener._pause_accepting": Failure(GIVEN_UP, "a listener accepts nobody until the node is started again"),
-    "net.listener._resume_accepting": Failure(AGAIN, "the socket is still ready, and asked again"),
-    "net.listener.open": Failure(AGAIN, "the socket is still ready, and asked again"),
-    "net.readiness.__init__": Failure(AGAIN, "the sockets are still ready, and asked again"),
+    "net.listener._pause_accepting": Failure(GIVEN_UP, "a listener accepts no connections until the node restarts"),
+    "net.listener._resume_accepting": Failure(AGAIN, "the socket is still ready, and is polled again"),
+    "net.listener.open": Failure(AGAIN, "the socket is still ready, and is polled again"),
+    "net.readiness.__init__": Failure(AGAIN, "the sockets are still ready, and are polled again"),
     "net.socket_transport._resume_reading": Failure(GIVEN_UP, "one connection"),
     "net.socket_transport._wait_for_room": Failure(GIVEN_UP, "one connection"),
     "net.tls_stream._watch_writer": Failure(GIVEN_UP, "one connection"),
@@ -174,7 +176,7 @@ async def _once(work: Coroutine[object, None, None], name: str) -> None:
     except NodeMustEnd:
         raise
     except Exception as error:  # the task is abandoned, as its row specifies
-        log.error("background work failed and is given up", extra={"work": name}, exc_info=error)
+        log.error("background task failed and was abandoned", extra={"work": name}, exc_info=error)
 
 
 async def _again_and_again(work: Callable[[], Coroutine[object, None, None]], name: str) -> None:
@@ -184,7 +186,7 @@ async def _again_and_again(work: Callable[[], Coroutine[object, None, None]], na
         except NodeMustEnd:
             raise
         except Exception as error:  # the task is restarted, as its row specifies
-            log.error("background work failed and begins again", extra={"work": name}, exc_info=error)
+            log.error("background task failed; restarting it", extra={"work": name}, exc_info=error)
             end_if_cancelled(error)
             await asyncio.sleep(PAUSE_S)
         else:

@@ -132,7 +132,7 @@ def test_all_waiting_requests_fail_when_the_connection_breaks() -> None:
 @pytest.mark.parametrize(
     ("frame", "complaint"),
     [
-        ((99).to_bytes(4, "big") + b"\x00", "response 99 where 1 is due"),
+        ((99).to_bytes(4, "big") + b"\x00", "response 99, but 1 was expected"),
         (b"\x00\x00", "does not fit"),
         ((1).to_bytes(4, "big") + b"\x00\x07", "ListGroupsResponse"),
     ],

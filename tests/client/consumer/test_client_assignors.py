@@ -52,7 +52,7 @@ def test_member_keeps_its_share_of_what_it_had_when_another_comes(strategy: str)
 
 def test_strategy_may_be_named_as_javas_class_and_a_wrong_one_is_refused() -> None:
     assert strategy_named("org.apache.kafka.clients.consumer.CooperativeStickyAssignor") == "cooperative-sticky"
-    with pytest.raises(Misuse, match="there is no 'fair'; there are range, roundrobin, sticky, cooperative-sticky"):
+    with pytest.raises(Misuse, match="unknown assignor 'fair'; choose from range, roundrobin, sticky, cooperative-sticky"):
         strategy_named("fair")
 
 
