@@ -37,6 +37,7 @@ from tests.system.conformance.differential.coordinator_logs import (
     scripts_consumer,
     scripts_expiry,
     scripts_migration,
+    scripts_streams,
 )
 from tests.system.conformance.differential.coordinator_logs import scripts_offsets as scripts_offset_logs
 from tests.system.conformance.differential.coordinator_logs import scripts_transactions as scripts_transaction_logs
@@ -71,6 +72,7 @@ COLLECTIONS: Final = (
     scripts_consumer,
     scripts_migration,
     scripts_expiry,
+    scripts_streams,
 )
 OTHERWISE_ON_PURPOSE: Final = frozenset(
     {

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final, cast
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
 from odradek.broker.access.operations import operations_on
+from odradek.broker.groups.protocol_gates import require_protocol
 from odradek.broker.requests.context import RequestContext
 from odradek.protocol.messages.consumer_group_describe import (
     ConsumerGroupDescribeRequest,
@@ -28,6 +29,7 @@ HIDDEN_TOPICS: Final = "The group has topics that the client is not authorized t
 
 async def handle(node: Node, request: ConsumerGroupDescribeRequest, context: RequestContext) -> ConsumerGroupDescribeResponse:
     """One description for each group."""
+    require_protocol(node, "consumer")
     groups = [await _describe(node, group_id) for group_id in request.group_ids]
     if node.access is not None:
         groups = [_as_allowed(node.access, group, context) for group in groups]

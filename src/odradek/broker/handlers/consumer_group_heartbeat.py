@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, cast
 
 from odradek.base.error_codes import ErrorCode
+from odradek.broker.groups.protocol_gates import require_protocol
 from odradek.broker.handlers.group_asking import caller_of
 from odradek.broker.requests.context import RequestContext
 from odradek.controller.topic_names import GROUP_METADATA_TOPIC
@@ -17,6 +18,7 @@ if TYPE_CHECKING:
 
 async def handle(node: Node, request: ConsumerGroupHeartbeatRequest, context: RequestContext) -> ConsumerGroupHeartbeatResponse:
     """The response includes the member's assignment if it has changed."""
+    require_protocol(node, "consumer")
     access = node.access
     if access is not None and not all(
         access.may(context, AclOperation.DESCRIBE, ResourceKind.TOPIC, name) for name in request.subscribed_topic_names or ()

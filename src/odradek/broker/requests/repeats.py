@@ -53,6 +53,8 @@ RESOURCES_BY_API: Final[Mapping[int, Callable[[Any], Iterable[Hashable]]]] = {
     api_keys.OFFSET_FETCH: _offsets,
     api_keys.DESCRIBE_GROUPS: lambda request: request.groups,
     api_keys.CONSUMER_GROUP_DESCRIBE: lambda request: request.group_ids,
+    api_keys.STREAMS_GROUP_DESCRIBE: lambda request: request.group_ids,
+    api_keys.SHARE_GROUP_DESCRIBE: lambda request: request.group_ids,
     api_keys.DESCRIBE_TRANSACTIONS: lambda request: request.transactional_ids,
     api_keys.DESCRIBE_PRODUCERS: lambda request: ((topic.name, index) for topic in request.topics for index in topic.partition_indexes),
 }

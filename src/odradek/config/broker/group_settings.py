@@ -12,8 +12,7 @@ from odradek.config.validators import Elements, OneOfAnyCase
 GROUP_COORDINATOR_REBALANCE_PROTOCOLS = listing(
     "group.coordinator.rebalance.protocols",
     ("classic", "consumer", "streams"),
-    "The enabled rebalance protocols.",
-    effect=INERT,
+    "The enabled rebalance protocols. consumer also needs group.version 1, and streams needs streams.version 1.",
     validator=Elements(("consumer", "classic", "share", "streams"), is_empty_allowed=False),
 )
 

@@ -158,7 +158,7 @@ GROUPS_PER_PARTITION_MAX = integer(
 SETTLING_HEARTBEAT_INTERVAL_MS = integer(
     "odradek.group.consumer.settling.heartbeat.interval.ms",
     1_000,
-    "The heartbeat interval of a consumer group during a rebalance, if it is shorter than group.consumer.heartbeat.interval.ms. "
+    "The heartbeat interval of a consumer or streams group during a rebalance, if it is shorter than the group's normal interval. "
     "librdkafka times out a heartbeat that takes longer than this.",
     minimum=1,
 )

@@ -1,0 +1,79 @@
+"""The topology of a streams group: its subtopologies and the topics that they read and write (`StreamsTopology.java`)."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from typing import Final, final
+
+from odradek.coordinator.placement import java_string_hash
+from odradek.protocol.internal_records import group as records
+from odradek.protocol.messages import streams_group_heartbeat as heartbeat
+
+Subtopology = records.Subtopology
+InternalTopic = records.StreamsGroupTopologyValueTopicInfo
+
+_HASH_MAP_BUCKETS_MIN: Final = 16
+
+
+@final
+class Topology:
+    """An immutable topology. `value` is its record."""
+
+    __slots__ = ("epoch", "required_topics", "subtopologies", "subtopology_by_source", "value")
+
+    def __init__(self, value: records.StreamsGroupTopologyValue) -> None:
+        self.value = value
+        self.epoch = value.epoch
+        by_id = {subtopology.subtopology_id: subtopology for subtopology in value.subtopologies}
+        # Partition counts can depend on the order of the subtopologies, and an Apache Kafka coordinator must compute the same counts.
+        self.subtopologies: Mapping[str, Subtopology] = {key: by_id[key] for key in in_hash_map_order(by_id)}
+        self.subtopology_by_source = {topic: key for key, one in self.subtopologies.items() for topic in input_topics(one)}
+        changelogs = (topic.name for one in value.subtopologies for topic in one.state_changelog_topics)
+        # The topics that must exist before tasks are assigned.
+        self.required_topics = frozenset(self.subtopology_by_source).union(changelogs)
+
+    @classmethod
+    def of_request(cls, topology: heartbeat.Topology) -> Topology:
+        return cls(records.StreamsGroupTopologyValue(topology.epoch, [_subtopology(one) for one in topology.subtopologies]))
+
+    def is_same_as(self, other: Topology) -> bool:
+        """Compare two topologies, ignoring the order of their subtopologies."""
+        return self.epoch == other.epoch and self.subtopologies == other.subtopologies
+
+
+def input_topics(subtopology: Subtopology) -> list[str]:
+    """Return the source topics and the repartition source topics."""
+    return [*subtopology.source_topics, *(topic.name for topic in subtopology.repartition_source_topics)]
+
+
+def in_hash_map_order(keys: Collection[str]) -> list[str]:
+    """Return `keys` in the iteration order of a `java.util.HashMap` into which they were inserted one by one."""
+    buckets = _HASH_MAP_BUCKETS_MIN
+    while 4 * len(keys) > 3 * buckets:
+        buckets *= 2
+
+    def bucket_of(key: str) -> int:
+        value = java_string_hash(key) & 0xFFFF_FFFF
+        return (value ^ value >> 16) % buckets
+
+    return sorted(keys, key=bucket_of)
+
+
+def _subtopology(sent: heartbeat.Subtopology) -> Subtopology:
+    return Subtopology(
+        subtopology_id=sent.subtopology_id,
+        source_topics=sent.source_topics,
+        source_topic_regex=sent.source_topic_regex,
+        state_changelog_topics=[_internal_topic(topic) for topic in sent.state_changelog_topics],
+        repartition_sink_topics=sent.repartition_sink_topics,
+        repartition_source_topics=[_internal_topic(topic) for topic in sent.repartition_source_topics],
+        copartition_groups=[
+            records.CopartitionGroup(group.source_topics, group.source_topic_regex, group.repartition_source_topics)
+            for group in sent.copartition_groups
+        ],
+    )
+
+
+def _internal_topic(sent: heartbeat.TopicInfo) -> InternalTopic:
+    configs = [records.TopicConfig(config.key, config.value) for config in sent.topic_configs]
+    return InternalTopic(sent.name, sent.partitions, sent.replication_factor, configs)
