@@ -73,7 +73,14 @@ def _share_groups() -> GroupTypeClass:
     return ShareGroups
 
 
+def _streams_groups() -> GroupTypeClass:
+    from odradek.coordinator.group.streams.streams_groups import StreamsGroups
+
+    return StreamsGroups
+
+
 # For each record type, a function that imports and returns the class that replays it.
 LOADER_BY_RECORD_TYPE: Final[Mapping[int, Callable[[], GroupTypeClass]]] = {
     **dict.fromkeys(range(10, 16), _share_groups),
+    **dict.fromkeys((17, 19, 20, 21, 22, 23), _streams_groups),
 }
