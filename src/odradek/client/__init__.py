@@ -32,6 +32,8 @@ if TYPE_CHECKING:
     from odradek.client.producer.producer import Producer
     from odradek.client.runtime.client_tasks import ClientBroken
     from odradek.client.serialization import UnreadableRecord
+    from odradek.client.streams_group.member import StreamsGroupMember
+    from odradek.client.streams_group.messages import StreamsAssignment, StreamsStatus, StreamsSubtopology, StreamsTopic
     from odradek.records.record import Header
 else:
     __getattr__ = lazy_exports(
@@ -64,6 +66,11 @@ else:
             "RecordsLost": "odradek.client.consumer.errors",
             "RequestTimedOut": "odradek.client.errors",
             "SettingError": "odradek.base.errors",
+            "StreamsAssignment": "odradek.client.streams_group.messages",
+            "StreamsGroupMember": "odradek.client.streams_group.member",
+            "StreamsStatus": "odradek.client.streams_group.messages",
+            "StreamsSubtopology": "odradek.client.streams_group.messages",
+            "StreamsTopic": "odradek.client.streams_group.messages",
             "Subscriber": "odradek.client.consumer.core.partition_assignor",
             "TopicPartition": "odradek.base.identifiers",
             "TransactionAborted": "odradek.client.errors",
@@ -101,6 +108,11 @@ __all__ = [
     "RecordsLost",
     "RequestTimedOut",
     "SettingError",
+    "StreamsAssignment",
+    "StreamsGroupMember",
+    "StreamsStatus",
+    "StreamsSubtopology",
+    "StreamsTopic",
     "Subscriber",
     "TopicPartition",
     "TransactionAborted",

@@ -165,8 +165,10 @@ RULES: Final[Mapping[int, Rule]] = {
     api_keys.WRITE_SHARE_GROUP_STATE: _BETWEEN_NODES,
     api_keys.DELETE_SHARE_GROUP_STATE: _BETWEEN_NODES,
     api_keys.READ_SHARE_GROUP_STATE_SUMMARY: _BETWEEN_NODES,
-    api_keys.STREAMS_GROUP_HEARTBEAT: _MEMBER,
-    api_keys.STREAMS_GROUP_DESCRIBE: _rule(each="DESCRIBE GROUP group_ids"),
+    api_keys.STREAMS_GROUP_HEARTBEAT: _rule(
+        "READ GROUP group_id", by_handler="DESCRIBE TOPIC for all of the topology; CREATE to have internal topics created"
+    ),
+    api_keys.STREAMS_GROUP_DESCRIBE: _rule(each="DESCRIBE GROUP group_ids", by_handler="DESCRIBE TOPIC for all of the topology"),
     api_keys.DESCRIBE_SHARE_GROUP_OFFSETS: _rule(each="DESCRIBE GROUP groups.group_id", by_handler="DESCRIBE TOPIC for each"),
     api_keys.ALTER_SHARE_GROUP_OFFSETS: _rule("READ GROUP group_id", by_handler="READ TOPIC for each"),
     api_keys.DELETE_SHARE_GROUP_OFFSETS: _rule("DELETE GROUP group_id", by_handler="READ TOPIC for each"),

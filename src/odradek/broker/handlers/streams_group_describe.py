@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final, cast
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
 from odradek.broker.access.operations import operations_on
-from odradek.broker.groups.protocol_gates import require_protocol
+from odradek.broker.handlers.protocol_gates import require_protocol
 from odradek.broker.requests.context import RequestContext
 from odradek.coordinator.group.streams.streams_groups import StreamsGroups
 from odradek.protocol.messages.streams_group_describe import DescribedGroup, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse

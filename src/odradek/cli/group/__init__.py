@@ -1,11 +1,11 @@
-"""`odradek group`: show consumer groups, reset and delete their offsets."""
+"""`odradek group`: show groups, reset and delete their offsets."""
 
 from typing import Final
 
 from odradek.cli.entry import Entry
 
 COMMAND: Final = Entry(
-    "show consumer groups, reset and delete their offsets",
+    "show groups, reset and delete their offsets",
     verbs={
         "list": Entry(
             "list the groups of the cluster, with --lag also their lag",

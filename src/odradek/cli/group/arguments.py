@@ -6,8 +6,16 @@ import argparse
 from typing import TYPE_CHECKING, Final
 
 from odradek.cli.common.cluster_command import Report, failed
+from odradek.cli.group.any_type import describe_groups
 from odradek.cli.problems import CommandFailed, ExitCode
-from odradek.client.admin.core.group_description import CONSUMER, CONSUMER_PROTOCOL_TYPE, GroupDescription, MemberDescription
+from odradek.client.admin.core.group_description import (
+    CONSUMER,
+    CONSUMER_PROTOCOL_TYPE,
+    SHARE,
+    STREAMS,
+    GroupDescription,
+    MemberDescription,
+)
 from odradek.client.admin.core.group_listing import CLASSIC
 from odradek.client.errors import Refused
 
@@ -19,15 +27,15 @@ if TYPE_CHECKING:
 MEMBERS_NAMED_MAX: Final = 5
 
 
-def add_group_arguments(parser: argparse.ArgumentParser) -> None:
+def add_group_arguments(parser: argparse.ArgumentParser, *, is_any_type: bool = False) -> None:
     """Add the group name arguments and `--all-groups`."""
     parser.add_argument("groups", metavar="GROUP", nargs="*", help="one or more groups; --group GROUP is the same")
     parser.add_argument("--group", dest="named_groups", action="append", default=[], help=argparse.SUPPRESS)
-    parser.add_argument("--all-groups", action="store_true", help="every consumer group")
+    parser.add_argument("--all-groups", action="store_true", help=f"every consumer{', share and streams' if is_any_type else ''} group")
 
 
-async def named_groups(cluster: ClusterView | AdminClient, options: argparse.Namespace) -> list[str]:
-    """Return the selected groups without duplicates.
+async def named_groups(cluster: ClusterView | AdminClient, options: argparse.Namespace, *, is_any_type: bool = False) -> list[str]:
+    """Return the selected groups without duplicates. `--all-groups` includes share and streams groups only with `is_any_type`.
 
     Raises:
         CommandFailed: the options give neither group names nor `--all-groups`, or both.
@@ -37,8 +45,8 @@ async def named_groups(cluster: ClusterView | AdminClient, options: argparse.Nam
         raise CommandFailed("name one or more groups, or use --all-groups", code=ExitCode.WRONG_USAGE)
     if not options.all_groups:
         return list(dict.fromkeys(named))
-    listed = await cluster.list_groups(types=(CLASSIC, CONSUMER))
-    return [group.group_id for group in listed if group.protocol_type in ("", CONSUMER_PROTOCOL_TYPE)]
+    listed = await cluster.list_groups(types=(CLASSIC, CONSUMER, SHARE, STREAMS) if is_any_type else (CLASSIC, CONSUMER))
+    return [group.group_id for group in listed if group.protocol_type in ("", CONSUMER_PROTOCOL_TYPE) or group.type in (SHARE, STREAMS)]
 
 
 async def refused_for_members(admin: AdminClient, what: str, error: Refused, group: GroupDescription) -> CommandFailed:
@@ -49,6 +57,8 @@ async def refused_for_members(admin: AdminClient, what: str, error: Refused, gro
     if group.type == CONSUMER:
         found = (await admin.session_timeouts_ms([group.group_id])).done
         lasting = f"for {found[group.group_id] / 1_000:.3g} s (consumer.session.timeout.ms)" if found else "until its session ends"
+    elif group.type in (SHARE, STREAMS):
+        lasting = f"until its {group.type.lower()}.session.timeout.ms expires (45 s by default)"
     return failed(
         what,
         error,
@@ -65,8 +75,8 @@ def _name(member: MemberDescription) -> str:
 
 async def described_groups(cluster: ClusterView | AdminClient, options: argparse.Namespace) -> tuple[list[GroupDescription], Report]:
     """Return the descriptions of the selected groups in order, and a report of the groups that cannot be described."""
-    wanted = await named_groups(cluster, options)
-    outcomes = await cluster.describe_groups(wanted)
+    wanted = await named_groups(cluster, options, is_any_type=True)
+    outcomes = await describe_groups(cluster, wanted)
     report = Report(done_count=len(outcomes.done))
     for group_id in wanted:
         if group_id in outcomes.refused:

@@ -6,6 +6,7 @@ import argparse
 
 from odradek.base.error_codes import ErrorCode
 from odradek.cli.common.cluster_command import Report, add_change_arguments, add_cluster_arguments, change, failed, is_wanted, not_wanted
+from odradek.cli.group.any_type import describe_groups
 from odradek.cli.group.arguments import add_group_arguments, named_groups, refused_for_members
 from odradek.cli.output.table import lines_of
 from odradek.client.admin.admin_client import AdminClient
@@ -34,7 +35,7 @@ def run(options: argparse.Namespace) -> int:
 
 
 async def _preview(admin: AdminClient, group_ids: list[str], output: str) -> Report:
-    outcomes = await admin.describe_groups(group_ids)
+    outcomes = await describe_groups(admin, group_ids)
     refused: dict[str, ClientError] = dict(outcomes.refused)
     for group_id, group in outcomes.done.items():
         if group.has_members:
@@ -46,7 +47,7 @@ async def _report(admin: AdminClient, deleted: list[str], refused: dict[str, Cli
     rows = [{"group": group_id, "result": result} for group_id in deleted]
     report = Report(lines_of(output, ("group", "result"), rows) if rows else [], done_count=len(rows))
     full = [group_id for group_id, error in refused.items() if isinstance(error, Refused) and error.code == ErrorCode.NON_EMPTY_GROUP]
-    described = (await admin.describe_groups(full)).done
+    described = (await describe_groups(admin, full)).done
     for group_id, error in refused.items():
         what = f'cannot delete group "{group_id}"'
         if group_id in described and isinstance(error, Refused):

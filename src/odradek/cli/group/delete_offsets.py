@@ -8,8 +8,11 @@ import argparse
 
 from odradek.cli.common.cluster_command import Report, add_change_arguments, add_cluster_arguments, change, failed, is_wanted, not_wanted
 from odradek.cli.common.partition_arguments import compact, partition_selection, selected
+from odradek.cli.group.any_type import describe_groups, share_starts
 from odradek.cli.output.table import lines_of
+from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.client.admin.admin_client import AdminClient
+from odradek.client.admin.core.group_description import SHARE
 from odradek.client.errors import Refused
 
 
@@ -26,7 +29,14 @@ def run(options: argparse.Namespace) -> int:
     async def effect(admin: AdminClient) -> Report:
         whole = [selection.topic for selection in options.topic if selection.partitions is None]
         partitions = selected(options.topic, await admin.describe_topics(whole))
-        committed = (await admin.committed_offsets([options.group])).single()
+        group = (await describe_groups(admin, [options.group])).done.get(options.group)
+        is_share_group = group is not None and group.type == SHARE
+        if not is_share_group:
+            committed = (await admin.committed_offsets([options.group])).single()
+        elif len(whole) == len(options.topic):
+            committed = (await share_starts(admin, [options.group]))[options.group]
+        else:
+            raise CommandFailed("a share group's offsets are deleted for whole topics; omit the partitions", code=ExitCode.WRONG_USAGE)
         rows: list[dict[str, object]] = [
             {
                 "group": options.group,
@@ -42,7 +52,11 @@ def run(options: argparse.Namespace) -> int:
         if not is_wanted(options, f"Delete the committed offsets of {options.group} for {compact(partitions)}?"):
             return not_wanted()
         try:
-            errors = await admin.delete_offsets(options.group, partitions)
+            if is_share_group:
+                error_by_topic = await admin.share_groups.forget_topics(options.group, set(whole))
+                errors = {one: error_by_topic.get(one.topic) for one in partitions}
+            else:
+                errors = await admin.delete_offsets(options.group, partitions)
         except Refused as error:
             raise failed(f'cannot delete the offsets of group "{options.group}"', error) from error
         done = [row for row, partition in zip(rows, partitions, strict=True) if errors.get(partition) is None]

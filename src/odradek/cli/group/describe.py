@@ -1,4 +1,4 @@
-"""`odradek group describe`: shows the state of consumer groups and their lag per partition (`kafka-consumer-groups --describe`)."""
+"""`odradek group describe`: shows the state of groups and their lag per partition (`kafka-consumer-groups --describe`)."""
 
 from __future__ import annotations
 
@@ -8,17 +8,19 @@ from collections.abc import Sequence
 from typing import Final
 
 from odradek.cli.common.cluster_command import Report, add_cluster_arguments, add_watch_argument, broker_data, broker_name, glance
+from odradek.cli.group.any_type import group_lags
 from odradek.cli.group.arguments import add_group_arguments, described_groups
 from odradek.cli.output.table import JSON, flowing_lines, table_lines, terminal_width
 from odradek.client.admin.cluster_view import ClusterView
-from odradek.client.admin.core.group_description import GroupDescription
+from odradek.client.admin.core.group_description import SHARE, GroupDescription
 from odradek.client.admin.core.group_lag import PartitionLag, total_lag
 
 _COLUMNS: Final = ("topic", "partition", "current_offset", "log_end_offset", "lag", "member", "client_id", "host")
+_SHARE_COLUMNS: Final = ("topic", "partition", "start_offset", "log_end_offset", "lag")
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    add_group_arguments(parser)
+    add_group_arguments(parser, is_any_type=True)
     add_cluster_arguments(parser)
     add_watch_argument(parser)
 
@@ -28,7 +30,7 @@ def run(options: argparse.Namespace) -> int:
         groups, described = await described_groups(cluster, options)
         if not groups and not described.failures and options.output != JSON:
             described.notes.append("none: no consumer groups")
-        lags = await cluster.group_lags(groups)
+        lags = await group_lags(cluster, groups)
         for number, group in enumerate(groups):
             rows = lags[group.group_id]
             if options.output == JSON:
@@ -72,6 +74,10 @@ def _as_lines(cluster: ClusterView, group: GroupDescription, rows: Sequence[Part
     lines += flowing_lines((f"{name} {value}" for name, value in facts.items() if value is not None), width=width)
     if not rows:
         return [*lines, "nothing is assigned, and nothing is committed"]
+    if group.type == SHARE:
+        # The members share the partitions, and `group members` shows which ones each reads.
+        shared = [{**_row(row), "start_offset": _row(row)["current_offset"]} for row in rows]
+        return [*lines, *table_lines(_SHARE_COLUMNS, shared, width=width)]
     # A narrow terminal can drop the member columns, because `group members` also shows the assignments.
     return [*lines, *table_lines(_COLUMNS, [_row(row) for row in rows], dispensable=("member", "host", "client_id"), width=width)]
 

@@ -43,11 +43,12 @@ def run(options: argparse.Namespace) -> int:
 
 
 async def _add_lag(cluster: ClusterView, rows: list[dict[str, object]]) -> None:
+    from odradek.cli.group.any_type import describe_groups, group_lags
     from odradek.client.admin.core.group_lag import total_lag
 
-    # A group of another type, or one that was deleted meanwhile, has no lag.
-    described = (await cluster.describe_groups([str(row["group"]) for row in rows])).done
-    lags = await cluster.group_lags(described.values())
+    # A group that was deleted meanwhile has no lag.
+    described = (await describe_groups(cluster, [str(row["group"]) for row in rows])).done
+    lags = await group_lags(cluster, described.values())
     for row in rows:
         group: GroupDescription | None = described.get(str(row["group"]))
         row["members"] = None if group is None else len(group.members)

@@ -1,10 +1,11 @@
-"""`odradek group members`: the members of consumer groups, with assignment, target assignment and subscription
+"""`odradek group members`: the members of groups, with assignment, target assignment and subscription
 (`kafka-consumer-groups --describe --members --verbose`).
 """
 
 from __future__ import annotations
 
 import argparse
+from collections.abc import Iterable
 from typing import Final
 
 from odradek.cli.common.cluster_command import Report, add_cluster_arguments, add_watch_argument, glance
@@ -17,10 +18,11 @@ from odradek.client.admin.core.group_description import GroupDescription, Member
 _COLUMNS: Final = ("group", "member", "client_id", "host", "partitions", "assignment")
 # Only some groups have these columns. A table omits those that are empty in every row.
 _FURTHER_COLUMNS: Final = ("target_assignment", "epoch", "assignment_epoch", "instance", "rack", "protocol", "subscription")
+_TASK_COLUMNS: Final = ("active_tasks", "standby_tasks")
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    add_group_arguments(parser)
+    add_group_arguments(parser, is_any_type=True)
     add_cluster_arguments(parser)
     add_watch_argument(parser)
 
@@ -31,7 +33,7 @@ def run(options: argparse.Namespace) -> int:
         is_json = options.output == JSON
         rows = [_row(group, member, is_json=is_json) for group in groups for member in group.members]
         if rows or (groups and not is_json and terminal_width() is None):
-            further = [name for name in _FURTHER_COLUMNS if any(row[name] is not None for row in rows)]
+            further = [name for name in (*_TASK_COLUMNS, *_FURTHER_COLUMNS) if any(row[name] is not None for row in rows)]
             described.lines += lines_of(options.output, [*_COLUMNS, *further], rows)
         if not rows and not described.failures and not is_json:
             described.notes.append(f"none: no members in {', '.join(group.group_id for group in groups) or 'any group'}")
@@ -58,7 +60,14 @@ def _row(group: GroupDescription, member: MemberDescription, *, is_json: bool) -
         "target_assignment": None if target is None else shown(target),
         "subscription": list(member.subscribed_topics) if is_json else _subscription(member),
         "subscription_regex": member.subscribed_regex,
+        "active_tasks": None if member.tasks is None else _tasks(member.tasks.active, is_json=is_json),
+        "standby_tasks": None if member.tasks is None else _tasks(member.tasks.standby, is_json=is_json),
     }
+
+
+def _tasks(tasks: Iterable[tuple[str, int]], *, is_json: bool) -> list[str] | str | None:
+    names = [f"{subtopology_id}_{partition}" for subtopology_id, partition in tasks]
+    return names if is_json else ",".join(names) or None
 
 
 def _subscription(member: MemberDescription) -> str | None:

@@ -1,7 +1,8 @@
 """`odradek group reset-offsets`: resets the committed offsets of groups without members (`kafka-consumer-groups --reset-offsets`).
 
 The command shows the new offsets and commits them after confirmation or with `--yes` (Kafka's `--execute`). `--dry-run` only shows them. A
-group with members is rejected, because the members would overwrite the new offsets with their next commit.
+group with members is rejected, because the members would overwrite the new offsets with their next commit. For a share group,
+the command sets the start offsets.
 """
 
 from __future__ import annotations
@@ -19,12 +20,14 @@ from odradek.base.identifiers import TopicPartition
 from odradek.cli.common.cluster_command import Report, add_change_arguments, add_cluster_arguments, change, failed, is_wanted, not_wanted
 from odradek.cli.common.durations import span_type, timestamp_ms
 from odradek.cli.common.partition_arguments import partition_selection, refuse_unusable, selected
+from odradek.cli.group.any_type import describe_groups, share_starts
 from odradek.cli.group.arguments import add_group_arguments, named_groups, refused_for_members
 from odradek.cli.group.reset_file import OffsetsByGroup, plan_line, read_plan
 from odradek.cli.output.report import OUTPUTS
 from odradek.cli.output.table import TABLE, lines_of, terminal_width
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.client.admin.admin_client import AdminClient
+from odradek.client.admin.core.group_description import SHARE
 from odradek.client.admin.core.offset_calls import CommittedByPartition, ErrorByPartition
 from odradek.client.admin.core.offset_plan import (
     OffsetPlan,
@@ -48,6 +51,7 @@ class _GroupPlan:
     group_id: str
     committed: CommittedByPartition
     plan: OffsetPlan
+    is_share_group: bool
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -133,8 +137,10 @@ async def _plans(
     admin: AdminClient, options: argparse.Namespace, group_ids: Sequence[str], given: OffsetsByGroup | None
 ) -> tuple[list[_GroupPlan], list[CommandFailed]]:
     """Return the offsets to commit for each group, and the failures of rejected groups. Changes nothing."""
-    described_groups = await admin.describe_groups(group_ids)
-    committed = (await admin.committed_offsets(group_ids)).all()
+    described_groups = await describe_groups(admin, group_ids)
+    shared = [group_id for group_id, group in described_groups.done.items() if group.type == SHARE]
+    committed = (await admin.committed_offsets([group_id for group_id in group_ids if group_id not in shared])).all()
+    committed |= await share_starts(admin, shared)
     plans: list[_GroupPlan] = []
     failures: list[CommandFailed] = []
     for group_id in group_ids:
@@ -148,7 +154,8 @@ async def _plans(
                 error = Refused(ErrorCode.NON_EMPTY_GROUP, f"it is {group.state}, and its members would overwrite the offsets")
                 failures.append(await refused_for_members(admin, f'cannot reset group "{group_id}"', error, group))
                 continue
-            plans.append(_GroupPlan(group_id, committed[group_id], await _plan(admin, options, group_id, committed[group_id], given)))
+            plan = await _plan(admin, options, group_id, committed[group_id], given)
+            plans.append(_GroupPlan(group_id, committed[group_id], plan, is_share_group=group_id in shared))
         except (DeadlinePassed, NoBrokerReached):
             raise
         except ClientError as error:
@@ -195,7 +202,8 @@ async def _carried_out(admin: AdminClient, options: argparse.Namespace, plans: S
     for one in plans:
         if not options.dry_run:
             try:
-                errors_by_group[one.group_id] = await admin.commit_offsets(one.group_id, one.plan.offsets)
+                store = admin.share_groups.set_starts if one.is_share_group else admin.commit_offsets
+                errors_by_group[one.group_id] = dict(await store(one.group_id, one.plan.offsets))
             except Refused as error:
                 report.failures.append(failed(f'cannot reset group "{one.group_id}"', error))
                 continue

@@ -22,6 +22,12 @@ SCRIPTS: Final = {
     "kafka-consumer-groups": Entry(
         "list and describe groups, reset and delete their offsets", "odradek.cli.kafka_scripts.groups.consumer_groups"
     ),
+    "kafka-share-groups": Entry(
+        "list and describe share groups, reset and delete their offsets", "odradek.cli.kafka_scripts.groups.share_groups"
+    ),
+    "kafka-streams-groups": Entry(
+        "list and describe streams groups, reset and delete their offsets", "odradek.cli.kafka_scripts.groups.streams_groups"
+    ),
     "kafka-groups": Entry("list groups of every type", "odradek.cli.kafka_scripts.groups.groups"),
     "kafka-cluster": Entry("print the cluster id and the broker endpoints", "odradek.cli.kafka_scripts.cluster.cluster"),
     "kafka-client-metrics": Entry("manage client metrics subscriptions", "odradek.cli.kafka_scripts.configs.client_metrics"),

@@ -14,12 +14,14 @@ from odradek.client.connection.core.cluster import Broker, Cluster
 from odradek.client.connection.core.keyed_call import Outcomes
 
 if TYPE_CHECKING:
+    from odradek.base.identifiers import TopicPartition
     from odradek.client.admin.core.cluster_calls import ClusterListing, QuorumDescription
     from odradek.client.admin.core.config_calls import Resource, SettingValue
     from odradek.client.admin.core.group_description import GroupDescription
     from odradek.client.admin.core.group_lag import PartitionLag
     from odradek.client.admin.core.group_listing import GroupListing
     from odradek.client.admin.core.topic_calls import TopicSetting
+    from odradek.client.admin.other_groups import ShareGroups, StreamsGroups
 
 
 class Describing(Protocol):
@@ -90,6 +92,26 @@ class ClusterView:
         from odradek.client.admin.core.group_calls import DescribeGroups
 
         return await self._questions.each(DescribeGroups(), group_ids)
+
+    @property
+    def share_groups(self) -> ShareGroups:
+        """The operations on share groups. Only those that read may be used."""
+        from odradek.client.admin.other_groups import ShareGroups
+
+        return ShareGroups(self._questions)
+
+    @property
+    def streams_groups(self) -> StreamsGroups:
+        """The operations on streams groups."""
+        from odradek.client.admin.other_groups import StreamsGroups
+
+        return StreamsGroups(self._questions)
+
+    async def log_end_offsets(self, partitions: Collection[TopicPartition]) -> dict[TopicPartition, int]:
+        """The log end offsets of the partitions that exist and have a leader."""
+        from odradek.client.admin.group_lags import log_end_offsets
+
+        return await log_end_offsets(self._questions, partitions)
 
     async def group_lags(self, groups: Collection[GroupDescription]) -> dict[str, list[PartitionLag]]:
         """The lag of groups, by their id."""

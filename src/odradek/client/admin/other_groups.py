@@ -15,7 +15,7 @@ from odradek.client.admin.core.share_group_calls import (
     ShareStart,
 )
 from odradek.client.admin.core.streams_group_calls import DescribeStreamsGroups, StreamsGroupDescription
-from odradek.client.admin.requests import Questions
+from odradek.client.admin.requesting import Asking
 from odradek.client.connection.core.keyed_call import Outcomes
 from odradek.client.errors import Refused
 
@@ -26,7 +26,7 @@ class ShareGroups:
 
     __slots__ = ("_questions",)
 
-    def __init__(self, questions: Questions) -> None:
+    def __init__(self, questions: Asking) -> None:
         self._questions = questions
 
     async def describe(self, group_ids: Collection[str]) -> Outcomes[str, ShareGroupDescription]:
@@ -64,7 +64,7 @@ class StreamsGroups:
 
     __slots__ = ("_questions",)
 
-    def __init__(self, questions: Questions) -> None:
+    def __init__(self, questions: Asking) -> None:
         self._questions = questions
 
     async def describe(self, group_ids: Collection[str]) -> Outcomes[str, StreamsGroupDescription]:

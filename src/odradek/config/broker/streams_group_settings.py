@@ -50,9 +50,7 @@ GROUP_STREAMS_MAX_HEARTBEAT_INTERVAL_MS = integer(
 )
 
 
-GROUP_STREAMS_MAX_SIZE = integer(
-    "group.streams.max.size", INT_MAX, "The maximum number of members in a streams group.", minimum=1
-)
+GROUP_STREAMS_MAX_SIZE = integer("group.streams.max.size", INT_MAX, "The maximum number of members in a streams group.", minimum=1)
 
 
 GROUP_STREAMS_ASSIGNMENT_INTERVAL_MS = integer(

@@ -91,9 +91,9 @@ def _print_members(group: GroupDescription, *, is_verbose: bool) -> None:
             "CLIENT-ID": member.client_id,
             "#PARTITIONS": len(member.assignment),
             "CURRENT-EPOCH": member.epoch,
-            "CURRENT-ASSIGNMENT": _listed(member.assignment),
+            "CURRENT-ASSIGNMENT": partitions_text(member.assignment),
             "TARGET-EPOCH": group.assignment_epoch,
-            "TARGET-ASSIGNMENT": None if member.target_assignment is None else _listed(member.target_assignment),
+            "TARGET-ASSIGNMENT": None if member.target_assignment is None else partitions_text(member.target_assignment),
             "": "",
         }
         for member in group.members
@@ -101,7 +101,7 @@ def _print_members(group: GroupDescription, *, is_verbose: bool) -> None:
     print_table(widths, rows, growing=growing)
 
 
-def _listed(partitions: Iterable[TopicPartition]) -> str | None:
+def partitions_text(partitions: Iterable[TopicPartition]) -> str | None:
     """Format partitions as `orders:0,1;customers:0`, or return None if there are none."""
     topics = groupby(sorted(partitions), key=lambda one: one.topic)
     return ";".join(f"{topic}:{','.join(str(one.partition) for one in members)}" for topic, members in topics) or None
@@ -124,10 +124,11 @@ def _print_state(admin: AdminClient, group: GroupDescription, *, is_verbose: boo
     print_table({**widths, "#MEMBERS": 0}, [row], growing=("GROUP", "COORDINATOR (ID)"))
 
 
-def print_table(widths: Mapping[str, int], rows: Sequence[Cells], *, growing: Sequence[str] = ()) -> None:
-    """Print a blank line, the headings and the rows. The `growing` columns widen to fit their cells."""
+def print_table(widths: Mapping[str, int], rows: Sequence[Cells], *, growing: Sequence[str] = (), is_set_off: bool = True) -> None:
+    """Print a blank line if `is_set_off`, the headings and the rows. The `growing` columns widen to fit their cells."""
     texts = [{name: MISSING if row[name] is None else str(row[name]) for name in widths} for row in rows]
     sizes = {name: max([width, *(len(row[name]) for row in texts if name in growing)]) for name, width in widths.items()}
-    print()
+    if is_set_off:
+        print()
     for row in ({name: name for name in widths}, *texts):
         print(" ".join(f"{row[name]:<{size}}" for name, size in sizes.items()))

@@ -48,7 +48,7 @@ async def reset(admin: AdminClient, group_ids: Sequence[str], options: Options) 
                 if error is not None:
                     raise error
     if options.has("export"):
-        for line in _csv_lines(plan):
+        for line in csv_lines(plan):
             print(line)
         print()
     else:
@@ -60,7 +60,8 @@ async def reset(admin: AdminClient, group_ids: Sequence[str], options: Options) 
         print_table({"GROUP": 15, "TOPIC": 15, "PARTITION": 10, "NEW-OFFSET": 0}, rows, growing=("GROUP", "TOPIC"))
 
 
-def _csv_lines(plan: Plan) -> list[str]:
+def csv_lines(plan: Plan) -> list[str]:
+    """Return the lines of `--export`. They name the group only if there are several."""
     if len(plan) == 1:
         (offsets,) = plan.values()
         return [f"{partition.topic},{partition.partition},{offset}" for partition, offset in offsets.items()]
@@ -69,13 +70,13 @@ def _csv_lines(plan: Plan) -> list[str]:
 
 async def _planned(admin: AdminClient, group_id: str, group_ids: Sequence[str], options: Options) -> dict[TopicPartition, int]:
     committed = (await admin.committed_offsets([group_id])).single()
-    target = _target(options, group_id, group_ids)
+    target = reset_target(options, group_id, group_ids)
     if isinstance(target, ToGiven):
         partitions = list(target.offsets)
     elif options.has("all-topics"):
         partitions = list(committed)
     else:
-        partitions, missing = await _partitions(admin, options.values("topic"))
+        partitions, missing = await selected_partitions(admin, options.values("topic"))
         if missing:
             raise Refused(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
     found = await admin.plan_offsets(target, partitions, committed)
@@ -84,7 +85,7 @@ async def _planned(admin: AdminClient, group_id: str, group_ids: Sequence[str], 
     return found.offsets
 
 
-def _target(options: Options, group_id: str, group_ids: Sequence[str]) -> ResetTarget:
+def reset_target(options: Options, group_id: str, group_ids: Sequence[str]) -> ResetTarget:
     """Return the reset target that the options specify. Raises OptionMistake."""
     for name, target in _TARGETS.items():
         if options.has(name):
@@ -112,7 +113,7 @@ def _span(read: Callable[[str], int], text: str | None) -> int:
         raise OptionMistake(str(error)) from error
 
 
-async def _partitions(admin: AdminClient, topics: Sequence[str]) -> tuple[list[TopicPartition], list[str]]:
+async def selected_partitions(admin: AdminClient, topics: Sequence[str]) -> tuple[list[TopicPartition], list[str]]:
     """Resolve `TOPIC` and `TOPIC:0,1` to partitions, and also return the missing topics. Raises OptionMistake."""
     try:
         selections: list[PartitionSelection] = [partition_selection(text) for text in topics]
@@ -128,7 +129,7 @@ async def _partitions(admin: AdminClient, topics: Sequence[str]) -> tuple[list[T
 
 async def delete_offsets(admin: AdminClient, group_id: str, topics: Sequence[str]) -> None:
     """Delete the committed offsets of topics, and print each partition's result. Raises ClientError or OptionMistake."""
-    partitions, missing = await _partitions(admin, topics)
+    partitions, missing = await selected_partitions(admin, topics)
     errors: dict[TopicPartition, ClientError | None] = {
         TopicPartition(name, _UNKNOWN_PARTITION): Refused(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION) for name in missing
     }

@@ -6,7 +6,7 @@ coordinator passes through unchanged.
 
 from __future__ import annotations
 
-from typing import Final, final
+from typing import TYPE_CHECKING, Final, final
 
 from odradek.base.errors import ProtocolViolation
 from odradek.base.identifiers import TopicPartition
@@ -15,8 +15,13 @@ from odradek.client.admin.core.group_listing import CLASSIC
 from odradek.protocol.internal_records.consumer_protocol import ConsumerProtocolAssignment, ConsumerProtocolSubscription
 from odradek.protocol.messages import consumer_group_describe, describe_groups
 
+if TYPE_CHECKING:
+    from odradek.client.admin.core.streams_group_calls import StreamsTasks
+
 CONSUMER_PROTOCOL_TYPE: Final = "consumer"
 CONSUMER: Final = "Consumer"
+SHARE: Final = "Share"
+STREAMS: Final = "Streams"
 EMPTY: Final = "Empty"
 DEAD: Final = "Dead"
 # `member_type` of ConsumerGroupDescribe version 1.
@@ -41,6 +46,8 @@ class MemberDescription:
     subscribed_topics: tuple[str, ...]
     subscribed_regex: str | None
     is_classic: bool | None
+    # Only in a streams group.
+    tasks: StreamsTasks | None = None
 
 
 @final

@@ -24,13 +24,15 @@ class PartitionLag:
     committed: Committed | None
     log_end_offset: int | None
     member: MemberDescription | None
+    # In a share group, `committed` is the start offset, and this many records after it are already complete.
+    completed_count: int = 0
 
     @property
     def lag(self) -> int | None:
         """Negative where the partition has lost records that the group has read."""
         if self.committed is None or self.log_end_offset is None:
             return None
-        return self.log_end_offset - self.committed.offset
+        return self.log_end_offset - self.committed.offset - self.completed_count
 
 
 def partitions_of(group: GroupDescription | None, committed: Iterable[TopicPartition]) -> set[TopicPartition]:

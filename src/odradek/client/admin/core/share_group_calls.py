@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from itertools import groupby
 from typing import final
 
@@ -69,6 +69,7 @@ class ShareStart:
 
     offset: int
     lag: int | None
+    leader_epoch: int | None = field(default=None, compare=False)
 
 
 @final
@@ -137,7 +138,9 @@ class FetchShareStarts:
                 api_result.add_error(group.group_id, group.error_code, group.error_message, AT_COORDINATOR)
                 continue
             api_result.done[group.group_id] = {
-                TopicPartition(topic.topic_name, one.partition_index): ShareStart(one.start_offset, one.lag if one.lag >= 0 else None)
+                TopicPartition(topic.topic_name, one.partition_index): ShareStart(
+                    one.start_offset, one.lag if one.lag >= 0 else None, one.leader_epoch if one.leader_epoch >= 0 else None
+                )
                 for topic in group.topics
                 for one in topic.partitions
                 if one.error_code == ErrorCode.NONE and one.start_offset >= 0

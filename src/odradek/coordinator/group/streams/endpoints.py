@@ -11,7 +11,9 @@ from odradek.coordinator.group.streams.topology import Topology, input_topics
 from odradek.protocol.messages.streams_group_heartbeat import EndpointToPartitions, StreamsGroupHeartbeatResponseEndpoint, TopicPartition
 
 
-def endpoints_of(group: StreamsGroup, updated: StreamsMember, topology: Topology, configured: ConfiguredTopology) -> list[EndpointToPartitions]:
+def endpoints_of(
+    group: StreamsGroup, updated: StreamsMember, topology: Topology, configured: ConfiguredTopology
+) -> list[EndpointToPartitions]:
     """List the members that have an endpoint. `updated` comes last, and is newer than the group's copy of it."""
 
     def partitions_of(tasks: Iterable[Task]) -> list[TopicPartition]:

@@ -187,7 +187,9 @@ class StreamsGroup:
 
     def _replay_member(self, member_id: str, value: records.StreamsGroupMemberMetadataValue | None) -> None:
         if value is not None:
-            self._put(replace(self.members.get(member_id) or StreamsMember(member_id=member_id), metadata=streams_records.metadata_of(value)))
+            self._put(
+                replace(self.members.get(member_id) or StreamsMember(member_id=member_id), metadata=streams_records.metadata_of(value))
+            )
             return
         self._release(member_id)
         self.members.pop(member_id, None)

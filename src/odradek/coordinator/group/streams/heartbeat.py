@@ -84,7 +84,9 @@ class Heartbeat:
             raise RequestRefused(ErrorCode.INVALID_REQUEST, "Topology updates are not supported yet.")
         epoch = self.member.metadata.topology_epoch
         if epoch < known.epoch:
-            self._report(StatusCode.STALE_TOPOLOGY, f"The member's topology epoch {epoch} is behind the group's topology epoch {known.epoch}.")
+            self._report(
+                StatusCode.STALE_TOPOLOGY, f"The member's topology epoch {epoch} is behind the group's topology epoch {known.epoch}."
+            )
         return known
 
     def advance(self, configured: ConfiguredTopology, now_ms: int, *, is_initial_delay_active: bool) -> None:
@@ -120,7 +122,9 @@ class Heartbeat:
             and assignment_configs == group.assignment_configs
         ):
             return group.epoch
-        self.records.append(streams_records.group_epoch(group.group_id, group.epoch + 1, configured.metadata_hash, validated, assignment_configs))
+        self.records.append(
+            streams_records.group_epoch(group.group_id, group.epoch + 1, configured.metadata_hash, validated, assignment_configs)
+        )
         return group.epoch + 1
 
     def respond(self, configured: ConfiguredTopology, interval_ms: int) -> StreamsGroupHeartbeatResponse:

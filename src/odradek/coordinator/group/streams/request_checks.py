@@ -52,7 +52,9 @@ def _check_topology(topology: Topology) -> None:
     """Apache Kafka checks only the changelog partitions here, and fails with UNKNOWN_SERVER_ERROR on the other faults."""
     ids = [one.subtopology_id for one in topology.subtopologies]
     _require_valid(topology.epoch >= 0, f"The topology epoch is {topology.epoch}, but must not be negative.")
-    _require_valid(len(ids) <= SUBTOPOLOGIES_MAX, f"The topology has {len(ids)} subtopologies, but at most {SUBTOPOLOGIES_MAX} are allowed.")
+    _require_valid(
+        len(ids) <= SUBTOPOLOGIES_MAX, f"The topology has {len(ids)} subtopologies, but at most {SUBTOPOLOGIES_MAX} are allowed."
+    )
     _require_valid(len(set(ids)) == len(ids), "Subtopology ids must be unique.")
     for one in topology.subtopologies:
         _check_subtopology(one)

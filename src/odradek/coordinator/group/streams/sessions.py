@@ -21,7 +21,9 @@ class StreamsSessions:
 
     def keep_alive(self, group_id: str, member_id: str, timeout_ms: int, now: Moment) -> None:
         """Restart the member's session timeout."""
-        self._deadlines.set(("streams session", group_id, member_id), now.monotonic_ms + timeout_ms, lambda _: self._fence(group_id, member_id))
+        self._deadlines.set(
+            ("streams session", group_id, member_id), now.monotonic_ms + timeout_ms, lambda _: self._fence(group_id, member_id)
+        )
 
     def watch_revocation(self, group_id: str, member: StreamsMember, now: Moment) -> None:
         """Start the rebalance timeout if the member must revoke tasks, and cancel it otherwise."""

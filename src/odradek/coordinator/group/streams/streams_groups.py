@@ -141,7 +141,9 @@ class StreamsGroups:
         group = self._existing(group_id, "")
         members_max = settings.broker[GROUP_STREAMS_MAX_SIZE]
         if len(group.members) >= members_max and member_id not in group.members:
-            raise RequestRefused(ErrorCode.GROUP_MAX_SIZE_REACHED, f"The streams group has reached its maximum capacity of {members_max} members.")
+            raise RequestRefused(
+                ErrorCode.GROUP_MAX_SIZE_REACHED, f"The streams group has reached its maximum capacity of {members_max} members."
+            )
         return group
 
     def _configured(self, group: StreamsGroup, topology: Topology) -> ConfiguredTopology:

@@ -18,7 +18,8 @@ import org.apache.kafka.streams.state.Stores;
  * The words go through a topic of their own (each word to its partition), the counts are kept in memory and in a changelog. There is no cache,
  * so that every word brings a record with its new count: whoever reads the target sees each word's counts grow by one.
  *
- * Arguments: BOOTSTRAP APPLICATION_ID STATE_DIRECTORY SOURCE TARGET MILLISECONDS_A_LINE. Ends in good order when its standard input does.
+ * Arguments: BOOTSTRAP APPLICATION_ID STATE_DIRECTORY SOURCE TARGET MILLISECONDS_A_LINE [GROUP_PROTOCOL].
+ * It shuts down gracefully when its standard input ends.
  */
 public final class WordCount {
     public static void main(String[] arguments) throws IOException {
@@ -34,7 +35,8 @@ public final class WordCount {
             .toStream()
             .mapValues(count -> Long.toString(count))
             .to(target, Produced.with(Serdes.String(), Serdes.String()));
-        KafkaStreams streams = new KafkaStreams(builder.build(), settings(arguments[0], arguments[1], arguments[2]));
+        String protocol = arguments.length > 6 ? arguments[6] : "classic";
+        KafkaStreams streams = new KafkaStreams(builder.build(), settings(arguments[0], arguments[1], arguments[2], protocol));
         CountDownLatch failed = new CountDownLatch(1);
         streams.setUncaughtExceptionHandler(failure -> {
             failure.printStackTrace();
@@ -47,7 +49,7 @@ public final class WordCount {
         System.exit(failed.getCount() == 0 ? 1 : 0);
     }
 
-    private static Properties settings(String bootstrap, String applicationId, String stateDirectory) {
+    private static Properties settings(String bootstrap, String applicationId, String stateDirectory, String protocol) {
         Properties settings = new Properties();
         settings.put(StreamsConfig.BOOTSTRAP_SERVERS_CONFIG, bootstrap);
         settings.put(StreamsConfig.APPLICATION_ID_CONFIG, applicationId);
@@ -59,8 +61,11 @@ public final class WordCount {
         settings.put(StreamsConfig.COMMIT_INTERVAL_MS_CONFIG, 100);
         settings.put(StreamsConfig.NUM_STREAM_THREADS_CONFIG, 2);
         // What a killed process leaves behind is over as soon as a node allows: its members, and its transactions.
-        settings.put(StreamsConfig.consumerPrefix("session.timeout.ms"), 6000);
-        settings.put(StreamsConfig.consumerPrefix("heartbeat.interval.ms"), 500);
+        settings.put(StreamsConfig.GROUP_PROTOCOL_CONFIG, protocol);
+        if (protocol.equals("classic")) {
+            settings.put(StreamsConfig.consumerPrefix("session.timeout.ms"), 6000);
+            settings.put(StreamsConfig.consumerPrefix("heartbeat.interval.ms"), 500);
+        }
         settings.put(StreamsConfig.producerPrefix("transaction.timeout.ms"), 4000);
         settings.put(StreamsConfig.consumerPrefix("max.poll.records"), 20);
         settings.put(StreamsConfig.consumerPrefix("auto.offset.reset"), "earliest");

@@ -1,0 +1,167 @@
+"""Describes share groups and streams groups in the form of consumer groups, so that `odradek group` treats all types alike.
+
+A streams group member is assigned the input partitions of its active tasks. A share group's start offsets take the place of committed
+offsets.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping
+from typing import TYPE_CHECKING
+
+from odradek.base.error_codes import ErrorCode
+from odradek.base.identifiers import TopicPartition
+from odradek.client.admin.core.group_description import SHARE, STREAMS, GroupDescription, MemberDescription
+from odradek.client.errors import BrokerError, ClientError, UnsupportedByBroker
+
+if TYPE_CHECKING:
+    from odradek.client.admin.admin_client import AdminClient
+    from odradek.client.admin.cluster_view import ClusterView
+    from odradek.client.admin.core.group_lag import PartitionLag
+    from odradek.client.admin.core.offset_calls import CommittedByPartition
+    from odradek.client.admin.core.share_group_calls import ShareGroupDescription
+    from odradek.client.admin.core.streams_group_calls import StreamsGroupDescription, Task
+    from odradek.client.connection.core.keyed_call import Outcomes
+
+
+async def describe_groups(cluster: ClusterView | AdminClient, group_ids: Collection[str]) -> Outcomes[str, GroupDescription]:
+    """Describe groups of any type. Each describe API reports a group of another type as not found, so they are tried in turn."""
+    outcomes = await cluster.describe_groups(group_ids)
+    for describe in (_describe_share_groups, describe_streams_groups):
+        missing = [group_id for group_id, error in outcomes.refused.items() if _has_code(error, ErrorCode.GROUP_ID_NOT_FOUND)]
+        if not missing:
+            break
+        try:
+            found, errors = await describe(cluster, missing)
+        except UnsupportedByBroker:
+            continue
+        for group in found:
+            del outcomes.refused[group.group_id]
+            outcomes.done[group.group_id] = group
+        for group_id, error in errors.items():
+            # A broker that lacks or has disabled a group type has no such groups.
+            if isinstance(error, BrokerError) and error.code not in (ErrorCode.GROUP_ID_NOT_FOUND, ErrorCode.UNSUPPORTED_VERSION):
+                outcomes.refused[group_id] = error
+    return outcomes
+
+
+async def group_lags(cluster: ClusterView, groups: Collection[GroupDescription]) -> dict[str, list[PartitionLag]]:
+    """Return the lag of groups by their id. The lag of a share group excludes the records that it has completed out of order."""
+    from odradek.client.admin.core.group_lag import PartitionLag
+    from odradek.client.admin.core.offset_calls import Committed
+
+    lags = await cluster.group_lags([group for group in groups if group.type != SHARE])
+    shared = [group for group in groups if group.type == SHARE]
+    starts = (await cluster.share_groups.starts([group.group_id for group in shared])).all() if shared else {}
+    for group in shared:
+        started = starts[group.group_id]
+        partitions = sorted({*started, *(one for member in group.members for one in member.assignment)})
+        ends = await cluster.log_end_offsets(partitions)
+        lags[group.group_id] = rows = []
+        for partition in partitions:
+            start, end = started.get(partition), ends.get(partition)
+            completed_count = 0 if start is None or start.lag is None or end is None else end - start.offset - start.lag
+            committed = None if start is None else Committed(offset=start.offset, leader_epoch=start.leader_epoch, metadata="")
+            rows.append(PartitionLag(partition, committed, end, None, completed_count))
+    return lags
+
+
+async def share_starts(admin: AdminClient, group_ids: Collection[str]) -> dict[str, CommittedByPartition]:
+    """Return the start offsets of share groups as committed offsets."""
+    from odradek.client.admin.core.offset_calls import Committed
+
+    starts = (await admin.share_groups.starts(group_ids)).all() if group_ids else {}
+    return {
+        group_id: {
+            one: Committed(offset=start.offset, leader_epoch=start.leader_epoch, metadata="") for one, start in sorted(found.items())
+        }
+        for group_id, found in starts.items()
+    }
+
+
+def _has_code(error: ClientError, code: ErrorCode) -> bool:
+    return isinstance(error, BrokerError) and error.code == code
+
+
+async def _describe_share_groups(
+    cluster: ClusterView | AdminClient, group_ids: Collection[str]
+) -> tuple[list[GroupDescription], Mapping[str, ClientError]]:
+    outcomes = await cluster.share_groups.describe(group_ids)
+    return [_share_group(group) for group in outcomes.done.values()], outcomes.refused
+
+
+async def describe_streams_groups(
+    cluster: ClusterView | AdminClient, group_ids: Collection[str]
+) -> tuple[list[GroupDescription], Mapping[str, ClientError]]:
+    """Return the streams groups among `group_ids`, and the errors of the others."""
+    outcomes = await cluster.streams_groups.describe(group_ids)
+    names = {
+        name for group in outcomes.done.values() for one in group.subtopologies for name in (*one.source_topics, *one.repartition_topics)
+    }
+    topics = (await cluster.describe_topics(names)).topics if names else {}
+    counts = {name: len(topic.partitions) for name, topic in topics.items()}
+    return [_streams_group(group, counts) for group in outcomes.done.values()], outcomes.refused
+
+
+def _share_group(group: ShareGroupDescription) -> GroupDescription:
+    members = tuple(
+        MemberDescription(
+            member_id=member.member_id,
+            instance_id=None,
+            rack_id=member.rack_id,
+            client_id=member.client_id,
+            host=member.host,
+            assignment=member.assignment,
+            target_assignment=None,
+            epoch=member.epoch,
+            subscribed_topics=member.subscribed_topics,
+            subscribed_regex=None,
+            is_classic=None,
+        )
+        for member in group.members
+    )
+    return _group(group, SHARE, group.assignor, members)
+
+
+def _streams_group(group: StreamsGroupDescription, partition_counts: Mapping[str, int]) -> GroupDescription:
+    inputs = {one.subtopology_id: (*one.source_topics, *one.repartition_topics) for one in group.subtopologies}
+
+    def partitions_of(tasks: Iterable[Task]) -> tuple[TopicPartition, ...]:
+        # A subtopology has as many tasks as its largest input has partitions.
+        found = (TopicPartition(topic, task.partition) for task in tasks for topic in inputs.get(task.subtopology_id, ()))
+        return tuple(sorted(one for one in found if one.partition < partition_counts.get(one.topic, 0)))
+
+    members = tuple(
+        MemberDescription(
+            member_id=member.member_id,
+            instance_id=member.instance_id,
+            rack_id=None,
+            client_id=member.client_id,
+            host=member.host,
+            assignment=partitions_of(member.tasks.active),
+            target_assignment=partitions_of(member.target_tasks.active),
+            epoch=member.epoch,
+            subscribed_topics=(),
+            subscribed_regex=None,
+            is_classic=None,
+            tasks=member.tasks,
+        )
+        for member in group.members
+    )
+    return _group(group, STREAMS, "", members)
+
+
+def _group(
+    group: ShareGroupDescription | StreamsGroupDescription, group_type: str, assignor: str, members: tuple[MemberDescription, ...]
+) -> GroupDescription:
+    return GroupDescription(
+        group_id=group.group_id,
+        type=group_type,
+        protocol_type=group_type.lower(),
+        state=group.state,
+        assignor=assignor,
+        coordinator_id=group.coordinator_id,
+        epoch=group.epoch,
+        assignment_epoch=group.assignment_epoch,
+        members=members,
+    )

@@ -1,0 +1,121 @@
+"""What a streams group member sends and receives (KIP-1071), and its translation to and from StreamsGroupHeartbeat."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from enum import IntEnum
+from itertools import groupby
+from typing import final
+
+from odradek.base.identifiers import TopicPartition
+from odradek.protocol.messages import streams_group_heartbeat as heartbeat
+
+# A subtopology id and a partition.
+StreamsTask = tuple[str, int]
+# The partitions that each (host, port) serves.
+PartitionsByEndpoint = Mapping[tuple[str, int], frozenset[TopicPartition]]
+
+
+class StreamsStatus(IntEnum):
+    """A condition that the coordinator reports without removing the member."""
+
+    STALE_TOPOLOGY = 0
+    MISSING_SOURCE_TOPICS = 1
+    INCORRECTLY_PARTITIONED_TOPICS = 2
+    MISSING_INTERNAL_TOPICS = 3
+    SHUTDOWN_APPLICATION = 4
+    ASSIGNMENT_DELAYED = 5
+
+
+@final
+@dataclass(frozen=True, slots=True)
+class StreamsTopic:
+    """An internal topic that the broker creates. 0 lets the broker choose the partition count or the replication factor."""
+
+    configs: Mapping[str, str] = field(default_factory=dict)
+    partition_count: int = 0
+    replication_factor: int = 0
+
+
+@final
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StreamsSubtopology:
+    """The topics of one subtopology. All members of a group must send equal subtopologies."""
+
+    subtopology_id: str
+    source_topics: Collection[str] = ()
+    repartition_sources: Mapping[str, StreamsTopic] = field(default_factory=dict)
+    repartition_sinks: Collection[str] = ()
+    changelogs: Mapping[str, StreamsTopic] = field(default_factory=dict)
+    copartition_groups: Sequence[Collection[str]] = ()
+
+
+@final
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StreamsAssignment:
+    """The tasks that a member should run, and the input partitions of all members that have an endpoint.
+
+    If `is_lost` is set, the member was fenced. It must drop all its tasks without a commit, because other members may already run them.
+    """
+
+    epoch: int = 0
+    active: frozenset[StreamsTask] = frozenset()
+    standby: frozenset[StreamsTask] = frozenset()
+    warmup: frozenset[StreamsTask] = frozenset()
+    active_by_endpoint: PartitionsByEndpoint = field(default_factory=dict)
+    standby_by_endpoint: PartitionsByEndpoint = field(default_factory=dict)
+    is_lost: bool = False
+
+
+def topology_message(subtopologies: Iterable[StreamsSubtopology]) -> heartbeat.Topology:
+    """Sort everything as Java's client does, because the coordinator compares the members' topologies list by list."""
+    return heartbeat.Topology(0, [_subtopology(one) for one in sorted(subtopologies, key=lambda one: one.subtopology_id)])
+
+
+def _subtopology(subtopology: StreamsSubtopology) -> heartbeat.Subtopology:
+    sources, repartitions = sorted(subtopology.source_topics), sorted(subtopology.repartition_sources)
+    return heartbeat.Subtopology(
+        subtopology_id=subtopology.subtopology_id,
+        source_topics=sources,
+        repartition_sink_topics=sorted(subtopology.repartition_sinks),
+        repartition_source_topics=_topics(subtopology.repartition_sources),
+        state_changelog_topics=_topics(subtopology.changelogs),
+        copartition_groups=[
+            heartbeat.CopartitionGroup(
+                source_topics=[index for index, name in enumerate(sources) if name in group],
+                repartition_source_topics=[index for index, name in enumerate(repartitions) if name in group],
+            )
+            for group in subtopology.copartition_groups
+        ],
+    )
+
+
+def _topics(topics: Mapping[str, StreamsTopic]) -> list[heartbeat.TopicInfo]:
+    return [
+        heartbeat.TopicInfo(name, topic.partition_count, topic.replication_factor, key_values(topic.configs))
+        for name, topic in sorted(topics.items())
+    ]
+
+
+def key_values(values: Mapping[str, str]) -> list[heartbeat.KeyValue]:
+    return [heartbeat.KeyValue(key, value) for key, value in sorted(values.items())]
+
+
+def task_ids(tasks: Iterable[StreamsTask]) -> list[heartbeat.StreamsGroupHeartbeatRequestTaskIds]:
+    return [
+        heartbeat.StreamsGroupHeartbeatRequestTaskIds(subtopology_id, [partition for _, partition in of_one])
+        for subtopology_id, of_one in groupby(sorted(tasks), key=lambda task: task[0])
+    ]
+
+
+def partitions_by_endpoint(entries: Iterable[heartbeat.EndpointToPartitions]) -> tuple[PartitionsByEndpoint, PartitionsByEndpoint]:
+    """Return the active and the standby partitions. The threads of a process are separate members with the same endpoint."""
+    active: dict[tuple[str, int], frozenset[TopicPartition]] = {}
+    standby: dict[tuple[str, int], frozenset[TopicPartition]] = {}
+    for entry in entries:
+        endpoint = (entry.user_endpoint.host, entry.user_endpoint.port)
+        for merged, topics in ((active, entry.active_partitions), (standby, entry.standby_partitions)):
+            listed = frozenset(TopicPartition(one.topic, index) for one in topics for index in one.partitions)
+            merged[endpoint] = merged.get(endpoint, frozenset()) | listed
+    return active, standby

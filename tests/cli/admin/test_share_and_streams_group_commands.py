@@ -1,0 +1,127 @@
+"""`odradek group`, `kafka-share-groups` and `kafka-streams-groups` on share groups and streams groups. `orders` has 5 and 4 records."""
+
+from __future__ import annotations
+
+import pytest
+
+from odradek.cli.main import main
+from odradek.cli.problems import ExitCode
+from tests.broker.groups.test_streams_group_requests import heartbeat
+from tests.broker.share_state.share_wire import ShareWire
+from tests.cli.conftest import SETTINGS, CommandResult
+from tests.support.node_in_process import NodeInProcess
+from tests.support.streams_requests import streams_beat, streams_join, subtopology
+
+
+@pytest.fixture(scope="module")
+def node():
+    immediate = {"group.streams.initial.rebalance.delay.ms": "0", "group.share.assignment.interval.ms": "0"}
+    state_topic = {f"share.coordinator.state.topic.{name}": "1" for name in ("num.partitions", "replication.factor", "min.isr")}
+    with NodeInProcess(SETTINGS | immediate | state_topic) as node:
+        yield node
+
+
+@pytest.fixture(scope="module", autouse=True)
+def orders(work):
+    work.create_topic("orders", 2)
+    work.write("orders", 0, 5)
+    work.write("orders", 1, 4)
+
+
+@pytest.fixture
+def script(node, capsys):
+    def run(name, line):
+        code = main([f"kafka-{name}-groups", "--bootstrap-server", f"127.0.0.1:{node.port}", *line.split()])
+        return CommandResult(code, *capsys.readouterr())
+
+    return run
+
+
+def join_streams(node, work, group, *changelogs):
+    for name in changelogs:
+        work.create_topic(name, 2)
+    work.commit(group, "orders", {0: 2, 1: 4})
+    heartbeat(node, streams_join(group, "thread", [subtopology("0", ["orders"], changelogs=changelogs)]))
+
+
+def join_share(node, group):
+    wire = ShareWire(f"127.0.0.1:{node.port}", group, "orders")
+    wire.join("worker", 2)
+    return wire
+
+
+def test_group_commands_on_a_streams_group(node, work, shell):
+    join_streams(node, work, "totals")
+    (described,) = shell("group", "describe", "totals", "-o", "json").rows
+    assert (described["type"], described["state"], described["lag"]) == ("Streams", "Stable", 3)
+    assert shell("group", "members", "totals", "-o", "json").rows[0]["active_tasks"] == ["0_0", "0_1"]
+    assert [(row["members"], row["lag"]) for row in shell("group", "list", "--lag", "--type", "streams", "-o", "json").rows] == [(1, 3)]
+    reset = ("group", "reset-offsets", "totals", "--all-topics", "--to-earliest", "--yes")
+    assert "streams.session.timeout.ms" in shell(*reset).err
+
+    heartbeat(node, streams_beat("totals", "thread", -1))
+    assert shell(*reset).code == ExitCode.DONE
+    assert shell("group", "describe", "totals", "-o", "json").rows[0]["lag"] == 9
+    assert [shell("group", "delete", "totals", flag).code for flag in ("--dry-run", "--yes")] == [ExitCode.DONE] * 2
+    assert shell("group", "describe", "totals").code != ExitCode.DONE
+
+
+def test_group_commands_on_a_share_group(node, shell):
+    wire = join_share(node, "workers")
+    assert shell("group", "members", "workers", "-o", "json").rows[0]["partitions"] == 2
+    assert "share.session.timeout.ms" in shell("group", "delete", "workers", "--yes").err
+
+    wire.heartbeat("worker", -1)
+    assert shell("group", "reset-offsets", "workers", "--topic", "orders", "--to-offset", "1", "--yes").code == ExitCode.DONE
+    assert shell("group", "reset-offsets", "workers", "--topic", "orders:0", "--shift-by", "2", "--yes").code == ExitCode.DONE
+    assert shell("group", "describe", "workers").table[-3:] == [
+        ["topic", "partition", "start_offset", "log_end_offset", "lag"],
+        ["orders", "0", "3", "5", "2"],
+        ["orders", "1", "1", "4", "3"],
+    ]
+    assert shell("group", "delete-offsets", "workers", "--topic", "orders:0", "--yes").code == ExitCode.WRONG_USAGE
+    assert shell("group", "delete-offsets", "workers", "--topic", "orders", "--yes").code == ExitCode.DONE
+    assert shell("group", "describe", "workers", "-o", "json").rows[0]["partitions"] == []
+    assert shell("group", "delete", "workers", "--yes").code == ExitCode.DONE
+
+
+def test_kafka_share_groups(node, script):
+    wire = join_share(node, "queue")
+    assert ["queue", "Stable"] in script("share", "--list --state stable").table
+    assert script("share", "--describe --members --group queue").table[-1][-2:] == ["2", "orders:0,1"]
+    assert script("share", "--describe --state --group queue").table[-1][-2:] == ["Stable", "1"]
+    reset = "--reset-offsets --group queue --topic orders --to-earliest"
+    assert script("share", f"{reset} --execute") == CommandResult(1, "", "Share group 'queue' is not empty.\n")
+    assert "is not EMPTY" in script("share", "--delete --group queue").out
+
+    wire.heartbeat("worker", -1)
+    assert script("share", reset).code == 1
+    script("share", f"{reset} --execute")
+    script("share", "--reset-offsets --group queue --all-topics --to-latest --dry-run")
+    assert script("share", "--describe --group queue").out == (
+        "\nGROUP           TOPIC           PARTITION  START-OFFSET  LAG"
+        "\nqueue           orders          0          0             5"
+        "\nqueue           orders          1          0             4\n"
+    )
+    assert script("share", "--delete-offsets --group queue --topic orders").table[-1] == ["orders", "Successful"]
+    assert script("share", "--delete --group queue").out == "Deletion of requested share groups ('queue') was successful.\n"
+
+
+def test_kafka_streams_groups(node, work, shell, script):
+    join_streams(node, work, "app", "app-a-changelog", "app-b-changelog", "foreign-changelog")
+    assert "app" in script("streams", "--list").out.split()
+    assert script("streams", "--describe --group app").table[1:] == [["app", "orders", "0", "3"], ["app", "orders", "1", "0"]]
+    assert script("streams", "--describe --members --verbose --group app").out.endswith(" ACTIVE: 0:[0,1]; TARGET-ACTIVE: 0:[0,1]; \n")
+    assert script("streams", "--describe --group absent").code == 1
+    reset = "--reset-offsets --group app --all-input-topics --shift-by -1 --execute"
+    assert "inactive" in script("streams", f"{reset} --delete-all-internal-topics").out
+
+    def changelogs():
+        return [word for word in shell("topic", "list").out.split() if word.endswith("-changelog")]
+
+    heartbeat(node, streams_beat("app", "thread", -1))
+    assert script("streams", f"{reset} --export --delete-internal-topic app-a-changelog").out == "orders,0,1\norders,1,3\n\n"
+    assert changelogs() == ["app-b-changelog", "foreign-changelog"]
+    assert script("streams", "--delete-offsets --group app --all-input-topics").table[-1] == ["orders", "1", "Successful"]
+    assert "'foreign-changelog' is not inferred as internal" in script("streams", "--delete --group app --delete-all-internal-topics").out
+    assert changelogs() == ["foreign-changelog"]
