@@ -20,7 +20,11 @@ from tests.support.cluster_work import ClusterWork
 from tests.support.node_in_process import NodeInProcess
 from tests.support.streams_requests import streams_beat, streams_join, subtopology, tasks_text
 
-SETTINGS = {"offsets.topic.num.partitions": "1", "group.streams.initial.rebalance.delay.ms": "0", "group.streams.assignment.interval.ms": "0"}
+SETTINGS = {
+    "offsets.topic.num.partitions": "1",
+    "group.streams.initial.rebalance.delay.ms": "0",
+    "group.streams.assignment.interval.ms": "0",
+}
 LITERAL, DENY, ALLOW, SAFE_DOWNGRADE = 3, 2, 3, 2
 
 
@@ -56,7 +60,9 @@ def disabled_apis(node):
     return [name for name, code in codes.items() if code == ErrorCode.UNSUPPORTED_VERSION]
 
 
-@pytest.mark.parametrize(("protocol", "other", "feature"), [("consumer", "streams", "group.version"), ("streams", "consumer", "streams.version")])
+@pytest.mark.parametrize(
+    ("protocol", "other", "feature"), [("consumer", "streams", "group.version"), ("streams", "consumer", "streams.version")]
+)
 def test_protocol_needs_its_feature_level_and_its_setting(protocol, other, feature):
     expected = [f"{protocol} heartbeat", f"{protocol} describe"]
     with NodeInProcess(SETTINGS | {"group.coordinator.rebalance.protocols": f"classic,{other}"}) as node:

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, cast
 
 from odradek.base.error_codes import ErrorCode
-from odradek.broker.handlers.protocol_gates import require_protocol
 from odradek.broker.handlers.group_asking import caller_of
+from odradek.broker.handlers.protocol_gates import require_protocol
 from odradek.broker.requests.context import RequestContext
 from odradek.controller.topic_names import GROUP_METADATA_TOPIC
 from odradek.protocol.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse

@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING, cast
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
+from odradek.broker.handlers.group_asking import caller_of
 from odradek.broker.handlers.protocol_gates import require_protocol
 from odradek.broker.handlers.streams_topics import create_internal_topics
-from odradek.broker.handlers.group_asking import caller_of
 from odradek.broker.requests.context import RequestContext
 from odradek.controller.topic_names import GROUP_METADATA_TOPIC, abbreviated, is_internal_topic, topic_name_complaint
 from odradek.coordinator.group.streams.streams_groups import StreamsGroups, TopicsMissing

@@ -33,8 +33,10 @@ def run(options: argparse.Namespace) -> int:
         is_json = options.output == JSON
         rows = [_row(group, member, is_json=is_json) for group in groups for member in group.members]
         if rows or (groups and not is_json and terminal_width() is None):
-            further = [name for name in (*_TASK_COLUMNS, *_FURTHER_COLUMNS) if any(row[name] is not None for row in rows)]
-            described.lines += lines_of(options.output, [*_COLUMNS, *further], rows)
+            further = [name for name in (*_TASK_COLUMNS, *_FURTHER_COLUMNS) if any(row.get(name) is not None for row in rows)]
+            described.lines += lines_of(
+                options.output, [*_COLUMNS, *further], rows if is_json else [dict.fromkeys(further) | row for row in rows]
+            )
         if not rows and not described.failures and not is_json:
             described.notes.append(f"none: no members in {', '.join(group.group_id for group in groups) or 'any group'}")
         return described
@@ -45,6 +47,8 @@ def run(options: argparse.Namespace) -> int:
 def _row(group: GroupDescription, member: MemberDescription, *, is_json: bool) -> dict[str, object]:
     shown = as_data if is_json else compact
     target = member.target_assignment
+    roles = () if member.tasks is None else zip(_TASK_COLUMNS, (member.tasks.active, member.tasks.standby), strict=True)
+    tasks = {column: _tasks(of_role, is_json=is_json) for column, of_role in roles}
     return {
         "group": group.group_id,
         "member": member.member_id,
@@ -60,8 +64,7 @@ def _row(group: GroupDescription, member: MemberDescription, *, is_json: bool) -
         "target_assignment": None if target is None else shown(target),
         "subscription": list(member.subscribed_topics) if is_json else _subscription(member),
         "subscription_regex": member.subscribed_regex,
-        "active_tasks": None if member.tasks is None else _tasks(member.tasks.active, is_json=is_json),
-        "standby_tasks": None if member.tasks is None else _tasks(member.tasks.standby, is_json=is_json),
+        **tasks,
     }
 
 

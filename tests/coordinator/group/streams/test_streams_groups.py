@@ -33,7 +33,9 @@ class StreamsScenario(ShardScenario):
         return self.shard.groups.get(GROUP)
 
     def send(self, request):
-        return self.responses[self.ask(lambda ticket: self.shard.of_type(StreamsGroups).heartbeat(ticket, request, self.caller(0), self.now))]
+        return self.responses[
+            self.ask(lambda ticket: self.shard.of_type(StreamsGroups).heartbeat(ticket, request, self.caller(0), self.now))
+        ]
 
     def join(self, member_id, topology=STATEFUL, **fields):
         return self.send(streams_join(GROUP, member_id, topology, **fields))
@@ -66,7 +68,11 @@ def test_assignment_interval_delays_the_next_assignment_and_heartbeats_are_faste
     scenario = StreamsScenario({"initial.rebalance.delay.ms": 0})
     scenario.join("a")
     joined = scenario.join("b")
-    assert (statuses(joined), joined.heartbeat_interval_ms, scenario.group.state_name) == ([StatusCode.ASSIGNMENT_DELAYED], 1_000, "Assigning")
+    assert (statuses(joined), joined.heartbeat_interval_ms, scenario.group.state_name) == (
+        [StatusCode.ASSIGNMENT_DELAYED],
+        1_000,
+        "Assigning",
+    )
 
     scenario.advance(1_000)
     assert tasks_text(scenario.beat("a").active_tasks) == "0_0 0_1"
@@ -159,7 +165,9 @@ def test_sticky_assignment_is_complete_and_stable(seed):
     processes = {f"m{number}": f"p{rng.randrange(4)}" for number in range(rng.randint(1, 8))}
 
     def assign(previous):
-        return assign_sticky([Candidate(*member, previous.get(member[0], NO_TASKS)) for member in processes.items()], counts, {"0"}, standby_count)
+        return assign_sticky(
+            [Candidate(*member, previous.get(member[0], NO_TASKS)) for member in processes.items()], counts, {"0"}, standby_count
+        )
 
     targets = assign(assign({}))
 
@@ -167,7 +175,9 @@ def test_sticky_assignment_is_complete_and_stable(seed):
         active = [processes[member] for member, target in targets.items() if task in target.active]
         standby = [processes[member] for member, target in targets.items() if task in target.standby]
         assert len(active) == 1
-        assert len({*active, *standby}) - 1 == len(standby) == (min(standby_count, len(set(processes.values())) - 1) if task[0] == "0" else 0)
+        assert (
+            len({*active, *standby}) - 1 == len(standby) == (min(standby_count, len(set(processes.values())) - 1) if task[0] == "0" else 0)
+        )
     assert max(len(target.active) for target in targets.values()) <= -(-sum(counts.values()) // len(processes))
     assert {member: target.active for member, target in assign(targets).items()} == {member: one.active for member, one in targets.items()}
 
@@ -186,7 +196,9 @@ def test_no_task_runs_twice_and_the_group_converges_despite_lost_responses_and_f
 
     def heartbeat(member, *, is_lost):
         epoch, active, standby = views.get(member, (0, "", ""))
-        request = streams_beat(GROUP, member, epoch, active, standby) if epoch else streams_join(GROUP, member, STATEFUL, process_id=member[0])
+        request = (
+            streams_beat(GROUP, member, epoch, active, standby) if epoch else streams_join(GROUP, member, STATEFUL, process_id=member[0])
+        )
         response = scenario.send(request)
         if response.error_code:
             assert response.error_code == ErrorCode.FENCED_MEMBER_EPOCH
