@@ -7,12 +7,13 @@ from dataclasses import KW_ONLY, dataclass, field, replace
 from typing import Any, TypeAlias
 
 from odradek.streams.dsl.graph import Graph
-from odradek.streams.durations import Duration
+from odradek.streams.durations import Duration, to_ms
 from odradek.streams.errors import TopologyError
 from odradek.streams.serdes.inference import ClientSerde, SerdeLike, serde_or
 from odradek.streams.serdes.serde import Serde
 from odradek.streams.stores.key_value import KeyValueSpec
 from odradek.streams.stores.store import StoreSpec
+from odradek.streams.stores.versioned import VersionedSpec
 
 AnySerde: TypeAlias = SerdeLike[Any] | ClientSerde | None
 
@@ -65,5 +66,6 @@ def table_store(graph: Graph, options: Materialized, prefix: str, key: Serde[Any
     if options.retention is not None:
         raise TopologyError("retention applies only to the stores of window aggregations")
     if options.history is not None:
-        raise TopologyError("versioned tables are not supported")
+        arguments: dict[str, Any] = spec_arguments(graph, options, prefix, key, value) | {"caching": False}
+        return VersionedSpec(history_ms=to_ms(options.history, "history"), **arguments)
     return KeyValueSpec(**spec_arguments(graph, options, prefix, key, value))

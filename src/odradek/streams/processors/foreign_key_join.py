@@ -1,0 +1,158 @@
+"""The operators of a foreign-key join (KIP-213).
+
+A left row sends a subscription to the partition of the right row that it refers to. The right side stores the subscription, and
+responds now and whenever the right row changes. A response carries the hash of the left value that subscribed, so the left side can
+discard responses that a later update has overtaken.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any
+
+from odradek.streams.processors.functions import UserFunction
+from odradek.streams.processors.node import NodeContext, Process
+from odradek.streams.processors.tables import Lookup
+from odradek.streams.serdes.serde import Serde, SerdeUse
+from odradek.streams.stores.key_value import KeyValueStore
+from odradek.streams.stores.store import Change
+from odradek.streams.stores.subscriptions import (
+    SUBSCRIBE_AND_RESPOND,
+    SUBSCRIBE_AND_RESPOND_IF_PRESENT,
+    UNSUBSCRIBE,
+    UNSUBSCRIBE_AND_RESPOND,
+    Response,
+    Subscription,
+    SubscriptionStore,
+)
+
+_HASH = struct.Struct(">QQ")
+_HASH_SEED = 104729
+
+
+@dataclass(frozen=True, kw_only=True)
+class ForeignKeyJoin:
+    """Each method that takes a node is an operator."""
+
+    extractor: UserFunction
+    joiner: UserFunction
+    is_left: bool
+    left: Lookup
+    right: Lookup
+    # The store that holds exactly the left table, if there is one.
+    left_store: str | None
+    left_is_versioned: bool
+    right_is_versioned: bool
+    left_value_serde: Serde[Any]
+    foreign_key_serde: Serde[Any]
+    # The full name of the subscription topic.
+    topic: str
+    store: str
+
+    def send_subscriptions(self, node: NodeContext) -> Process:
+        forward, extract, partition = node.forward, self.extractor.with_key(node.context), node.context.partition
+        encode_key = self.foreign_key_serde.encoder(SerdeUse(f"{self.topic}-fk", True))
+        encode_value, hash_of = self.left_value_serde.encoder(SerdeUse(f"{self.topic}-vh", False)), _hash_function()
+        is_left, is_versioned = self.is_left, self.left_is_versioned
+
+        def process(key: Any, change: Change) -> None:
+            new, old, is_latest = change
+            if is_versioned and not is_latest:
+                node.drop("out-of-order")
+                return
+            digest = None if new is None else hash_of(encode_value(new))
+            old_key = None if old is None else extract(key, old)
+            new_key = None if new is None else extract(key, new)
+            if new_key is None and not is_left:
+                if new is not None:
+                    node.drop("null-foreign-key")
+                if old_key is not None:
+                    forward(old_key, (digest, UNSUBSCRIBE_AND_RESPOND, key, partition))
+            elif new is not None or old is not None:
+                has_moved = old_key is not None and (new_key is None or encode_key(new_key) != encode_key(old_key))
+                if has_moved:
+                    forward(old_key, (digest, UNSUBSCRIBE, key, partition))
+                # After a move, an empty response deletes the result of the previous foreign key.
+                forward(
+                    new_key, (digest, SUBSCRIBE_AND_RESPOND if is_left or has_moved else SUBSCRIBE_AND_RESPOND_IF_PRESENT, key, partition)
+                )
+
+        return process
+
+    def store_subscriptions(self, node: NodeContext) -> Process:
+        store: SubscriptionStore = node.store(self.store)
+        forward = node.forward
+
+        def process(foreign_key: Any, subscription: Subscription) -> None:
+            if foreign_key is not None:
+                store.apply(foreign_key, subscription)
+            elif subscription[1] != SUBSCRIBE_AND_RESPOND:
+                node.drop("null-foreign-key")
+                return
+            forward(foreign_key, subscription)
+
+        return process
+
+    def respond_to_subscription(self, node: NodeContext) -> Process:
+        context, forward, read = node.context, node.forward, self.right.open(node)
+
+        def process(foreign_key: Any, subscription: Subscription) -> None:
+            digest, instruction, key, partition = subscription
+            if instruction == UNSUBSCRIBE:
+                return
+            row = None if foreign_key is None else read(foreign_key)
+            if row is None and instruction == SUBSCRIBE_AND_RESPOND_IF_PRESENT:
+                return
+            value, row_timestamp = row or (None, -1)
+            timestamp = context.timestamp
+            context.timestamp = max(timestamp, row_timestamp)
+            forward(key, (digest, None if instruction == UNSUBSCRIBE_AND_RESPOND else value, partition))
+            context.timestamp = timestamp
+
+        return process
+
+    def respond_to_update(self, node: NodeContext) -> Process:
+        store: SubscriptionStore = node.store(self.store)
+        forward, is_versioned = node.forward, self.right_is_versioned
+
+        def process(foreign_key: Any, change: Change) -> None:
+            if is_versioned and not change[2]:
+                node.drop("out-of-order")
+                return
+            for digest, _, key, partition in store.subscribers(foreign_key):
+                forward(key, (digest, change[0], partition))
+
+        return process
+
+    def resolve_responses(self, node: NodeContext) -> Process:
+        forward, read, join, is_left = node.forward, self.left.open(node), self.joiner.with_key(node.context), self.is_left
+        encode_value, hash_of = self.left_value_serde.encoder(SerdeUse(f"{self.topic}-vh", False)), _hash_function()
+        store = None if self.left_store is None else node.store(self.left_store)
+
+        def is_current(digest: bytes | None, key: Any, value: Any) -> bool:
+            if digest == hash_of(encode_value(value)):
+                return True
+            # A Java instance may have serialized the same value differently, for example with another order of JSON fields.
+            stored = store.serialized(key) if isinstance(store, KeyValueStore) else None
+            return stored is not None and digest == hash_of(stored)
+
+        def process(key: Any, response: Response) -> None:
+            digest, right, _ = response
+            row = read(key)
+            if row is None and digest is None:
+                forward(key, None)
+            elif row is not None and is_current(digest, key, row[0]):
+                forward(key, None if right is None and not is_left else join(key, row[0], right))
+            else:
+                node.drop("stale-response")
+
+        return process
+
+
+def _hash_function() -> Callable[[bytes], bytes]:
+    """Java's 128-bit MurmurHash3, as two big-endian halves."""
+    from mmh3 import mmh3_x64_128_utupledigest as murmur3
+
+    return lambda data: _HASH.pack(*murmur3(data, _HASH_SEED))
