@@ -10,7 +10,7 @@ import org.apache.kafka.streams.kstream.Materialized;
 import org.apache.kafka.streams.kstream.TimeWindows;
 
 /**
- * The Java twin of handover_application.py: a windowed count and a foreign-key join, with generated names.
+ * The Java twin of the application in tests/system/streams/test_java_handover.py: a windowed count and a foreign-key join, with generated names.
  *
  * <p>The arguments are settings as name=value. The application closes gracefully when its standard input ends.
  */
