@@ -57,9 +57,6 @@ public final class Differential {
         settings.put("state.dir", stateDirectory);
         settings.put("default.key.serde", Serdes.StringSerde.class.getName());
         settings.put("default.value.serde", Serdes.StringSerde.class.getName());
-        if (!testCase.path("rocksdb").asBoolean()) {
-            settings.put("dsl.store.suppliers.class", BuiltInDslStoreSuppliers.InMemoryDslStoreSuppliers.class.getName());
-        }
         testCase.get("settings").properties().forEach(entry -> settings.put(entry.getKey(), entry.getValue().asText()));
 
         ObjectNode result = JSON.createObjectNode();

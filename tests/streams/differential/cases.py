@@ -53,7 +53,6 @@ class _Generator:
         self.results = []
         self.topics = []
         self.names_ratio = source.choice((0, 0, 0.3, 1))
-        self.needs_rocksdb = source.random() < 0.05
         self.optimization = source.choice(OPTIMIZATIONS) if source.random() < 0.3 else "none"
 
     def finish(self):
@@ -67,7 +66,7 @@ class _Generator:
         settings = {"topology.optimization": self.optimization}
         if self.chance(0.4):
             settings["statestore.cache.max.bytes"] = 0
-        return {"settings": settings, "rocksdb": self.needs_rocksdb, "steps": self.steps, "records": self.records()}
+        return {"settings": settings, "steps": self.steps, "records": self.records()}
 
     def records(self):
         records = []
@@ -219,8 +218,6 @@ class _Generator:
         self.add_table("cogroup", first, self.store(0), other=other, **grouping, **windowed)
 
     def on_close(self, window):
-        # Java's in-memory stores emit closed windows in a different order than its default stores.
-        self.needs_rocksdb = True
         self.aggregate(window, on_close=True)
 
     def suppress_window(self, window):
@@ -232,8 +229,6 @@ class _Generator:
             self.add("suppress", table, limit=self.random.choice((0, 5, 20)), max_records=self.random.choice((None, None, 1, 2)))
 
     def stream_join(self, how, is_self_join=False):
-        # Unlike Java's default store, its in-memory store lets a null value advance the retention.
-        self.needs_rocksdb = True
         first = self.stream()
         other = first.id if is_self_join else self.second(first, self.stream)
         before = self.random.choice((0, 3, 10))

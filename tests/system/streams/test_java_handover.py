@@ -117,7 +117,7 @@ async def test_java_and_python_continue_from_each_others_state(shop):
         async with shop.python() as instance:
 
             async def has_its_share():
-                return task_count // 2 <= list((await roles(instance)).values()).count("active") < task_count
+                return task_count // 2 <= list((await roles(instance)).values()).count("running") < task_count
 
             await until(has_its_share)
             await shop.play_round()
