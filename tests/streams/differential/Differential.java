@@ -222,7 +222,7 @@ public final class Differential {
         KGroupedStream<Object, Object> grouped = group(stream, step, salt);
         Named named = named(step);
         Materialized store = materialized(step).withKeySerde(Serdes.String());
-        boolean hasStore = step.has("store");
+        boolean hasStore = step.has("store") || step.has("retention");
         Initializer<Object> initializer = () -> "0";
         Aggregator<Object, Object, Object> adder = (key, value, total) -> add(total, "+", value);
         Reducer<Object> reducer = (total, value) -> add(total, "+", value);
@@ -398,7 +398,8 @@ public final class Differential {
         if (step.has("history")) {
             return Materialized.as(Stores.persistentVersionedKeyValueStore(step.get("store").asText(), millis(step, "history")));
         }
-        return step.has("store") ? Materialized.as(step.get("store").asText()) : Materialized.with(null, null);
+        Materialized store = step.has("store") ? Materialized.as(step.get("store").asText()) : Materialized.with(null, null);
+        return step.has("retention") ? store.withRetention(millis(step, "retention")) : store;
     }
 
     private static TimeWindows timeWindows(JsonNode window) {

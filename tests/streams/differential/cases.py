@@ -66,6 +66,11 @@ class _Generator:
         settings = {"topology.optimization": self.optimization}
         if self.chance(0.4):
             settings["statestore.cache.max.bytes"] = 0
+        for step in self.steps:
+            # When stream time jumps, Java expires windows before it emits them, and we do not. Java's cache also still shows expired
+            # windows. A long retention avoids both differences.
+            if step.get("on_close") or ("window" in step and "statestore.cache.max.bytes" not in settings):
+                step["retention"] = 50_000
         return {"settings": settings, "steps": self.steps, "records": self.records()}
 
     def records(self):

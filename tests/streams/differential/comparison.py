@@ -17,7 +17,7 @@ def difference(case, java):
     ours = python_driver.run(case)
     if "description" not in ours:
         return f"only we reject the topology:\n{ours['error']}"
-    expected, actual = _sorted_lists(java["description"]), _sorted_lists(ours["description"])
+    expected, actual = _normalized(java["description"]), _normalized(ours["description"])
     if expected != actual:
         return "describe() differs:\n" + "\n".join(difflib.unified_diff(expected, actual, "java", "python", lineterm="", n=2))
     changelogs = {topic: _without_common_settings(settings) for topic, settings in java["changelogs"].items()}
@@ -44,13 +44,10 @@ def difference(case, java):
     return None
 
 
-def _sorted_lists(description):
-    """Java prints store names in hash order, and the address of a topic function."""
-    lines = []
-    for line in description.splitlines():
-        head, marker, stores = line.partition("(extractor class")[0].partition("(stores: [")
-        lines.append(head + marker + ", ".join(sorted(stores.removesuffix("])").split(", "))))
-    return lines
+def _normalized(description):
+    """Java prints the address of a topic function, and sorts each node's neighbors by sizes that it is still computing."""
+    lines = [line.partition("(extractor class")[0] for line in description.splitlines()]
+    return [line[:10] + ", ".join(sorted(line[10:].split(", "))) if line.lstrip()[:3] in ("-->", "<--") else line for line in lines]
 
 
 def _without_common_settings(settings):

@@ -79,7 +79,8 @@ def _hex(data):
 
 
 def _store(step):
-    return Materialized(step["store"], history=step["history"]) if "history" in step else step.get("store")
+    options = {name: step[name] for name in ("history", "retention") if name in step}
+    return Materialized(step.get("store"), **options) if options else step.get("store")
 
 
 def _source(app, step):
