@@ -152,8 +152,7 @@ class StreamsBuilder:
 
     def topology(self) -> Topology:
         if self._built is None or self._built[0] != self.graph.step_count:
-            optimize(self.graph)
-            topology = self.graph.write()
+            topology = optimize(self.graph).write()
             if str(self.settings.get("ensure.explicit.internal.resource.naming")).lower() == "true":
                 _check_explicit_names(topology)
             self._built = self.graph.step_count, topology
