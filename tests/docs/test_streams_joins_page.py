@@ -10,4 +10,4 @@ def test_the_examples_run():
     examples = re.findall(r"^```python\n(.*?)^```$", PAGE.read_text(encoding="utf-8"), re.MULTILINE | re.DOTALL)
     assert len(examples) == 3
     for example in examples:
-        exec(example, {})  # noqa: S102
+        exec(example, {})

@@ -43,7 +43,9 @@ def run(case):
             result["history"] = {
                 topology.changelog_topic(name): spec.history_ms for name, spec in topology.stores.items() if spec.kind == "versioned"
             }
-            result["suppression_changelogs"] = [topology.changelog_topic(name) for name, spec in topology.stores.items() if "suppress" in spec.kind]
+            result["suppression_changelogs"] = [
+                topology.changelog_topic(name) for name, spec in topology.stores.items() if "suppress" in spec.kind
+            ]
             for record in case["records"]:
                 pipe(driver, record)
                 result["outputs"].append(drain(driver))

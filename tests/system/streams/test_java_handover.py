@@ -41,7 +41,9 @@ class Shop(Harness):
         counts = pages.windowed_by(tumbling(minutes(1), grace=hours(1))).count().to_stream()
         counts.map(lambda window, count: (f"{window.key}@{window.start}", str(count))).to("counts")
         orders, customers = app.table("orders", value=str), app.table("customers", value=str)
-        joined = orders.join(customers, lambda order, customer: f"{order}/{customer}", "joined", on=lambda order: order.split(":")[0], value=str)
+        joined = orders.join(
+            customers, lambda order, customer: f"{order}/{customer}", "joined", on=lambda order: order.split(":")[0], value=str
+        )
         joined.to("joined")
         return app.start()
 
