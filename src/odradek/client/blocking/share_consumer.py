@@ -1,0 +1,192 @@
+"""The share consumer for programs without an event loop.
+
+It wraps the asyncio consumer, whose event loop runs in a background thread and renews the locks while the application works.
+"""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Callable, Coroutine, Iterable
+from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
+from functools import partial
+from types import TracebackType
+from typing import Any, Self, TypeVar, final
+
+from odradek.base.errors import Misuse
+from odradek.client.blocking.loop_thread import LoopThread
+from odradek.client.consumer.errors import ConsumerClosed
+from odradek.client.share import consumer as asynchronous
+from odradek.client.share import handlers
+from odradek.client.share.core.locks import AcknowledgeType
+from odradek.client.share.record import ShareRecord
+
+Result = TypeVar("Result")
+
+
+@final
+class ShareConsumer:
+    """The asyncio `ShareConsumer` without `await`, with the same arguments. Threads may share it.
+
+    >>> with ShareConsumer("127.0.0.1:9092", {"group.id": "packers"}) as consumer:
+    ...     consumer.subscribe("orders")
+    """
+
+    def __init__(self, *arguments: Any, **options: Any) -> None:
+        self._consumer = asynchronous.ShareConsumer(*arguments, **options)
+        self._thread: LoopThread | None = None
+        self._is_stopping = False
+
+    def start(self) -> Self:
+        """Start the consumer, as `with` does.
+
+        >>> consumer = ShareConsumer("127.0.0.1:9092", {"group.id": "packers"}).start()
+        >>> consumer.close()
+        """
+        self._thread = self._thread or LoopThread()
+        self._run(self._consumer.start)
+        return self
+
+    def close(self, *, timeout_s: float = asynchronous.CLOSE_TIMEOUT_S) -> None:
+        """Send the pending acknowledgements, release all other records, and leave the group.
+
+        >>> consumer.close()
+        """
+        if self._thread is not None:
+            self._thread.finish(partial(self._consumer.close, timeout_s=timeout_s))
+
+    def __enter__(self) -> Self:
+        return self.start()
+
+    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
+        self.close()
+
+    def subscribe(self, topics: str | Iterable[str]) -> None:
+        """Join the group with these topics, which replace any earlier subscription.
+
+        >>> consumer.subscribe(["orders"])
+        """
+        self._run(partial(self._consumer.subscribe, topics))
+
+    def process(self, handler: Callable[[ShareRecord], object], *, concurrency: int = 1) -> None:
+        """Call `handler` for each record until `stop` is called. A record is accepted if it returns, and released if it raises.
+
+        With a concurrency of 1 the handler runs in the calling thread, and Ctrl-C interrupts it and releases its record. Otherwise
+        handlers run in a thread pool, and Ctrl-C waits for those that are running.
+
+        >>> consumer.process(lambda record: consumer.stop())
+        """
+        handlers.check_arguments(handler, concurrency)
+        if inspect.iscoroutinefunction(handler):
+            raise Misuse("the blocking ShareConsumer needs a plain function; use odradek.client.ShareConsumer for a coroutine")
+        thread = self._open_thread()
+        # The event loop adds the records, so that none is overlooked if Ctrl-C interrupts this thread while it receives them.
+        unfinished: set[ShareRecord] = set()
+
+        async def take(count_max: int) -> list[ShareRecord]:
+            records = await self._consumer._take_work(count_max)
+            unfinished.update(records)
+            return records
+
+        def take_records(count_max: int) -> list[ShareRecord]:
+            try:
+                return self._run(partial(take, count_max))
+            except ConsumerClosed:
+                return []
+
+        def handle(record: ShareRecord) -> None:
+            acknowledge_type = self._call_handler(handler, record)
+            with thread.lock:
+                self._consumer._finish(record, acknowledge_type)
+                unfinished.discard(record)
+
+        def end() -> None:
+            for record in unfinished:
+                self._consumer._finish(record, AcknowledgeType.RELEASE)
+            self._consumer._end_processing()
+
+        try:
+            if concurrency > 1:
+                self._process_in_threads(take_records, handle, concurrency)
+            while self._is_processing:
+                for record in take_records(1):
+                    handle(record)
+        finally:
+            self._is_stopping = False
+            thread.post(end)
+
+    @property
+    def _is_processing(self) -> bool:
+        return not self._is_stopping and self._consumer._closing is None
+
+    def _process_in_threads(self, take: Callable[[int], list[ShareRecord]], handle: Callable[[ShareRecord], None], concurrency: int) -> None:
+        running: set[Future[None]] = set()
+        with ThreadPoolExecutor(concurrency, thread_name_prefix="odradek handler") as pool:
+            while self._is_processing:
+                done, running = wait(running, None if len(running) >= concurrency else 0, FIRST_COMPLETED)
+                for future in done:
+                    future.result()
+                for record in take(concurrency - len(running)):
+                    future = pool.submit(handle, record)
+                    future.add_done_callback(lambda finished: finished.exception() and self.stop())
+                    running.add(future)
+        for future in running:
+            future.result()
+
+    @staticmethod
+    def _call_handler(handler: Callable[[ShareRecord], object], record: ShareRecord) -> AcknowledgeType:
+        try:
+            returned = handler(record)
+        except Exception as error:  # from the application's code
+            handlers.log_failure(record, error)
+            return AcknowledgeType.RELEASE
+        handlers.check_finished(returned)
+        return AcknowledgeType.ACCEPT
+
+    def stop(self) -> None:
+        """Make `process` return once the running handlers have finished. Any thread or a signal handler may call this.
+
+        >>> consumer.stop()
+        """
+        self._is_stopping = True
+        if self._thread is not None:
+            self._thread.post(self._consumer.stop)
+
+    def poll(self, count_max: int | None = None, *, timeout_s: float | None = None) -> list[ShareRecord]:
+        """Return the next records as soon as there are any: at most `count_max` or `max.poll.records`. Empty after `timeout_s`.
+
+        >>> [record.value for record in consumer.poll(2)]
+        [b'tea', b'coffee']
+        """
+        return self._run(partial(self._consumer.poll, count_max, timeout_s=timeout_s))
+
+    def acknowledge(self, record: ShareRecord, acknowledge_type: AcknowledgeType = AcknowledgeType.ACCEPT) -> None:
+        """Accept, release or reject a record, once. The acknowledgement is sent in the background.
+
+        >>> consumer.acknowledge(consumer.poll(1)[0], AcknowledgeType.RELEASE)
+        """
+        with self._open_thread().lock:
+            self._consumer.acknowledge(record, acknowledge_type)
+
+    def commit(self, *, timeout_s: float | None = None) -> None:
+        """Wait until the brokers have persisted all acknowledgements made so far. Raises AcknowledgementFailed if one has failed.
+
+        >>> consumer.commit()
+        """
+        self._run(partial(self._consumer.commit, timeout_s=timeout_s))
+
+    def _open_thread(self) -> LoopThread:
+        if self._thread is None:
+            raise Misuse("the consumer is not open: use `with ShareConsumer(...) as consumer`")
+        self._thread.check_not_forked()
+        if not self._thread.is_usable:
+            raise ConsumerClosed
+        return self._thread
+
+    def _run(self, work: Callable[[], Coroutine[Any, Any, Result]]) -> Result:
+        thread = self._open_thread()
+        try:
+            return thread.run(work())
+        except Misuse:
+            if self._consumer._closing is None:
+                raise
+            raise ConsumerClosed from None

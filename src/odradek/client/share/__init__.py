@@ -1,0 +1,1 @@
+"""The consumer of share groups (KIP-932). docs/queues.md describes it."""
