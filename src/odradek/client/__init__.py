@@ -32,6 +32,10 @@ if TYPE_CHECKING:
     from odradek.client.producer.producer import Producer
     from odradek.client.runtime.client_tasks import ClientBroken
     from odradek.client.serialization import UnreadableRecord
+    from odradek.client.share.core.locks import AcknowledgeType
+    from odradek.client.share.record import AcknowledgementFailed
+    from odradek.client.share.consumer import ShareConsumer
+    from odradek.client.share.record import ShareRecord
     from odradek.client.streams_group.member import StreamsGroupMember
     from odradek.client.streams_group.messages import StreamsAssignment, StreamsStatus, StreamsSubtopology, StreamsTopic
     from odradek.records.record import Header
@@ -39,6 +43,8 @@ else:
     __getattr__ = lazy_exports(
         __name__,
         {
+            "AcknowledgeType": "odradek.client.share.core.locks",
+            "AcknowledgementFailed": "odradek.client.share.record",
             "Admin": "odradek.client.admin.admin",
             "Assignment": "odradek.client.consumer.core.partition_assignor",
             "BrokerError": "odradek.client.errors",
@@ -66,6 +72,8 @@ else:
             "RecordsLost": "odradek.client.consumer.errors",
             "RequestTimedOut": "odradek.client.errors",
             "SettingError": "odradek.base.errors",
+            "ShareConsumer": "odradek.client.share.consumer",
+            "ShareRecord": "odradek.client.share.record",
             "StreamsAssignment": "odradek.client.streams_group.messages",
             "StreamsGroupMember": "odradek.client.streams_group.member",
             "StreamsStatus": "odradek.client.streams_group.messages",
@@ -81,6 +89,8 @@ else:
     )
 
 __all__ = [
+    "AcknowledgeType",
+    "AcknowledgementFailed",
     "Admin",
     "Assignment",
     "BrokerError",
@@ -108,6 +118,8 @@ __all__ = [
     "RecordsLost",
     "RequestTimedOut",
     "SettingError",
+    "ShareConsumer",
+    "ShareRecord",
     "StreamsAssignment",
     "StreamsGroupMember",
     "StreamsStatus",

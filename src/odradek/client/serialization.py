@@ -67,11 +67,11 @@ class RecordDeserializer(Protocol):
 class UnreadableRecord(ClientError):
     """A deserializer failed. `record` is the raw record, and `__cause__` is the deserializer's error."""
 
-    def __init__(self, record: ConsumerRecord, cause: Exception) -> None:
+    def __init__(self, record: ConsumerRecord, cause: Exception, *, advice: str | None = None) -> None:
         self.partition = TopicPartition(record.topic, record.partition)
         self.record = record
         told = f"offset {record.offset} of {self.partition} cannot be read: {type(cause).__name__}: {cause}"
-        super().__init__(f"{told}; `seek` to {record.offset + 1} to skip it")
+        super().__init__(f"{told}; " + (advice or f"`seek` to {record.offset + 1} to skip it"))
 
 
 def pair_serializer(key_serializer: Serializer | RecordSerializer, value_serializer: Serializer | RecordSerializer) -> PairSerializer:

@@ -19,6 +19,9 @@ SCRIPTS: Final = {
     "kafka-topics": Entry("create, list, describe, alter and delete topics", "odradek.cli.kafka_scripts.topics.topics"),
     "kafka-console-producer": Entry("write a record for each line of standard input", "odradek.cli.kafka_scripts.records.console_producer"),
     "kafka-console-consumer": Entry("print the records of a topic", "odradek.cli.kafka_scripts.records.console_consumer"),
+    "kafka-console-share-consumer": Entry(
+        "print the records of a topic as a share consumer", "odradek.cli.kafka_scripts.records.console_share_consumer"
+    ),
     "kafka-consumer-groups": Entry(
         "list and describe groups, reset and delete their offsets", "odradek.cli.kafka_scripts.groups.consumer_groups"
     ),

@@ -52,6 +52,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     which.add_argument("-n", "--count", type=int, metavar="N", help="stop after N records")
     which.add_argument("-p", "--partition", type=int, action="append", metavar="N", help="only this partition; can be repeated")
     which.add_argument("-g", "--group", metavar="ID", help="join this consumer group and commit offsets")
+    which.add_argument("--share", metavar="ID", help="join this share group and accept each printed record")
     which.add_argument("--grep", type=_pattern, metavar="PATTERN", help="only values that match this regular expression")
     which.add_argument("--where", type=condition, metavar="CONDITION", help="such as 'value.amount > 100 and key != \"test\"'")
     parser.add_argument(
@@ -73,10 +74,16 @@ def run(options: argparse.Namespace) -> int:
         raise CommandFailed("-g and -p cannot be combined, because the group assigns the partitions", code=ExitCode.WRONG_USAGE)
     if options.follow and options.until is not None:
         raise CommandFailed("--follow cannot be combined with --until or -e", code=ExitCode.WRONG_USAGE)
+    consume = _consume
+    if options.share is not None:
+        from odradek.cli.records.consume_share import check_options, consume_share
+
+        check_options(options)
+        consume = consume_share
     print_zone_notes(options.begin, options.until)
     keep_freed_memory()
     try:
-        return asyncio.run(_consume(options))
+        return asyncio.run(consume(options))
     except BrokenPipeError:
         # The reader has closed the pipe. The flush at exit must not fail again.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())

@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from odradek.client.blocking.admin import Admin
     from odradek.client.blocking.consumer import Consumer
     from odradek.client.blocking.producer import Producer
+    from odradek.client.blocking.share_consumer import ShareConsumer
 else:
     __getattr__ = lazy_exports(
         __name__,
@@ -24,7 +25,8 @@ else:
             "Admin": "odradek.client.blocking.admin",
             "Consumer": "odradek.client.blocking.consumer",
             "Producer": "odradek.client.blocking.producer",
+            "ShareConsumer": "odradek.client.blocking.share_consumer",
         },
     )
 
-__all__ = ["Admin", "Consumer", "Producer"]
+__all__ = ["Admin", "Consumer", "Producer", "ShareConsumer"]

@@ -195,7 +195,7 @@ class _Printing:
         self.count = 0
         self._formatter = MessageFormatter(formatter_properties(options))
         self._is_skipping = options.has("skip-message-on-error")
-        self._count_max, timeout_ms = _limit(options, "max-messages"), _limit(options, "timeout-ms")
+        self._count_max, timeout_ms = optional_limit(options, "max-messages"), optional_limit(options, "timeout-ms")
         self._timeout_s = None if timeout_ms is None else timeout_ms / 1_000
 
     async def run(self, consumer: Consumer) -> bool:
@@ -225,7 +225,7 @@ class _Printing:
         return True
 
 
-def _limit(options: Options, name: str) -> int | None:
+def optional_limit(options: Options, name: str) -> int | None:
     """Return a limit, or None if the option is absent or negative."""
     number = options.number(name)
     return None if number is None or number < 0 else number

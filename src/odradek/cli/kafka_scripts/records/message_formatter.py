@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Callable, Mapping
-from typing import Final, final
+from typing import TYPE_CHECKING, Final, final
 from uuid import UUID
 
 from odradek.cli.kafka_scripts.common.client_properties import is_true
 from odradek.cli.kafka_scripts.common.script_options import OptionMistake
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
+
+if TYPE_CHECKING:
+    from odradek.client.share.record import ShareRecord
 
 Deserializer = Callable[[bytes], bytes]
 
@@ -66,14 +69,14 @@ class MessageFormatter:
         self._value_of = deserializer_named(properties.get("value.deserializer"))
         self._header_of = deserializer_named(properties.get("headers.deserializer"))
 
-    def line(self, record: ConsumerRecord) -> bytes:
+    def line(self, record: ConsumerRecord | ShareRecord, delivery_count: int | None = None) -> bytes:
         """Format a record, including the line separator. Raises ValueError if deserialization fails."""
         cells: dict[str, Callable[[], bytes]] = {
             "timestamp": lambda: f"CreateTime:{record.timestamp_ms}".encode(),
             "partition": lambda: f"Partition:{record.partition}".encode(),
             "offset": lambda: f"Offset:{record.offset}".encode(),
-            # Kafka's formatter does not receive these values either.
-            "delivery": lambda: b"Delivery:NOT_PRESENT",
+            "delivery": lambda: f"Delivery:{delivery_count or 'NOT_PRESENT'}".encode(),
+            # Kafka's formatter does not receive the leader epoch either.
             "epoch": lambda: b"Epoch:NOT_PRESENT",
             "headers": lambda: self._headers(record),
             "key": lambda: self._text(record.key, self._key_of),
@@ -82,7 +85,7 @@ class MessageFormatter:
         shown = [cell() for name, cell in cells.items() if self._shown[name]]
         return self._separator.join(shown) + self._line_end if shown else b""
 
-    def _headers(self, record: ConsumerRecord) -> bytes:
+    def _headers(self, record: ConsumerRecord | ShareRecord) -> bytes:
         pairs = [f"{name}:".encode() + self._text(value, self._header_of) for name, value in record.headers]
         return self._headers_separator.join(pairs) or b"NO_HEADERS"
 
