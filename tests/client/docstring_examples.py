@@ -28,10 +28,11 @@ from odradek.client.admin.other_groups import ShareGroups, StreamsGroups
 from odradek.client.admin.resources import ClusterFeatures, ClusterSettings, LogDirectories
 from odradek.client.consumer.consumer import Consumer
 from odradek.client.producer.producer import Producer
+from odradek.client.share.consumer import ShareConsumer
 
 ADDRESS: Final = "127.0.0.1:9092"
 ORDERS: Final = TopicPartition("orders", 0)
-CONSTRUCTED: Final = (Producer, Consumer, Admin, blocking.Producer, blocking.Consumer)
+CONSTRUCTED: Final = (Producer, Consumer, Admin, ShareConsumer, blocking.Producer, blocking.Consumer, blocking.ShareConsumer)
 ACCESS: Final = (Acls, ScramUsers, DelegationTokens, ClientQuotas)
 PARTS: Final = (*ACCESS, ClusterSettings, ClusterFeatures, LogDirectories, ShareGroups, StreamsGroups)
 READING: Final = {"group.id": "readers", "auto.offset.reset": "earliest", "enable.auto.commit": "false"}
@@ -42,9 +43,6 @@ NOT_RUN: Final = {
     "AdminClient.remove_voter": "it needs a second controller",
     "AdminClient.unregister_broker": "it needs a second broker",
     **dict.fromkeys((f"DelegationTokens.{name}" for name in ("create", "list", "renew", "expire")), "tokens need a login"),
-    **dict.fromkeys(
-        (f"ShareGroups.{name}" for name in ("describe", "starts", "set_starts", "forget_topics")), "nodes have no share groups"
-    ),
     "StreamsGroups.describe": "nodes have no groups of Kafka Streams",
 }
 
@@ -117,6 +115,9 @@ def _run_blocking(one: Documented, bootstrap: str) -> list[tuple[str, str, str]]
         if one.face is blocking.Producer:
             settings = {"transactional.id": "till"} if "transaction" in one.name else {}
             names["producer"] = open_clients.enter_context(blocking.Producer(bootstrap, settings))
+        elif one.face is blocking.ShareConsumer:
+            names["consumer"] = open_clients.enter_context(blocking.ShareConsumer(bootstrap, asyncio.run(_share_settings(one, bootstrap))))
+            names["consumer"].subscribe("orders")
         else:
             consumer = names["consumer"] = open_clients.enter_context(blocking.Consumer(bootstrap, READING))
             consumer.assign([ORDERS])
@@ -142,9 +143,20 @@ async def _clients(one: Documented, bootstrap: str) -> AsyncIterator[dict[str, A
             await consumer.assign([ORDERS])
             await consumer.seek_to_beginning()
             yield names | {"consumer": consumer}
+    elif one.face is ShareConsumer:
+        async with ShareConsumer(bootstrap, await _share_settings(one, bootstrap)) as share_consumer:
+            await share_consumer.subscribe("orders")
+            yield names | {"consumer": share_consumer}
     else:
         async with Admin(bootstrap) as admin:
             yield names | {"admin": admin}
+
+
+async def _share_settings(one: Documented, bootstrap: str) -> dict[str, object]:
+    """Create a share group for this example that starts at the beginning of `orders`."""
+    async with Admin(bootstrap) as admin:
+        await admin.share_groups.set_starts(one.name, {ORDERS: 0})
+    return {"group.id": one.name}
 
 
 def _step(example: doctest.Example, bootstrap: str) -> Callable[[dict[str, Any]], Any]:

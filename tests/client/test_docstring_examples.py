@@ -23,6 +23,7 @@ def bootstrap() -> Iterator[str]:
         async with Admin(address) as admin, Producer(address) as producer:
             await producer.send_many("orders", ["tea", "coffee", "milk"])
             await admin.commit_offsets("reports", {ORDERS: 1})
+            await admin.share_groups.set_starts("workers", {ORDERS: 1})
             await admin.fence_producer("till")
 
     access = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:ANONYMOUS"}
