@@ -32,9 +32,9 @@ if TYPE_CHECKING:
     from odradek.client.producer.producer import Producer
     from odradek.client.runtime.client_tasks import ClientBroken
     from odradek.client.serialization import UnreadableRecord
-    from odradek.client.share.core.locks import AcknowledgeType
-    from odradek.client.share.record import AcknowledgementFailed
     from odradek.client.share.consumer import ShareConsumer
+    from odradek.client.share.core.locks import AcknowledgeType
+    from odradek.client.share.record import AcknowledgementFailed, ShareRecord
     from odradek.client.share.record import ShareRecord
     from odradek.client.streams_group.member import StreamsGroupMember
     from odradek.client.streams_group.messages import StreamsAssignment, StreamsStatus, StreamsSubtopology, StreamsTopic

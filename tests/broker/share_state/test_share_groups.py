@@ -5,11 +5,13 @@ import pytest
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import TopicPartition, uuid_to_text
 from odradek.client.blocking import Admin, Producer
+from odradek.protocol.messages.create_acls import AclCreation, CreateAclsRequest
 from odradek.protocol.messages.create_partitions import CreatePartitionsRequest, CreatePartitionsTopic
 from odradek.protocol.messages.delete_topics import DeleteTopicsRequest, DeleteTopicState
 from odradek.protocol.messages.find_coordinator import FindCoordinatorRequest
 from odradek.protocol.messages.list_offsets import ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic
 from odradek.protocol.messages.update_features import FeatureUpdateKey, UpdateFeaturesRequest
+from odradek.security.acl import AclOperation, ResourceKind
 from odradek.testing import Kafka, KafkaCluster
 from tests.broker.share_state.share_wire import ACKNOWLEDGED, ShareWire, check_membership, check_share_state, send, until
 
@@ -113,6 +115,23 @@ def test_admin_creates_a_group_by_setting_its_offsets(kafka):
         assert admin.share_groups.set_starts("workers", {TopicPartition(wire.topic, 0): 4}) == {TopicPartition(wire.topic, 0): None}
     assert wire.join("a", 2)
     assert wire.offsets() == {0: (4, 6), 1: (-1, -1)}
+
+
+def test_topic_acls_apply_to_membership_and_offsets():
+    authorizer = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow.everyone.if.no.acl.found": True}
+    with Kafka(SETTINGS | authorizer) as kafka:
+        wire = wire_of(kafka)
+        wire.join("a", 2)
+        # Any ACL on the topic denies the principals that it does not name.
+        acl = AclCreation(ResourceKind.TOPIC, wire.topic, 3, "User:other", "*", AclOperation.ALL, 3)
+        assert send(kafka.bootstrap, CreateAclsRequest([acl])).results[0].error_code == 0
+
+        denied = ErrorCode.TOPIC_AUTHORIZATION_FAILED
+        assert wire.heartbeat("b", 0, [wire.topic]).error_code == wire.describe().error_code == denied
+        assert wire.offsets() == {}
+        wire.heartbeat("a", -1)
+        assert (wire.alter({0: 3}), wire.delete_offsets()) == ({0: denied}, denied)
+        assert wire.read() == (-1, [])
 
 
 def test_three_nodes_route_to_remote_coordinators_and_fail_over():

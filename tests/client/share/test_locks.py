@@ -44,7 +44,7 @@ def test_renewal_ends_at_its_limit_and_the_lock_is_then_forgotten():
 
 
 def test_only_offsets_known_to_be_empty_are_gaps():
-    compacted = encode_batch([Record(offset, 0, None, b"job") for offset in (0, 1, 3)])
+    compacted = encode_batch([Record(0, 0, None, b"job")] * 2) + encode_batch([Record(0, 0, None, b"job")], base_offset=3)
     corrupt = encode_batch([Record(4, 0, None, b"job")], base_offset=4)[:-2] + b"\xff\x00"
 
     acquired = read_acquired(JOBS.name, compacted + corrupt, [AcquiredRecords(1, 2, 1), AcquiredRecords(3, 5, 2)], is_checked=True)

@@ -60,6 +60,19 @@ def test_polls_without_a_timeout_receive_records_and_a_fenced_member_rejoins(kaf
     run(zero_timeout, kafka.bootstrap)
 
 
+def test_waiting_poll_is_served_after_another_poll_takes_the_buffer(kafka):
+    async def two_polls(queue):
+        await queue.fill(1)
+        consumer = await queue.consumer()
+        polls = [asyncio.create_task(consumer.poll(1)) for _ in range(2)]
+        await asyncio.wait(polls, return_when=asyncio.FIRST_COMPLETED)
+        await asyncio.to_thread(kafka.topic(queue.name).send, "1")
+        assert sorted(records[0].offset for records in await asyncio.gather(*polls)) == [0, 1]
+        await consumer.close()
+
+    run(two_polls, kafka.bootstrap)
+
+
 def test_denied_group_ends_processing(kafka):
     async def denied(queue):
         with kafka.faults.fail("ShareGroupHeartbeat", "GROUP_AUTHORIZATION_FAILED"):

@@ -118,7 +118,9 @@ class ShareConsumer:
     def _is_processing(self) -> bool:
         return not self._is_stopping and self._consumer._closing is None
 
-    def _process_in_threads(self, take: Callable[[int], list[ShareRecord]], handle: Callable[[ShareRecord], None], concurrency: int) -> None:
+    def _process_in_threads(
+        self, take: Callable[[int], list[ShareRecord]], handle: Callable[[ShareRecord], None], concurrency: int
+    ) -> None:
         running: set[Future[None]] = set()
         with ThreadPoolExecutor(concurrency, thread_name_prefix="odradek handler") as pool:
             while self._is_processing:
@@ -127,7 +129,7 @@ class ShareConsumer:
                     future.result()
                 for record in take(concurrency - len(running)):
                     future = pool.submit(handle, record)
-                    future.add_done_callback(lambda finished: finished.exception() and self.stop())
+                    future.add_done_callback(lambda finished: self.stop() if finished.exception() else None)
                     running.add(future)
         for future in running:
             future.result()
@@ -149,7 +151,8 @@ class ShareConsumer:
         """
         self._is_stopping = True
         if self._thread is not None:
-            self._thread.post(self._consumer.stop)
+            # `process` may have returned and reset the flag by the time this runs.
+            self._thread.post(lambda: self._consumer.stop() if self._is_stopping else None)
 
     def poll(self, count_max: int | None = None, *, timeout_s: float | None = None) -> list[ShareRecord]:
         """Return the next records as soon as there are any: at most `count_max` or `max.poll.records`. Empty after `timeout_s`.

@@ -291,10 +291,12 @@ class ShareConsumer:
                 error, inbox.error = inbox.error, None
                 raise error
             now_s = clock()
-            if records := inbox.take(count, now_s, NEVER if is_for_handlers else now_s + self._settings[MAX_POLL_INTERVAL_MS] / 1_000):
-                return records
-            if not inbox.wanted_count:
+            records = inbox.take(count, now_s, NEVER if is_for_handlers else now_s + self._settings[MAX_POLL_INTERVAL_MS] / 1_000)
+            if not records or inbox.wanted_count:
+                # This poll or a concurrent one needs a fetch.
                 self._wake_sessions()
+            if records:
+                return records
             if now_s >= deadline_s:
                 inbox.unmet_count = count if timeout_s is not None and timeout_s * 1_000 < self._settings[setting.FETCH_MAX_WAIT_MS] else 0
                 break

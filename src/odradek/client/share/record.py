@@ -29,7 +29,16 @@ class ShareRecord:
 
     def __reduce__(self) -> tuple[Any, ...]:
         """A copy, for example in another process, has no lock and cannot be acknowledged."""
-        return ShareRecord, (self.topic, self.partition, self.offset, self.timestamp_ms, self.key, self.value, self.headers, self.delivery_count)
+        return ShareRecord, (
+            self.topic,
+            self.partition,
+            self.offset,
+            self.timestamp_ms,
+            self.key,
+            self.value,
+            self.headers,
+            self.delivery_count,
+        )
 
 
 @final

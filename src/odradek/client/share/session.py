@@ -18,7 +18,17 @@ from odradek.client.errors import BrokerError, ClientError, ConnectionLost
 from odradek.client.runtime.signals import Signal, first_of
 from odradek.client.serialization import UnreadableRecord
 from odradek.client.share.core.acquired import read_acquired
-from odradek.client.share.core.locks import GAP, NEVER, AcknowledgeType, Acknowledgement, Lock, Locks, SharePartition, as_batches, by_partition
+from odradek.client.share.core.locks import (
+    GAP,
+    NEVER,
+    Acknowledgement,
+    AcknowledgeType,
+    Lock,
+    Locks,
+    SharePartition,
+    as_batches,
+    by_partition,
+)
 from odradek.client.share.inbox import Inbox
 from odradek.client.share.record import ShareRecord
 from odradek.config.client import consumer_settings as setting
@@ -90,7 +100,9 @@ class ShareSession:
         is_wanted = bool(self.partitions) and self._inbox.wanted_count > 0 and not self._is_closing
         may_fetch = is_wanted and now_s >= self._fetch_at_s
         # A fetch would delay the result, or would add a revoked partition to the session.
-        is_urgent = self._is_closing or self._inbox.commits_count or any(it.is_sent_alone or it.partition not in self.partitions for it in pending)
+        is_urgent = (
+            self._is_closing or self._inbox.commits_count or any(it.is_sent_alone or it.partition not in self.partitions for it in pending)
+        )
         if renewals := self.locks.take_renewals(now_s):
             await self._send_acknowledgements(renewals, is_renewal=True)
         elif pending and (is_urgent or self._epoch == INITIAL_EPOCH or (not may_fetch and now_s >= self._acknowledge_at_s)):
@@ -142,7 +154,9 @@ class ShareSession:
             request.topics.append(topic)
         sent_s = self._clock()
         response = await self._request(request, share_acknowledge.ShareAcknowledgeResponse)
-        self._resolve({(topic.topic_id, it.partition_index): it.error_code for topic in response.responses for it in topic.partitions}, sent_s)
+        self._resolve(
+            {(topic.topic_id, it.partition_index): it.error_code for topic in response.responses for it in topic.partitions}, sent_s
+        )
 
     def _resolve(self, codes: Mapping[tuple[Uuid, int], int], sent_s: float) -> None:
         self.locks.resolve(lambda it: codes.get((it.topic_id, it.name.partition), ErrorCode.INVALID_RECORD_STATE), sent_s)
@@ -150,8 +164,8 @@ class ShareSession:
     async def _fetch(self) -> None:
         partitions, sent_s = self.partitions, self._clock()
         request = self._fetch_request(partitions, sent_s)
-        self._inbox.unmet_count = 0
         response = await self._request(request, share_fetch.ShareFetchResponse, request.max_wait_ms / 1_000)
+        self._inbox.unmet_count = 0
         self._in_session = partitions
         results = {(topic.topic_id, it.partition_index): it for topic in response.responses for it in topic.partitions}
         self._resolve({key: it.acknowledge_error_code for key, it in results.items()}, sent_s)
@@ -204,7 +218,9 @@ class ShareSession:
         if self.locks.duration_s <= 0:
             raise ConnectionLost(f"broker {self._node_id} returned records without a lock duration")
         now_s, inbox = self._clock(), self._inbox
-        acquired = read_acquired(partition.name, result.records or b"", result.acquired_records, is_checked=self._settings[setting.CHECK_CRCS])
+        acquired = read_acquired(
+            partition.name, result.records or b"", result.acquired_records, is_checked=self._settings[setting.CHECK_CRCS]
+        )
         for offsets in acquired.gaps:
             self.locks.acknowledge_unseen(partition, offsets, GAP)
         for offsets in acquired.unread:

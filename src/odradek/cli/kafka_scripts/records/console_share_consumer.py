@@ -13,7 +13,13 @@ from odradek.base.errors import OdradekError
 from odradek.cli.kafka_scripts.common.client_properties import pairs, renamed
 from odradek.cli.kafka_scripts.common.cluster_access import BOOTSTRAP, known_settings, properties_in
 from odradek.cli.kafka_scripts.common.script_options import OptionMistake, Options, OptionTable
-from odradek.cli.kafka_scripts.records.console_consumer import GROUP_ID, RECORDS_AT_ONCE_MAX, TERMINATED, formatter_properties, optional_limit
+from odradek.cli.kafka_scripts.records.console_consumer import (
+    GROUP_ID,
+    RECORDS_AT_ONCE_MAX,
+    TERMINATED,
+    formatter_properties,
+    optional_limit,
+)
 from odradek.cli.kafka_scripts.script import FAILED, Script
 from odradek.cli.output.binary_stdout import write_stdout
 
