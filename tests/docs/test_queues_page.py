@@ -17,7 +17,7 @@ def test_examples_of_the_queues_page_run(capfd):
         kafka.create_topic("emails")
         producer.send_many("emails", ["first", "last"])
         for group in ("mailers", "auditors"):
-            assert main([group if word == "mailers" else word for word in configure] + ["-b", kafka.bootstrap]) == 0
+            assert main([group if word == "mailers" else word for word in configure] + ["--yes", "-b", kafka.bootstrap]) == 0
         printed = [run(example.replace("127.0.0.1:9092", kafka.bootstrap)) for example in EXAMPLE.findall(page)[:2]]
         producer.send_many("emails", [str(number) for number in range(11)])
         capfd.readouterr()
