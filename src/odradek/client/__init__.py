@@ -35,7 +35,6 @@ if TYPE_CHECKING:
     from odradek.client.share.consumer import ShareConsumer
     from odradek.client.share.core.locks import AcknowledgeType
     from odradek.client.share.record import AcknowledgementFailed, ShareRecord
-    from odradek.client.share.record import ShareRecord
     from odradek.client.streams_group.member import StreamsGroupMember
     from odradek.client.streams_group.messages import StreamsAssignment, StreamsStatus, StreamsSubtopology, StreamsTopic
     from odradek.records.record import Header

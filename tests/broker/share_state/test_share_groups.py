@@ -118,7 +118,10 @@ def test_admin_creates_a_group_by_setting_its_offsets(kafka):
 
 
 def test_topic_acls_apply_to_membership_and_offsets():
-    authorizer = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow.everyone.if.no.acl.found": True}
+    authorizer = {
+        "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "allow.everyone.if.no.acl.found": True,
+    }
     with Kafka(SETTINGS | authorizer) as kafka:
         wire = wire_of(kafka)
         wire.join("a", 2)

@@ -64,7 +64,11 @@ def initialized():
     return coordinator
 
 
-@given(st.lists(st.tuples(st.sampled_from(["write"] * 4 + ["wait"] * 3 + ["read", "reset", "delete"]), st.sampled_from(KEYS), st.integers(0, 9))))
+@given(
+    st.lists(
+        st.tuples(st.sampled_from(["write"] * 4 + ["wait"] * 3 + ["read", "reset", "delete"]), st.sampled_from(KEYS), st.integers(0, 9))
+    )
+)
 def test_reload_from_the_pruned_log_gives_the_same_state(steps):
     coordinator = initialized()
     shard = coordinator.shard
