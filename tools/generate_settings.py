@@ -54,7 +54,7 @@ others.
 | for all brokers, for one | `--entity-type brokers --entity-default`, `--entity-type brokers --entity-name 1` |
 | for one topic, for one group | `--entity-type topics --entity-name TOPIC`, `--entity-type groups --entity-name GROUP` |
 
-`odradek start --check server.properties` says what is wrong with a file and what in it has no effect.
+`odradek start --check server.properties` reports a file's errors and its settings that have no effect.
 
 A listener can have its own `max.connections`, `max.connection.creation.rate` and `connections.max.idle.ms`, such as
 `listener.name.internal.max.connections=100` for the listener INTERNAL. In a file, `odradek.metrics.listener=[HOST:]PORT` does what
@@ -62,34 +62,34 @@ A listener can have its own `max.connections`, `max.connection.creation.rate` an
 """
 
 OWN_INTRODUCTION: Final = """\
-They are read from the file and are unknown to Kafka's tools.
+These settings are read from the file. Kafka's tools do not know them.
 
 """
 
 UP_INTRODUCTION: Final = """\
-`odradek up` takes these where neither `--config` nor `--set` says otherwise, and never asks for more than one replica.
+`odradek up` uses these values unless `--config` or `--set` overrides them. A single node never uses more than one replica.
 
 """
 
 INERT_INTRODUCTION: Final = """\
-They are accepted, so that a file of Apache Kafka's starts this node too. A start names those that differ from their default.
+These settings are accepted so that an Apache Kafka file works unchanged. At startup, the node logs those that differ from their default.
 
 """
 
 TOPIC_INTRODUCTION: Final = """\
-All of them can change while the node runs. A topic without a value of its own takes the broker's, which the last column names; where there
-are several, the first that is set.
+All topic settings are dynamic. A topic without an override uses the broker setting in the last column, or the first of several that is
+set.
 
 """
 
 GROUP_INTRODUCTION: Final = """\
-All of them can change while the node runs. A group without a value of its own takes the broker's, which the last column names; the broker's
-settings with `min` and `max` in their names bound it.
+All group settings are dynamic. A group without an override uses the broker setting in the last column. The broker settings with `min` and
+`max` in their names limit the value.
 
 """
 
 CLIENT_METRICS_INTRODUCTION: Final = """\
-A subscription is stored and described, but has no effect in this version: no client is asked for its metrics.
+Clients push the subscribed metrics (KIP-714) only to nodes that run with `--metrics-port`.
 
 """
 
@@ -199,9 +199,9 @@ def _changes(row: Setting[object]) -> str:
 
 
 def _sentence(row: Setting[object]) -> str:
-    notes = ["Internal: left out of Kafka's own reference."] if row.is_internal else []
+    notes = ["Internal: not in Kafka's own reference."] if row.is_internal else []
     if row.effect is Effect.REFUSED:
-        notes.append("**A start with another value than the default is refused in this version.**")
+        notes.append("**Not supported: the node does not start with a non-default value.**")
     return " ".join([row.doc, *notes]).replace("|", "\\|")
 
 
