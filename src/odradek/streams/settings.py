@@ -39,7 +39,7 @@ PROCESSING_GUARANTEE = string(
 )
 COMMIT_INTERVAL_MS = long("commit.interval.ms", 30_000, "How often tasks commit; 100 with exactly_once_v2.", minimum=0)
 NUM_STREAM_THREADS = integer("num.stream.threads", 1, "The number of worker processes.", minimum=1, maximum=256)
-GROUP_PROTOCOL = string("group.protocol", "classic", "The rebalance protocol.", validator=OneOfAnyCase(("classic",)))
+GROUP_PROTOCOL = string("group.protocol", "classic", "The rebalance protocol.", validator=OneOfAnyCase(("classic", "streams")))
 POLL_MS = long("poll.ms", 100, "How long an idle worker waits for records before it checks its timers.", minimum=1)
 MAX_TASK_IDLE_MS = long("max.task.idle.ms", 0, "How long a task waits for an empty input; -1 ignores even its lag.", minimum=-1)
 BUFFERED_RECORDS = integer("buffered.records.per.partition", 1_000, "A partition with more waiting records is paused.", minimum=1)

@@ -107,7 +107,7 @@ async def test_a_new_instance_warms_up_and_a_standby_takes_over(kafka):
                 return "running" in seen
 
             await until(runs_a_stateful_task)
-            assert seen[0] == "standby"
+            assert (seen[0], await second.partition_count("counts")) == ("standby", 2)
             assert {one.active for one in (await second.hosts("counts")).values()} == {HostInfo("one", 1), HostInfo("two", 2)}
             await kafka.write(words)
             assert await kafka.counts(80) == dict.fromkeys(words, 2)

@@ -12,6 +12,7 @@ import asyncio
 import logging
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from operator import attrgetter
 from types import TracebackType
 from typing import Any, Final, Self, TypeVar, final
 
@@ -20,6 +21,7 @@ from odradek.client import TopicPartition
 from odradek.streams.assignment.task_id import HostInfo
 from odradek.streams.assignment.user_data import PartitionsByHost
 from odradek.streams.runtime.clients import Clients, Environment
+from odradek.streams.runtime.membership import TaskAssignment
 from odradek.streams.runtime.state_directory import StateDirectory
 from odradek.streams.runtime.status import State, WorkerStatus, combined_state
 from odradek.streams.runtime.task_state import database_kind
@@ -27,7 +29,7 @@ from odradek.streams.runtime.worker import Worker
 from odradek.streams.runtime.worker_process import WorkerProcess
 from odradek.streams.runtime.worker_supervisor import WorkerSupervisor
 from odradek.streams.settings import NUM_STREAM_THREADS, STATE_MAX_AGE_MS, StreamsSettings
-from odradek.streams.topology.topology import Topology
+from odradek.streams.topology.topology import SubTopology, Topology
 
 log = logging.getLogger("odradek.streams")
 
@@ -58,6 +60,7 @@ class Instance:
         self.state = State.CREATED
         self.state_listeners: list[Callable[[State], object]] = []
         self._environment = environment or Environment()
+        self._parts_by_store = {store: part for part in topology.sub_topologies() if not part.is_global for store in part.stores}
         self._directory: StateDirectory | None = None
         self._workers: list[WorkerSupervisor | WorkerProcess] = []
         self._running: asyncio.Task[None] | None = None
@@ -188,12 +191,25 @@ class Instance:
         """The state, counters and tasks of each worker."""
         return await self.call(Worker.status)
 
+    async def partition_count(self, store: str) -> int:
+        """The number of partitions of a store, whichever instances have them. This queries the cluster, and raises ClientError."""
+        self._task()
+        part = self._part_with(store)
+        assert self._directory is not None
+        async with Clients(self.settings, self._environment, self._directory.process_id, 0).admin() as admin:
+            topics = (await admin.describe_topics(None if part.source_patterns else part.source_topics)).topics
+        return max((len(topic.partitions) for name, topic in topics.items() if part.source_for(name, self.topology)), default=0)
+
+    def _part_with(self, store: str) -> SubTopology:
+        if (part := self._parts_by_store.get(store)) is None:
+            raise Misuse(f"the topology has no partitioned store {store!r}")
+        return part
+
     async def hosts(self, store: str) -> dict[int, PartitionHosts]:
         """Where each partition of a store is, as of the latest rebalance. This is complete if every instance has an endpoint."""
-        part = next((one for one in self.topology.sub_topologies() if store in one.stores and not one.is_global), None)
-        if part is None:
-            raise Misuse(f"the topology has no partitioned store {store!r}")
-        assignment = (await self._workers[0].call(Worker.status)).assignment
+        self._task()
+        part = self._part_with(store)
+        assignment: TaskAssignment = await self._workers[0].call(attrgetter("assignment"))
 
         def of_store(by_host: PartitionsByHost) -> Mapping[HostInfo, set[int]]:
             def is_input(partition: TopicPartition) -> bool:

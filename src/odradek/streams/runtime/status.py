@@ -59,6 +59,8 @@ class WorkerCounters:
     dead_letters: int = 0
     commits: int = 0
     rebalances: int = 0
+    # How often the group evicted the worker while it had tasks.
+    evictions: int = 0
     # How often the tasks returned to their last commit, after an abort, a timeout or fencing.
     recoveries: int = 0
     # How often local state was discarded because it did not match its changelog.

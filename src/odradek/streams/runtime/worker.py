@@ -31,10 +31,11 @@ from odradek.streams.runtime.record_writer import RecordWriter
 from odradek.streams.runtime.running_task import RunningTask
 from odradek.streams.runtime.state_directory import StateDirectory
 from odradek.streams.runtime.status import State, WorkerCounters, WorkerStatus
+from odradek.streams.runtime.streams_membership import StreamsMembership
 from odradek.streams.runtime.task_factory import PartitionCountUnknown, TaskFactory
 from odradek.streams.runtime.task_set import TaskSet
 from odradek.streams.runtime.topology_topics import subtopology_topics
-from odradek.streams.settings import POLL_MS, TASK_TIMEOUT_MS, UNCAUGHT_RESPONSE
+from odradek.streams.settings import GROUP_PROTOCOL, POLL_MS, TASK_TIMEOUT_MS, UNCAUGHT_RESPONSE
 from odradek.streams.stores.store import StateStore
 from odradek.streams.topology.topology import Topology
 
@@ -128,7 +129,8 @@ class Worker:
             global_stores = GlobalStores(self._factory, admin, reader)
             stack.callback(global_stores.close)
             await self._while_healthy(global_stores.load())
-        self._membership = ClassicMembership(self._clients, admin, InternalTopics(admin, self._subtopologies, self._settings), self)
+        membership = StreamsMembership if self._settings[GROUP_PROTOCOL].lower() == "streams" else ClassicMembership
+        self._membership = membership(self._clients, admin, InternalTopics(admin, self._subtopologies, self._settings), self)
         stack.push_async_callback(self._membership.close)
         stack.push_async_callback(self._writer.close)
         reader = await self._start_reader(stack, admin, "restore")
@@ -369,6 +371,7 @@ class Worker:
             self._tasks.give_up(partitions)
 
     def lose_all(self) -> None:
+        self.counters.evictions += 1
         self._needs_reset = True
         self._tasks.give_up(None)
 
@@ -385,10 +388,15 @@ class Worker:
 
     def status(self) -> WorkerStatus:
         """A snapshot of the worker."""
-        tasks, assignment = (self._tasks.status(), self._tasks.assignment) if self.has_started else ([], TaskAssignment())
+        tasks = self._tasks.status() if self.has_started else []
         return WorkerStatus(
-            number=self._clients.worker_number, state=self._state, counters=copy(self.counters), tasks=tasks, assignment=assignment
+            number=self._clients.worker_number, state=self._state, counters=copy(self.counters), tasks=tasks, assignment=self.assignment
         )
+
+    @property
+    def assignment(self) -> TaskAssignment:
+        """The tasks of this worker, and the partitions of all instances with an endpoint."""
+        return self._tasks.assignment if self.has_started else TaskAssignment()
 
     def local_stores(self, name: str, *, include_stale: bool = False) -> dict[int, StateStore]:
         """This worker's instances of a store, by partition; a global store is partition 0. They are valid only until the next `await`.
