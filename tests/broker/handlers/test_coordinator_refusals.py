@@ -22,6 +22,7 @@ from odradek.coordinator.transaction.shard import TransactionShard
 from odradek.coordinator.transaction.state_record import TransactionRecord
 from odradek.coordinator.transaction.transaction import Transaction
 from odradek.protocol import apis
+from odradek.protocol.internal_records.metadata import FeatureLevelRecord
 from odradek.protocol.message import Message
 from odradek.protocol.messages import (
     add_offsets_to_txn,
@@ -107,6 +108,7 @@ def error_of(
 ) -> ErrorCode:
     """The one error in the response to a request, wherever it stands; the topic "orders" is there, and one partition of it."""
     node = SmallNode()
+    node.replay(FeatureLevelRecord(name="group.version", feature_level=1))
     for name in ("orders", GROUP_METADATA_TOPIC, TRANSACTION_STATE_TOPIC):
         node.create_topic(name)
     fake: Any = node

@@ -24,8 +24,8 @@ def require_protocol(node: Node, protocol: str) -> None:
     Raises:
         RequestRefused: UNSUPPORTED_VERSION, with the way to enable the protocol.
     """
-    setting, feature = GROUP_COORDINATOR_REBALANCE_PROTOCOLS, _FEATURE_BY_PROTOCOL[protocol]
-    if protocol not in node.settings[setting]:
-        raise RequestRefused(ErrorCode.UNSUPPORTED_VERSION, f"The {protocol} rebalance protocol is disabled. Add it to {setting.name}.")
+    name, feature = GROUP_COORDINATOR_REBALANCE_PROTOCOLS.name, _FEATURE_BY_PROTOCOL[protocol]
+    if protocol not in node.settings[GROUP_COORDINATOR_REBALANCE_PROTOCOLS]:
+        raise RequestRefused(ErrorCode.UNSUPPORTED_VERSION, f"The {protocol} rebalance protocol is disabled. Add it to {name}.")
     if node.image.features.level(feature) < 1:
         raise RequestRefused(ErrorCode.UNSUPPORTED_VERSION, f"The {protocol} rebalance protocol is disabled. Upgrade {feature} to 1.")

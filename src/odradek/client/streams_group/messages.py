@@ -31,7 +31,7 @@ class StreamsStatus(IntEnum):
 @final
 @dataclass(frozen=True, slots=True)
 class StreamsTopic:
-    """An internal topic that the broker creates. The broker chooses the partition count if it is 0, and the replication factor if it is -1."""
+    """An internal topic. The broker chooses the partition count if it is 0, and the replication factor if it is -1."""
 
     configs: Mapping[str, str] = field(default_factory=dict)
     partition_count: int = 0
