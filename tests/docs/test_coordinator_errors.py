@@ -89,6 +89,10 @@ SHOWN_ELSEWHERE: Final = {
         "tests/broker/handlers/test_transactional_commit_errors.py",
         "test_errors_of_the_transaction_are_said_in_words_that_the_producer_knows",
     ),
+    "STREAMS_INVALID_TOPOLOGY": (
+        "tests/coordinator/group/streams/test_streams_groups.py",
+        "test_malformed_or_oversized_topology_creates_no_group",
+    ),
     "OPERATION_NOT_ATTEMPTED": (
         "tests/broker/handlers/test_coordinator_refusals.py",
         "test_partition_that_exists_is_not_attempted_where_another_does_not",

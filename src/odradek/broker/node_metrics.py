@@ -62,6 +62,7 @@ class NodeMetrics:
         from odradek.broker.metrics.quorum import QuorumMetrics
         from odradek.broker.metrics.replicas import ReplicaMetrics
         from odradek.broker.metrics.share_groups import share_group_families
+        from odradek.broker.metrics.streams_groups import streams_group_families
         from odradek.broker.metrics.text import at_hand, exposition
         from odradek.broker.metrics.topics import TopicMetrics
 
@@ -77,6 +78,7 @@ class NodeMetrics:
             from odradek.broker.metrics.tiering import TieringMetrics
 
             self._sources.append(at_hand(TieringMetrics(node.tiered, node.partitions).families))
+        self._sources.append(at_hand(lambda: streams_group_families(node.groups.loaded_shards())))
         self._sources.append(at_hand(lambda: share_group_families(node.groups.loaded_shards(), node.share_coordinator.loaded_shards())))
         self._sources.append(at_hand(lambda: _share_families(node)))
         node.telemetry.is_receiving = True

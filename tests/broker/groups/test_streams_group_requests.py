@@ -8,6 +8,7 @@ from contextlib import closing
 import pytest
 
 from odradek.base.error_codes import ErrorCode
+from odradek.broker.metrics.address import MetricsAddress
 from odradek.protocol.messages.consumer_group_describe import ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse
 from odradek.protocol.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse
 from odradek.protocol.messages.create_acls import AclCreation, CreateAclsRequest, CreateAclsResponse
@@ -16,6 +17,7 @@ from odradek.protocol.messages.streams_group_heartbeat import StreamsGroupHeartb
 from odradek.protocol.messages.update_features import FeatureUpdateKey, UpdateFeaturesRequest, UpdateFeaturesResponse
 from odradek.security.acl import CLUSTER_NAME, AclOperation, ResourceKind
 from tests.broker.groups.test_consumers_of_one_node import NOT_YET, WAIT_S_MAX
+from tests.broker.metrics.test_metrics_endpoint import scraped
 from tests.support.cluster_work import ClusterWork
 from tests.support.node_in_process import NodeInProcess
 from tests.support.streams_requests import streams_beat, streams_join, subtopology, tasks_text
@@ -111,7 +113,11 @@ def test_failed_creation_is_reported_and_a_group_survives_a_restart():
         epoch = heartbeat(node, streams_join("app", "a", [subtopology("0", ["in"])])).member_epoch
         before = describe(node)
 
-    with NodeInProcess(SETTINGS, node.filesystem) as node:
+    with NodeInProcess(SETTINGS, node.filesystem, metrics=MetricsAddress("127.0.0.1", 0)) as node:
         response = heartbeat(node, streams_beat("app", "a", epoch, "0_0 0_1"))
         assert (response.error_code, response.member_epoch, response.active_tasks) == (0, epoch, None)
         assert describe(node) == before
+        assert {state: count for (state,), count in scraped(node)["odradek_streams_groups"].items() if count} == {
+            "Stable": 1,
+            "NotReady": 1,
+        }
