@@ -91,12 +91,12 @@ async def test_assignment_is_recovered_from_a_broker_that_does_not_resend_it(mem
 
     async def lose_growth(coordinator, request, *arguments):
         response = await ask(coordinator, request, *arguments)
-        if isinstance(response, StreamsGroupHeartbeatResponse) and request.active_tasks and response.active_tasks:
-            if len(response.active_tasks[0].partitions) > len(request.active_tasks[0].partitions):
-                dropped.append(response)
-                response.active_tasks = response.standby_tasks = response.warmup_tasks = None
-                if len(dropped) == 1:
-                    raise ConnectionLost("the test dropped the response")
+        has_tasks = isinstance(response, StreamsGroupHeartbeatResponse) and request.active_tasks and response.active_tasks
+        if has_tasks and len(response.active_tasks[0].partitions) > len(request.active_tasks[0].partitions):
+            dropped.append(response)
+            response.active_tasks = response.standby_tasks = response.warmup_tasks = None
+            if len(dropped) == 1:
+                raise ConnectionLost("the test dropped the response")
         return response
 
     async with member() as first:
