@@ -7,6 +7,7 @@ import asyncio
 import os
 import random
 import subprocess
+import time
 from collections import Counter
 from contextlib import asynccontextmanager
 
@@ -22,7 +23,7 @@ NODE_SETTINGS = {"group.initial.rebalance.delay.ms": "0", "offsets.topic.num.par
 SETTINGS = {"processing.guarantee": "exactly_once_v2", "commit.interval.ms": 200, "heartbeat.interval.ms": 300}
 # The two tables have different partition counts, so subscriptions and responses cross partitions.
 PARTITION_COUNTS = {"clicks": 2, "orders": 3, "customers": 2, "counts": 1, "joined": 1}
-START_MS = 1_800_000_000_000
+START_MS = int(time.time() - 600) * 1000
 
 
 class Shop(Harness):
