@@ -128,7 +128,6 @@ async def test_a_standby_follows_a_source_topic_only_to_the_committed_offset(kaf
     def table(settings):
         app = kafka.app({"topology.optimization": "all", "num.standby.replicas": 1, "commit.interval.ms": 600_000} | settings)
         app.table(kafka.source, Materialized("rows", caching=False), value=str).to_stream().to(kafka.sink)
-        app.topology().source_changelogs["rows"] = kafka.source
         return app
 
     def rows(worker):

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import logging
 import signal
 import sys
 import threading
 from collections.abc import Callable, Sequence
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
+from typing import Final
 
 from odradek.base.errors import Misuse
 from odradek.base.structured_log import LogFormat, configure
@@ -17,6 +19,8 @@ from odradek.streams.settings import NUM_STREAM_THREADS
 
 # Something that runs alongside an instance, such as a query server.
 Service = Callable[[Instance], AbstractAsyncContextManager[object]]
+# A batch allocates thousands of short-lived objects, which the default threshold of 700 would have the collector scan repeatedly.
+_YOUNG_OBJECTS_MAX: Final = 50_000
 
 
 def run(instance: Instance, services: Sequence[Service] = ()) -> None:
@@ -32,6 +36,10 @@ def run(instance: Instance, services: Sequence[Service] = ()) -> None:
         raise Misuse("run() blocks, so it cannot be called in an event loop; use `async with app.start() as instance`")
     if not logging.getLogger("odradek.streams").hasHandlers():
         configure(sys.stderr, LogFormat.HUMAN, "INFO")
+    # Frozen objects are never scanned again, which also keeps their pages shared with the worker processes.
+    gc.freeze()
+    if gc.get_threshold()[0] < _YOUNG_OBJECTS_MAX and gc.isenabled():
+        gc.set_threshold(_YOUNG_OBJECTS_MAX)
     if instance.settings[NUM_STREAM_THREADS] > 1:
         instance.fork_workers()
     asyncio.run(_run(instance, services))

@@ -15,7 +15,7 @@ from odradek.streams.runtime.clients import Clients
 from odradek.streams.runtime.error_handling import ErrorHandlers
 from odradek.streams.runtime.state_directory import StateDirectory
 from odradek.streams.runtime.task_state import TaskState, database_kind
-from odradek.streams.settings import CACHE_BYTES, DEFAULT_DSL_STORE, NUM_STREAM_THREADS
+from odradek.streams.settings import CACHE_BYTES, DEFAULT_DSL_STORE, DESERIALIZATION_HANDLER, NUM_STREAM_THREADS
 from odradek.streams.stores.backend import Backend
 from odradek.streams.stores.store import StateStore, StoreSpec
 from odradek.streams.topology.nodes import SinkNode
@@ -69,13 +69,15 @@ class TaskFactory:
         )
 
     def _core(self, part: SubTopology, partition: int, open_backend: Callable[[StoreSpec], Backend]) -> Task:
+        # Every worker reads a global topic, so its bad records are not sent to the dead letter topic.
+        global_handler = self._settings.handlers[DESERIALIZATION_HANDLER.name]
         environment = TaskEnvironment(
             now_ms=self._clients.environment.now_ms,
             open_backend=open_backend,
             partition_count=self._partition_count,
             global_stores=self.global_stores,
             cache_bytes_max=self.cache_bytes,
-            on_deserialization_error=self._handlers.deserialization,
+            on_deserialization_error=global_handler if part.is_global else self._handlers.deserialization,
             on_processing_error=fail if part.is_global else self._handlers.processing,
             on_serialization_error=self._handlers.production,
             settings=self._settings.given,

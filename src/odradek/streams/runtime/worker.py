@@ -35,7 +35,7 @@ from odradek.streams.runtime.streams_membership import StreamsMembership
 from odradek.streams.runtime.task_factory import PartitionCountUnknown, TaskFactory
 from odradek.streams.runtime.task_set import TaskSet
 from odradek.streams.runtime.topology_topics import subtopology_topics
-from odradek.streams.settings import GROUP_PROTOCOL, POLL_MS, TASK_TIMEOUT_MS, UNCAUGHT_RESPONSE
+from odradek.streams.settings import DEAD_LETTER_TOPIC, GROUP_PROTOCOL, POLL_MS, TASK_TIMEOUT_MS, UNCAUGHT_RESPONSE
 from odradek.streams.stores.store import StateStore
 from odradek.streams.topology.topology import Topology
 
@@ -138,8 +138,18 @@ class Worker:
         stack.callback(self._tasks.close)
         if self._subtopologies:
             await self._membership.start()
+            await self._check_sinks(admin)
         self._spawn(stack, purge_repartition_topics(self._clients, admin, self._tasks))
         self._spawn(stack, remove_unused_state(self._clients, self._directory, self._tasks))
+
+    async def _check_sinks(self, admin: AdminClient) -> None:
+        """A missing topic is not an error, because the broker may create it on the first write."""
+        internal = {topic for one in self._subtopologies for topic in one.repartition_sources}
+        sinks = {topic for part in self._factory.parts.values() for topic in part.sink_topics} - internal
+        if names := sorted(sinks | set(filter(None, [self._settings[DEAD_LETTER_TOPIC]]))):
+            for name, topic in (await admin.describe_topics(names)).topics.items():
+                if not topic.partitions:
+                    log.warning("an output topic does not exist; create it unless the broker does so automatically", extra={"topic": name})
 
     async def _start_reader(self, stack: AsyncExitStack, admin: AdminClient, role: str) -> ChangelogReader:
         consumer = await stack.enter_async_context(self._clients.changelog_consumer(role))
