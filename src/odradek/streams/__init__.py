@@ -6,6 +6,7 @@ from odradek.streams.dsl.materialized import Materialized
 from odradek.streams.dsl.store_definitions import key_value_store, session_store, window_store
 from odradek.streams.dsl.stream import Stream
 from odradek.streams.dsl.table import Table
+from odradek.streams.dsl.versioned_definition import versioned_store
 from odradek.streams.dsl.windows import hopping, session, sliding, tumbling, unlimited, until_time_limit, until_window_closes
 from odradek.streams.durations import days, hours, minutes, seconds
 from odradek.streams.errors import DeserializationError, ProcessingError, RecordError, SerializationError, StreamsError, TopologyError
@@ -15,6 +16,7 @@ from odradek.streams.records import Record, RecordMetadata, Windowed
 from odradek.streams.serdes.serde import Serde
 from odradek.streams.stores.key_value import KeyValueStore
 from odradek.streams.stores.session import SessionStore
+from odradek.streams.stores.versioned import VersionedStore
 from odradek.streams.stores.window import WindowStore
 
 __all__ = [
@@ -37,6 +39,7 @@ __all__ = [
     "Table",
     "TopologyError",
     "ValueTransformer",
+    "VersionedStore",
     "WindowStore",
     "Windowed",
     "days",
@@ -52,5 +55,6 @@ __all__ = [
     "unlimited",
     "until_time_limit",
     "until_window_closes",
+    "versioned_store",
     "window_store",
 ]
