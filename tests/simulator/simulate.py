@@ -24,6 +24,7 @@ from tests.simulator.cluster_simulation import plan_of, simulate_cluster, tiered
 from tests.simulator.coordinator_simulation import CoordinatedPlan, simulate_coordinators
 from tests.simulator.durability.simulation import simulate_durability
 from tests.simulator.record_simulation import SECONDS_DEFAULT, Outcome, SimulationPlan, simulate
+from tests.simulator.share_simulation import simulate_share_group
 from tests.simulator.streams_simulation import simulate_streams
 
 SEEDS_DEFAULT = 200
@@ -47,6 +48,7 @@ SCENARIOS: Mapping[str, Callable[[int, int, int | None], Outcome]] = {
     "cluster-moments": lambda seed, seconds, lines_max: simulate_cluster_moments(seed, seconds, lines_max=lines_max),
     "durability": lambda seed, seconds, lines_max: simulate_durability(seed, seconds, lines_max=lines_max),
     "client": lambda seed, seconds, lines_max: simulate_client(seed, plan_of(seed, seconds), lines_max=lines_max),
+    "share": lambda seed, seconds, lines_max: simulate_share_group(seed, seconds, lines_max=lines_max),
     "streams": lambda seed, seconds, lines_max: simulate_streams(seed, plan_of(seed, seconds), lines_max=lines_max),
     "application": lambda seed, seconds, lines_max: simulate_application(seed, plan_of(seed, seconds), lines_max=lines_max),
 }

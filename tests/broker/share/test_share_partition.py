@@ -1,0 +1,166 @@
+"""The share partition state machine. Its agreement with Kafka is tested by `differential/scripts_share_fetch.py`."""
+
+import random
+
+import pytest
+
+from odradek.base.errors import RequestRefused
+from odradek.broker.share.acknowledgements import ACCEPT, REJECT, RELEASE, RENEW
+from odradek.broker.share.acquisition import Demand, FetchedBatches
+from odradek.broker.share.in_flight import ACKNOWLEDGED, ARCHIVED, ARCHIVING, AVAILABLE, WRITING, is_complete
+from odradek.broker.share.rules import DeliveryRules
+from odradek.broker.share.share_partition import NO_OFFSET, RETRY_MS, SharePartition, state_batches
+from odradek.coordinator.share.state import StateBatch, combine
+from odradek.protocol.messages.share_fetch import AcknowledgementBatch
+
+RULES = DeliveryRules()
+LOG = [(first, first + 9) for first in range(0, 100, 10)]
+
+
+def acquire(state, member="a", records_max=10, *, log=LOG, rules=RULES, now_ms=0, is_record_limit=False):
+    """Acquire from `log`, of which the state machine sees only as much as it requests."""
+    offset = state.fetch_offset(rules)
+    rest = [it for it in log if it[1] >= offset]
+    if offset == NO_OFFSET or not rest:
+        return []
+    last_wanted = state.last_offset_wanted(max(offset, rest[0][0]), records_max, rules)
+    batches = FetchedBatches()
+    for first, last in rest:
+        batches.first_offsets.append(first)
+        batches.last_offsets.append(last)
+        if last >= last_wanted:
+            break
+    return state.acquire(Demand(member, records_max, 500, is_record_limit), batches, rules, now_ms)
+
+
+def acknowledge(state, first, last, kind, *, member="a", rules=RULES, now_ms=0):
+    return state.acknowledge(member, [AcknowledgementBatch(first, last, [kind])], rules, now_ms)
+
+
+def test_released_records_wait_for_their_state_write():
+    state = SharePartition(0)
+    acquire(state)
+    transition = acknowledge(state, 0, 9, RELEASE)
+
+    assert acquire(state, "b") == [(10, 19, 1)]
+    state.commit(transition, RULES, 0)
+    assert acquire(state, "b") == [(0, 9, 2)]
+
+
+def test_member_keeps_its_lock_if_the_write_fails():
+    state = SharePartition(0)
+    acquire(state)
+    state.roll_back(acknowledge(state, 0, 9, ACCEPT), 0)
+
+    assert state_batches(acknowledge(state, 0, 9, ACCEPT)) == ((0, 9, ACKNOWLEDGED, 1),)
+
+
+def test_failed_write_of_an_expired_lock_is_retried():
+    state = SharePartition(0)
+    acquire(state)
+    state.roll_back(state.expire(RULES, 30_000), 30_000)
+
+    with pytest.raises(RequestRefused):
+        acknowledge(state, 0, 9, ACCEPT)
+    assert state.deadline_ms == 30_000 + RETRY_MS
+    assert state_batches(state.expire(RULES, state.deadline_ms)) == ((0, 9, AVAILABLE, 1),)
+
+
+def test_renewal_extends_only_the_renewed_locks():
+    state = SharePartition(0)
+    acquire(state)
+    assert acknowledge(state, 2, 3, RENEW, now_ms=20_000) == []
+
+    assert state_batches(state.expire(RULES, 30_000)) == ((0, 1, AVAILABLE, 1), (4, 9, AVAILABLE, 1))
+    assert state.deadline_ms == 50_000
+
+
+def test_backoff_doubles_up_to_its_maximum():
+    rules, state, now_ms = DeliveryRules(backoff_ms=100, backoff_max_ms=350), SharePartition(0), 0
+    for count, backoff_ms in enumerate((100, 200, 350, 350), 1):
+        assert acquire(state, log=[(0, 0)], rules=rules, now_ms=now_ms) == [(0, 0, count)]
+        state.commit(acknowledge(state, 0, 0, RELEASE, rules=rules), rules, now_ms)
+        now_ms += backoff_ms
+        state.expire(rules, now_ms - 1)
+        assert acquire(state, log=[(0, 0)], rules=rules) == []
+        state.expire(rules, now_ms)
+
+
+def test_offsets_without_stored_state_are_delivered_as_new():
+    state = SharePartition(0, [StateBatch(0, 4, ARCHIVED, 1), StateBatch(20, 24, ACKNOWLEDGED, 1), StateBatch(25, 29, AVAILABLE, 1)])
+
+    assert acquire(state, records_max=25) == [(5, 19, 1), (25, 29, 2), (30, 39, 1)]
+
+
+def test_compacted_offsets_are_skipped():
+    state = SharePartition(0, [StateBatch(0, 9, AVAILABLE, 1)])
+
+    assert acquire(state, log=[(10**12, 10**12 + 1)]) == [(10**12, 10**12 + 1, 1)]
+    assert state.records.start_offset == 10**12
+
+
+def test_log_start_does_not_drop_pending_dead_letters():
+    rules, state = DeliveryRules(dead_letter_topic="dlq.t"), SharePartition(0)
+    acquire(state)
+    state.commit(acknowledge(state, 3, 3, REJECT, rules=rules), rules, 0)
+
+    state.on_log_start(50)
+
+    assert (state.records.start_offset, state.fetch_offset(rules)) == (3, 50)
+    state.commit(state.on_dead_lettered(3, 3), rules, 0)
+    assert state.records.start_offset == 50
+
+
+@pytest.mark.parametrize("seed", range(40))
+def test_random_histories_complete_every_record(seed):
+    """With compaction gaps, failed writes and reloads, each record is accepted or dead-lettered, and never delivered after that."""
+    rng = random.Random(seed)
+    rules = DeliveryRules(record_locks_max=30, delivery_count_limit=rng.randint(2, 6), backoff_ms=rng.choice((0, 50)), dead_letter_topic="d")
+    log, offset = [], 0
+    while offset < 200:
+        first = offset + rng.choice((0, 0, 0, 40))
+        offset = first + rng.randint(1, 12)
+        log.append((first, offset - 1))
+    state, stored, start, writes, held, finished = SharePartition(0), [], 0, [], [], set()
+    for step in range(20_000):
+        now_ms, choice = step * 500, rng.random()
+        if choice < 0.3:
+            member = rng.choice("ab")
+            for first, last, count in acquire(
+                state, member, rng.randint(1, 25), log=log, rules=rules, now_ms=now_ms, is_record_limit=rng.random() < 0.5
+            ):
+                assert count <= rules.delivery_count_limit
+                assert finished.isdisjoint(range(first, last + 1))
+                held.append((member, first, last))
+        elif choice < 0.6 and held:
+            member, first, last = held.pop(rng.randrange(len(held)))
+            types = rng.choices((ACCEPT, RELEASE, REJECT), (5, 4, 1), k=last - first + 1)
+            try:
+                writes.append(state.acknowledge(member, [AcknowledgementBatch(first, last, types)], rules, now_ms))
+            except RequestRefused:
+                continue
+        elif choice < 0.9 and writes:
+            transition = writes.pop(0)
+            if rng.random() < 0.1:
+                state.roll_back(transition, now_ms)
+                continue
+            batches, start = state_batches(transition), state.records.start_offset
+            stored = combine([*stored, *batches], start)
+            finished.update(it for batch in batches if is_complete(batch[2]) for it in range(batch[0], batch[1] + 1))
+            state.commit(transition, rules, now_ms)
+        elif choice < 0.995:
+            writes.append(state.expire(rules, now_ms))
+            writes.append([it for run in state.dead_letters() for it in state.on_dead_lettered(run.first_offset, run.last_offset)])
+            writes = [it for it in writes if it]
+        else:
+            state, writes, held = SharePartition(start, stored), [], []
+        records = state.records
+        assert [run.first_offset for run in records.runs] + [records.end_offset] == [records.start_offset] + [
+            run.last_offset + 1 for run in records.runs
+        ]
+        assert records.complete_count == sum(it.size for it in records.runs if is_complete(it.next_state if it.state == WRITING else it.state))
+        if records.start_offset == offset:
+            break
+    assert state.records.start_offset == offset
+    assert finished >= {it for first, last in log for it in range(first, last + 1)}
+    assert all(batch.delivery_state != ARCHIVING for batch in stored)
