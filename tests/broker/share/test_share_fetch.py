@@ -260,7 +260,8 @@ def test_sessions_and_their_unknown_partitions_are_limited(make):
 
 
 def test_metrics_count_the_records_in_each_state():
-    with NodeInProcess({name: str(value) for name, value in SETTINGS.items()}, metrics=MetricsAddress("127.0.0.1", 0)) as node:
+    settings = SETTINGS | {f"{topic}.topic.replication.factor": 1 for topic in ("offsets", "share.coordinator.state")}
+    with NodeInProcess({name: str(value) for name, value in settings.items()}, metrics=MetricsAddress("127.0.0.1", 0)) as node:
         address = node.report.client_addresses[0]
         send(address, CreateTopicsRequest([CreatableTopic("jobs", 1, 1)], 10_000))
         with ExitStack() as stack:
