@@ -126,7 +126,11 @@ class _Run:
                 created = await ask(1, CreateTopicsRequest(topics, 4_000), CreateTopicsResponse, 7)
                 changed = await ask(1, IncrementalAlterConfigsRequest([group]), IncrementalAlterConfigsResponse, 1)
                 (found,) = (await ask(1, FindCoordinatorRequest(coordinator_keys=[GROUP]), FindCoordinatorResponse, 6)).coordinators
-                if found.error_code or changed.responses[0].error_code or any(it.error_code != ErrorCode.TOPIC_ALREADY_EXISTS for it in created.topics):
+                if (
+                    found.error_code
+                    or changed.responses[0].error_code
+                    or any(it.error_code != ErrorCode.TOPIC_ALREADY_EXISTS for it in created.topics)
+                ):
                     continue
                 beat = ShareGroupHeartbeatRequest(GROUP, "first", epoch, None, None if epoch else [TOPIC])
                 response = await ask(found.node_id, beat, ShareGroupHeartbeatResponse, 1)

@@ -10,6 +10,7 @@ import pytest
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import Uuid
 from odradek.broker.cluster_view.leader_hints import LeaderEndpoint
+from odradek.broker.metrics.address import MetricsAddress
 from odradek.broker.share.acknowledgements import ACCEPT, REJECT, RELEASE
 from odradek.broker.share.exchange import UNKNOWN_PARTITIONS_MAX
 from odradek.broker.share.response import PartitionOutcome, share_fetch_pieces
@@ -18,6 +19,7 @@ from odradek.config.resource_type import ResourceType
 from odradek.net.output import FileRange
 from odradek.protocol.messages import alter_configs, share_fetch
 from odradek.protocol.messages.create_acls import AclCreation, CreateAclsRequest
+from odradek.protocol.messages.create_topics import CreatableTopic, CreateTopicsRequest
 from odradek.protocol.messages.delete_records import DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic
 from odradek.protocol.messages.fetch import FetchPartition, FetchRequest, FetchResponse, FetchTopic
 from odradek.protocol.messages.incremental_alter_configs import AlterableConfig, AlterConfigsResource, IncrementalAlterConfigsRequest
@@ -30,8 +32,6 @@ from odradek.storage.tiered.reading.read_only_file import BytesInMemory
 from odradek.testing import Kafka
 from tests.broker.access.test_quotas_in_force import limit
 from tests.broker.share_state.share_wire import ShareWire, send, until
-from odradek.broker.metrics.address import MetricsAddress
-from odradek.protocol.messages.create_topics import CreatableTopic, CreateTopicsRequest
 from tests.support.node_in_process import NodeInProcess
 from tests.support.reference_kafka import missing_reason, run_tool
 from tests.support.wire_client import WireClient
@@ -52,7 +52,9 @@ class Queue:
 
     def configure(self, settings, kind=ResourceType.GROUP, name="workers"):
         configs = [AlterableConfig(key, 0, str(value)) for key, value in settings.items()]
-        return send(self.kafka.bootstrap, IncrementalAlterConfigsRequest([AlterConfigsResource(kind, name, configs)])).responses[0].error_code
+        return (
+            send(self.kafka.bootstrap, IncrementalAlterConfigsRequest([AlterConfigsResource(kind, name, configs)])).responses[0].error_code
+        )
 
     def connect(self):
         host, _, port = self.kafka.bootstrap.rpartition(":")
@@ -177,7 +179,10 @@ def test_setting_a_dead_letter_topic_requires_write_on_it(make):
     legacy = alter_configs.AlterConfigsResource(ResourceType.GROUP, "other", [alter_configs.AlterableConfig(DLQ, "dlq.secret")])
 
     codes = {queue.configure({DLQ: text}, name="other") for text in ("dlq.secret", " dlq.secret ")}
-    codes |= {queue.configure({COPY: True}), send(queue.kafka.bootstrap, alter_configs.AlterConfigsRequest([legacy])).responses[0].error_code}
+    codes |= {
+        queue.configure({COPY: True}),
+        send(queue.kafka.bootstrap, alter_configs.AlterConfigsRequest([legacy])).responses[0].error_code,
+    }
 
     assert codes == {ErrorCode.TOPIC_AUTHORIZATION_FAILED}
     assert queue.configure({DLQ: "__consumer_offsets"}) == ErrorCode.INVALID_CONFIG

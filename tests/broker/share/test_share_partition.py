@@ -115,7 +115,9 @@ def test_log_start_does_not_drop_pending_dead_letters():
 def test_random_histories_complete_every_record(seed):
     """With compaction gaps, failed writes and reloads, each record is accepted or dead-lettered, and never delivered after that."""
     rng = random.Random(seed)
-    rules = DeliveryRules(record_locks_max=30, delivery_count_limit=rng.randint(2, 6), backoff_ms=rng.choice((0, 50)), dead_letter_topic="d")
+    rules = DeliveryRules(
+        record_locks_max=30, delivery_count_limit=rng.randint(2, 6), backoff_ms=rng.choice((0, 50)), dead_letter_topic="d"
+    )
     log, offset = [], 0
     while offset < 200:
         first = offset + rng.choice((0, 0, 0, 40))
@@ -158,7 +160,9 @@ def test_random_histories_complete_every_record(seed):
         assert [run.first_offset for run in records.runs] + [records.end_offset] == [records.start_offset] + [
             run.last_offset + 1 for run in records.runs
         ]
-        assert records.complete_count == sum(it.size for it in records.runs if is_complete(it.next_state if it.state == WRITING else it.state))
+        assert records.complete_count == sum(
+            it.size for it in records.runs if is_complete(it.next_state if it.state == WRITING else it.state)
+        )
         if records.start_offset == offset:
             break
     assert state.records.start_offset == offset

@@ -102,7 +102,9 @@ class ShareConsumer:
 
     def _on_acknowledged(self, node: SimulatedNode, held: dict[int, Delivery], sent_ms: int, error: int) -> None:
         leadership = self._leadership(node)
-        self._scene.note(self._name, "acknowledged", {"error": error, "types": {offset: it.acknowledge_type for offset, it in held.items()}})
+        self._scene.note(
+            self._name, "acknowledged", {"error": error, "types": {offset: it.acknowledge_type for offset, it in held.items()}}
+        )
         for delivery in held.values():
             if leadership == delivery.leadership:
                 delivery.held_until_ms = min(sent_ms, delivery.sent_ms + LOCK_MS - LOCK_MARGIN_MS)
@@ -138,7 +140,9 @@ class ShareConsumer:
         values = {record.offset: record.value for position, _ in iterate_batches(data) for record in decode_records(data, position)}
         acquired = {}
         for it in partition.acquired_records:
-            self._scene.note(self._name, "acquired", {"node": node.name, "offsets": (it.first_offset, it.last_offset), "count": it.delivery_count})
+            self._scene.note(
+                self._name, "acquired", {"node": node.name, "offsets": (it.first_offset, it.last_offset), "count": it.delivery_count}
+            )
             for offset in range(it.first_offset, it.last_offset + 1):
                 position = (self._partition, offset)
                 if offset not in values or self._history.produced.get(position, values[offset]) != values[offset]:
