@@ -14,7 +14,6 @@ MESSAGES = "odradek.protocol.messages."
 NOT_ASKED = {
     "AlterConfigs": "IncrementalAlterConfigs has taken its place; Kafka's own client has it no more",
     "DescribeTopicPartitions": "Metadata says the same; `odradek kafka-topics` asks for eligible leaders by itself",
-    "StreamsGroupHeartbeat": "there is no Kafka Streams",
     **dict.fromkeys(
         (
             "InitializeShareGroupState",

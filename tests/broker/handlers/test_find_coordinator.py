@@ -23,7 +23,7 @@ def find(version: int, key_type: int, *keys: str) -> FindCoordinatorResponse:
     return FindCoordinatorResponse.decode(bytes(out), 0, version)[0]
 
 
-@pytest.mark.parametrize(("version", "key_type", "error"), [(5, 2, 42), (6, 2, 15), (6, 3, 42), (3, 9, 42)])
+@pytest.mark.parametrize(("version", "key_type", "error"), [(5, 2, 42), (6, 2, 42), (6, 3, 42), (3, 9, 42)])
 def test_kind_of_key_must_exist_in_the_version(version: int, key_type: int, error: int) -> None:
     response = find(version, key_type, "group:topic:0")
 

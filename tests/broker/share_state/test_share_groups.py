@@ -4,6 +4,7 @@ import pytest
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import TopicPartition, uuid_to_text
+from odradek.client import NewTopic
 from odradek.client.blocking import Admin, Producer
 from odradek.protocol.messages.create_acls import AclCreation, CreateAclsRequest
 from odradek.protocol.messages.create_partitions import CreatePartitionsRequest, CreatePartitionsTopic
@@ -13,7 +14,9 @@ from odradek.protocol.messages.list_offsets import ListOffsetsPartition, ListOff
 from odradek.protocol.messages.update_features import FeatureUpdateKey, UpdateFeaturesRequest
 from odradek.security.acl import AclOperation, ResourceKind
 from odradek.testing import Kafka, KafkaCluster
+from tests.broker.metrics.test_metrics_endpoint import ANYWHERE, scraped
 from tests.broker.share_state.share_wire import ACKNOWLEDGED, ShareWire, check_membership, check_share_state, send, until
+from tests.support.node_in_process import NodeInProcess
 
 SETTINGS = {
     "offsets.topic.num.partitions": 1,
@@ -135,6 +138,18 @@ def test_topic_acls_apply_to_membership_and_offsets():
         wire.heartbeat("a", -1)
         assert (wire.alter({0: 3}), wire.delete_offsets()) == ({0: denied}, denied)
         assert wire.read() == (-1, [])
+
+
+def test_metrics_count_members_and_stored_partitions():
+    with NodeInProcess({name: str(value) for name, value in SETTINGS.items()}, metrics=ANYWHERE) as node:
+        address = f"127.0.0.1:{node.port}"
+        with Admin(address) as admin:
+            admin.create_topics({"jobs": NewTopic(2)}).all()
+        ShareWire(address, "workers", "jobs").join("a", 2)
+        metrics = scraped(node)
+
+    assert (metrics["odradek_sharegroup_members"], metrics["odradek_share_coordinator_partitions"]) == ({("workers",): 1}, {(): 2})
+    assert metrics["kafka_consumergroup_members"] == {}
 
 
 def test_three_nodes_route_to_remote_coordinators_and_fail_over():
