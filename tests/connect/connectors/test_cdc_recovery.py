@@ -65,6 +65,7 @@ class Shop:
         with closing(self.connection.cursor()) as cursor:
             for statement in statements:
                 cursor.execute(statement)
+            return [list(row) for row in cursor.fetchall()] if cursor.description else []
 
     def configure(self, **config):
         self.config |= {name.replace("_", "."): text for name, text in config.items()}
@@ -374,10 +375,43 @@ def test_a_signal_in_a_topic_is_applied_once(shop, broker):
         assert [one.topic[-1] for one in rows(records)] == [table]
 
 
+@both
+def test_the_log_channel_reports_progress(shop, caplog):
+    with_signals(shop, *numbered("t", 4), notification_enabled_channels="log")
+    signal(shop)
+    with caplog.at_level("INFO", "odradek.connect"), shop.running() as poll:
+        polled(poll, is_finished)
+    kinds = [one.type for one in caplog.records if getattr(one, "aggregate_type", "") == "Incremental Snapshot"]
+    assert kinds == ["STARTED", "IN_PROGRESS", "TABLE_SCAN_COMPLETED", "COMPLETED"]
+
+
+@only_postgres
+def test_a_failover_slot_waits_for_the_standbys(shop):
+    shop.sql("CREATE TABLE t (id INT PRIMARY KEY)")
+    shop.configure(slot_failover="true")
+    if int(shop.sql("SHOW server_version_num")[0][0]) < 170_000:
+        with pytest.raises(ConnectError, match="needs PostgreSQL 17"):
+            shop.read(0)
+        return
+    shop.sql("SELECT pg_create_physical_replication_slot('standby', true)")
+    shop.sql("ALTER SYSTEM SET synchronized_standby_slots = 'standby'", "SELECT pg_reload_conf()")
+    try:
+        with shop.running() as poll:
+            assert shop.sql("SELECT failover FROM pg_replication_slots WHERE slot_name = 'debezium'") == [[True]]
+            assert [*poll(), *poll()] == []
+            shop.sql("INSERT INTO t VALUES (1)")
+            assert [*poll(), *poll()] == []
+            shop.sql("SELECT pg_replication_slot_advance('standby', pg_current_wal_flush_lsn())", "INSERT INTO t VALUES (2)")
+            assert events([*poll(), *poll()]) == [("c", {"id": 1})]
+    finally:
+        shop.sql("ALTER SYSTEM RESET synchronized_standby_slots", "SELECT pg_reload_conf()")
+
+
 def test_signal_settings_are_validated():
     config = {"database.hostname": "h", "database.user": "u", "database.dbname": "d", "topic.prefix": "p"}
     for setting, given in (
         ("signal.data.collection", {"signal.data.collection": "signals"}),
+        ("notification.enabled.channels", {"notification.enabled.channels": "log,sink"}),
         ("read.only", {"signal.data.collection": "a.b", "read.only": "true"}),
         ("signal.enabled.channels", {"signal.enabled.channels": "source,jmx"}),
         ("signal.kafka.topic", {"signal.data.collection": "a.b", "signal.enabled.channels": "kafka"}),

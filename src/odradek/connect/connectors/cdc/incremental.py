@@ -16,6 +16,7 @@ from typing import Any, Final, NamedTuple, Protocol, final
 from uuid import uuid4
 
 from odradek.connect.connectors.cdc.envelope import ChangeEvents, Values
+from odradek.connect.connectors.cdc.notifications import INCREMENTAL, notify, signal_effect
 from odradek.connect.connectors.cdc.selection import Selection, Table
 from odradek.connect.connectors.cdc.settings import CdcSettings
 from odradek.connect.connectors.cdc.signals import WINDOW_CLOSE, WINDOW_OPEN, InvalidSignal, Progress, Request, Signal, executed, stopped
@@ -220,9 +221,12 @@ class IncrementalSnapshot:
         self._window = None
         if window.end:
             self._progress = progress._replace(after=window.end)
+            notify(self._settings, INCREMENTAL, "IN_PROGRESS", str(progress.current))
         else:
-            log.info("an incremental snapshot finished a table", extra={"table": str(progress.current)})
             self._progress = progress.with_requests(progress.requests[1:], restarts=True)
+            notify(self._settings, INCREMENTAL, "TABLE_SCAN_COMPLETED", str(progress.current))
+            if not self._progress.requests:
+                notify(self._settings, INCREMENTAL, "COMPLETED")
         return records
 
     def _apply(self, signal: Signal) -> None:
@@ -242,6 +246,8 @@ class IncrementalSnapshot:
                     raise InvalidSignal(f"the type {kind} is not supported")
         except InvalidSignal as error:
             log.warning("a signal was skipped", extra={"signal": signal.id, "reason": str(error)})
+        if (effect := signal_effect(before, self._progress)) is not None:
+            notify(self._settings, INCREMENTAL, effect)
         if self._progress.is_paused or self._progress.current != before.current:
             self._window = None
 

@@ -82,6 +82,7 @@ class CdcSettings(ExactSourceSettings, TlsSettings):
         "Whether each chunk leaves two rows in the signal table, or inserts one and deletes it.",
         default="insert_insert", one_of=("insert_insert", "insert_delete"),
     )  # fmt: skip
+    notification_enabled_channels: tuple[str, ...] = setting("With log, the progress of snapshots is logged at level INFO.", default=())
     read_only: bool = setting("Forbid the writes to the signal table that an incremental snapshot needs.", default=False)
     database_server_name: str = setting("Debezium 1's name for topic.prefix.", default="")
     table_whitelist: tuple[str, ...] = setting("Debezium 1's name for table.include.list.", default=())
@@ -127,6 +128,8 @@ class CdcSettings(ExactSourceSettings, TlsSettings):
             problems["read.only"] = "incremental snapshots write to the signal table, which read.only=true forbids"
         if unknown := self.signal_channels - {"source", "kafka"}:
             problems["signal.enabled.channels"] = f"signal.enabled.channels accepts source and kafka, but not {', '.join(sorted(unknown))}"
+        if unknown := {one.lower() for one in self.notification_enabled_channels} - {"log"}:
+            problems["notification.enabled.channels"] = f"notification.enabled.channels accepts log, but not {', '.join(sorted(unknown))}"
         if uses_topic and not (self.signal_kafka_topic and self.signal_kafka_bootstrap_servers):
             problems["signal.kafka.topic"] = "the kafka channel needs signal.kafka.topic and signal.kafka.bootstrap.servers"
         return problems

@@ -126,7 +126,6 @@ UNSUPPORTED: Final[Mapping[str, Unsupported]] = {
     **each("database.useSSL database.requireSSL database.sslMode", Unsupported("use database.ssl.mode", ("false", "disabled"))),
     "snapshot.select.statement.overrides*": Unsupported("a snapshot reads all rows of a table"),
     "snapshot.query.mode": Unsupported("a snapshot reads all rows of a table", ("select_all",)),
-    "notification.enabled.channels": Unsupported("notifications are not implemented"),
     "provide.transaction.metadata": Unsupported("transaction boundary events are not implemented", ("false",)),
     "skip.messages.without.change": Unsupported("every update is published", ("false",)),
     "include.query": Unsupported("change events do not carry their SQL statement", ("false",)),

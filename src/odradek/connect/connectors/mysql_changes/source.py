@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final, TypeVar, final
 from odradek.base.errors import Misuse, SettingError
 from odradek.base.install_hint import install_command
 from odradek.connect.connectors.cdc.incremental import IncrementalSnapshot, KeyRange
+from odradek.connect.connectors.cdc.notifications import INITIAL, notify
 from odradek.connect.connectors.cdc.selection import InvalidSelection, Selection, Table
 from odradek.connect.connectors.cdc.signal_topic import SignalTopic
 from odradek.connect.connectors.mysql_changes.chunks import MySqlChunks
@@ -180,6 +181,8 @@ class MySqlChanges(SourceConnector[MySqlSettings]):
                 f"{', '.join(keyless)} has no primary key of numbers, strings or dates, so an interrupted snapshot would repeat its rows, "
                 "which exactly.once.support=required forbids: add a key, exclude the table, or set snapshot.mode=no_data"
             )
+        takes_snapshot = self._mode in _SNAPSHOT_MODES
+        notify(self.settings, INITIAL, "STARTED" if takes_snapshot else "SKIPPED")
         held = None
         for table in tables:
             name = [table.schema, table.name]
@@ -194,6 +197,8 @@ class MySqlChanges(SourceConnector[MySqlSettings]):
                 held = self._records.of_table(table, definition).record("r", None, row, source, now_ms)
                 progress = {"snapshot": True, "table": name, "key_columns": list(definition.primary_key), "after": key}
                 held.source_offset = position.as_offset() | progress
+        if takes_snapshot:
+            notify(self.settings, INITIAL, "COMPLETED")
         if held is None:
             # Without a stored position, a restart would skip the changes made in between.
             held = self._records.heartbeat(_now_ms())

@@ -36,6 +36,12 @@ _UTC: Final = "SET timezone = 'UTC'"
 # The session of a previous task, or of a lost connection, may need this long to end.
 SLOT_WAIT_S: Final = 3.0
 _SLOT_RETRY_S: Final = 0.1
+_FAILOVER_VERSION: Final = 170_000
+# How far all standbys that can be promoted have received the WAL; null if there are none. A missing slot has received nothing.
+_STANDBYS_LSN: Final = """
+    SELECT min(coalesce(s.restart_lsn - '0/0'::pg_lsn, 0))
+    FROM unnest(string_to_array(nullif(current_setting('synchronized_standby_slots'), ''), ',')) n
+    LEFT JOIN pg_replication_slots s ON s.slot_name = lower(btrim(n, ' "'))"""
 
 
 def lsn_text(lsn: int) -> str:
@@ -157,6 +163,16 @@ class Replication:
             )
         )
 
+    def check_failover(self) -> None:
+        """Raises ConnectError if `slot.failover` is set and cannot take effect."""
+        name = self._settings.slot_name
+        if not self._settings.slot_failover:
+            return
+        if int(self._run("SHOW server_version_num")[0][0]) < _FAILOVER_VERSION:
+            raise ConnectError("slot.failover=true needs PostgreSQL 17 or later")
+        if self._run("SELECT 1 FROM pg_replication_slots WHERE slot_name = %s AND NOT failover", name):
+            raise ConnectError(f"the slot {name} is not a failover slot: enable that with ALTER_REPLICATION_SLOT, or unset slot.failover")
+
     def wal_end(self) -> int:
         """The end of the WAL on this server."""
         text = "SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_insert_lsn() END - '0/0'::pg_lsn"
@@ -166,7 +182,8 @@ class Replication:
         """Create the slot, replacing an invalidated one. A pending slot needs `confirm_slot`."""
         self._drop_slot(self._settings.slot_name)
         self._slot = self._pending_slot if is_pending else self._settings.slot_name
-        self._run("SELECT pg_create_logical_replication_slot(%s, 'pgoutput')", self._slot)
+        options = ", failover => true" if self._settings.slot_failover else ""
+        self._run(f"SELECT pg_create_logical_replication_slot(%s, 'pgoutput'{options})", self._slot)
 
     def confirm_slot(self) -> None:
         """Give a pending slot its real name."""
@@ -181,10 +198,14 @@ class Replication:
             copy = f"odradek_{uuid4().hex}"
             self._run("SELECT pg_copy_logical_replication_slot(%s, %s, true)", self._slot, copy)
             self._copy = copy
+        # The server holds back only failover slots, and the copy is not one. A change that a standby lacks can vanish in a failover.
+        limit = self._run(_STANDBYS_LSN)[0][0] if self._settings.slot_failover else None
+        if limit is not None and limit <= self.read_until():
+            return []
         rows = self._run(
-            "SELECT lsn - '0/0'::pg_lsn, data FROM pg_logical_slot_get_binary_changes(%s, NULL, %s, "
+            "SELECT lsn - '0/0'::pg_lsn, data FROM pg_logical_slot_get_binary_changes(%s, CAST(%s AS pg_lsn), %s, "
             "'proto_version', '1', 'publication_names', %s)",
-            self._copy, count_max, quoted(self._settings.publication_name),
+            self._copy, None if limit is None else lsn_text(int(limit)), count_max, quoted(self._settings.publication_name),
         )  # fmt: skip
         read = ((int(lsn), read_message(bytes(data))) for lsn, data in rows)
         return [(lsn, message) for lsn, message in read if message is not None]

@@ -29,6 +29,11 @@ class ChangesSettings(CdcSettings):
     database_sslpassword: Password | None = setting("The same as tls.key.password.", default=None)
     slot_name: str = setting("The replication slot, which retains the WAL until the changes are in Kafka.", default="debezium")
     slot_drop_on_stop: bool = setting("Drop the slot when the task stops. Changes made while it is stopped are lost.", default=False)
+    slot_failover: bool = setting(
+        "Create a slot that standbys synchronize, and publish only changes that the `synchronized_standby_slots` have received. "
+        "It needs PostgreSQL 17. If the slot is lost, the offsets must be reset.",
+        default=False,
+    )
     publication_name: str = setting("The publication to stream.", default="dbz_publication")
     publication_autocreate_mode: str = setting(
         "How to create a missing publication. With filtered, captured tables are also added to an existing one at each start.",
@@ -145,7 +150,6 @@ UNSUPPORTED: Final[Mapping[str, Unsupported]] = {
     "topic.naming.strategy": Unsupported(f"{_JAVA}; RegexRouter renames topics", ("io.debezium.schema.SchemaTopicNamingStrategy",)),
     "snapshot.select.statement.overrides*": Unsupported("a snapshot reads all rows of a table"),
     "snapshot.query.mode": Unsupported("a snapshot reads all rows of a table", ("select_all",)),
-    "notification.enabled.channels": Unsupported("notifications are not implemented"),
     "provide.transaction.metadata": Unsupported("transaction boundary events are not implemented", ("false",)),
     "skip.messages.without.change": Unsupported("every update is published", ("false",)),
     "message.prefix.include.list": Unsupported("logical decoding messages are never published"),
@@ -153,7 +157,6 @@ UNSUPPORTED: Final[Mapping[str, Unsupported]] = {
     "replica.identity.autoset.values": Unsupported("the connector does not alter tables; run ALTER TABLE ... REPLICA IDENTITY"),
     **each("database.initial.statements heartbeat.action.query", Unsupported("the connector runs no custom SQL")),
     "slot.stream.params": Unsupported("no parameters are passed to pgoutput"),
-    "slot.failover": Unsupported("create the failover slot yourself before you start the connector", ("false",)),
     "flush.lsn.source": Unsupported("the connector always advances the slot", ("true",)),
     "lsn.flush.mode": Unsupported("the connector always advances the slot", ("connector", "connector_and_driver")),
     "guardrail.collections.max": Unsupported("the number of captured tables is not limited", ("0",)),

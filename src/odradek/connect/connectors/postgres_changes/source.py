@@ -18,6 +18,7 @@ from typing import Any, ClassVar, Final, NamedTuple, TypeVar, final
 
 from odradek.base.errors import SettingError
 from odradek.connect.connectors.cdc.incremental import IncrementalSnapshot, KeyRange
+from odradek.connect.connectors.cdc.notifications import INITIAL, notify
 from odradek.connect.connectors.cdc.selection import InvalidSelection, Selection
 from odradek.connect.connectors.cdc.signal_topic import SignalTopic
 from odradek.connect.connectors.jdbc.library import sqlalchemy
@@ -111,6 +112,7 @@ class PostgresChanges(SourceConnector[ChangesSettings]):
         needs_snapshot = mode == "always" or (mode in ("initial", "when_needed") and (not stored or _is_in_snapshot(stored)))
         self._reached: SourceOffset = {} if mode == "always" else stored
         self._rows = self._snapshot() if needs_snapshot else None
+        notify(self.settings, INITIAL, "STARTED" if needs_snapshot else "SKIPPED")
         chunks = PostgresChunks(self.settings, self._tables, self._replication)
         self._incremental = IncrementalSnapshot(self.settings, self._tables.selection, chunks, lambda value: value is UNCHANGED)
         self._incremental.restore(stored)
@@ -128,10 +130,17 @@ class PostgresChanges(SourceConnector[ChangesSettings]):
         replication.prepare_publication(captured)
         # After a restore or an upgrade the WAL has other positions, and every change before the stored one would be skipped.
         is_foreign = _Position.of(stored).lsn_commit > replication.wal_end()
+        replication.check_failover()
         if replication.has_slot() and not is_foreign:
             return False
         mode = settings.snapshot_mode.lower()
         restarts = mode in ("always", "when_needed") or (mode == "initial" and _is_in_snapshot(stored))
+        if stored and restarts and settings.slot_failover:
+            # The server does not copy the failover property, so a pending slot cannot be used.
+            raise ConnectError(
+                f"the replication slot {settings.slot_name} was lost, and with slot.failover=true it cannot be replaced automatically: "
+                "reset the connector's offsets to take a new snapshot"
+            )
         if is_foreign and not restarts:
             raise ConnectError(
                 "the stored offset is past the end of the WAL, so it comes from another server or from before a restore. "
@@ -245,6 +254,7 @@ class PostgresChanges(SourceConnector[ChangesSettings]):
                     for record, row in zip(held, rows, strict=True):
                         record.source_partition = self._partition
                         record.source_offset = {SNAPSHOT: True, _TABLE: position, _AFTER: [row[index] for index in key_indexes]}
+        notify(self.settings, INITIAL, "COMPLETED")
         if held:
             held[-1].source_offset = self._emitted = {SNAPSHOT: False} | self._incremental.offset
             yield held
