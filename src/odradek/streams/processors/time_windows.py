@@ -80,7 +80,9 @@ class TimeWindowAggregate(WindowAggregate):
                 return
             if start != current_start:
                 current_start, prefix, suffix = start, TIME.pack(start // store.segment_ms), b"\0\0" + WINDOW_SUFFIX.pack(start, 0)
-                store.observed_time = max(store.observed_time, start)
+                if start > store.observed_time:
+                    store.observed_time = start
+                    store.cache.assume_absent(suffix)
             backend_key = prefix + encode_key(key).replace(b"\0", b"\0\xff") + suffix
             row = get(backend_key)
             if row is None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from itertools import islice
-from typing import Protocol
+from typing import Any, Protocol
 
 from sortedcontainers import SortedDict  # type: ignore[import-untyped]
 
@@ -55,10 +55,10 @@ def prefix_end(prefix: bytes) -> bytes | None:
 
 
 class MemoryBackend:
-    """A backend that keeps everything in memory."""
+    """A backend that keeps everything in memory. It sorts its keys only from the first scan on, because many stores never scan."""
 
     def __init__(self) -> None:
-        self._entries = SortedDict()
+        self._entries: Any = {}
 
     def get(self, key: bytes) -> bytes | None:
         value: bytes | None = self._entries.get(key)
@@ -75,9 +75,13 @@ class MemoryBackend:
             self.put(key, value)
 
     def scan(self, start: bytes, end: bytes | None, limit: int, reverse: bool = False) -> list[tuple[bytes, bytes]]:
+        if type(self._entries) is dict:
+            self._entries = SortedDict(self._entries)
         entries = self._entries
         return [(key, entries[key]) for key in islice(entries.irange(start, end, (True, False), reverse), limit)]
 
     def delete_range(self, start: bytes, end: bytes) -> None:
-        for key in list(self._entries.irange(start, end, (True, False))):
-            del self._entries[key]
+        entries = self._entries
+        keys = (key for key in entries if start <= key < end) if type(entries) is dict else entries.irange(start, end, (True, False))
+        for key in list(keys):
+            del entries[key]

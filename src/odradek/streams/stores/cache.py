@@ -8,8 +8,8 @@ from itertools import islice
 from typing import Any, TypeAlias
 
 from odradek.records.record import Header
-from odradek.streams.errors import FatalError, RecordError, StoreError
-from odradek.streams.records import RawRecord
+from odradek.streams.errors import StoreError
+from odradek.streams.records import OutputRecord, RawRecord
 from odradek.streams.serdes.serde import Serde
 from odradek.streams.stores.backend import iterate
 from odradek.streams.stores.store import FlushListener, StoreContext
@@ -17,8 +17,10 @@ from odradek.streams.stores.store import FlushListener, StoreContext
 _TIMESTAMP = struct.Struct(">q")
 # The memory of an entry apart from its key and value: the dict slot, the tuple and the object headers.
 _ENTRY_BYTES = 200
-_ABSENT = (None, -1)
 
+# The held value, its timestamp, and the entry's size.
+_Entry: TypeAlias = tuple[Any, int, int]
+_ABSENT: _Entry = (None, -1, 0)
 # The held value, its timestamp, and the input record and headers of the last update.
 _Update: TypeAlias = tuple[Any, int, RawRecord | None, Sequence[Header]]
 
@@ -34,6 +36,8 @@ class StoreCache:
     Immutable values are held as objects and serialized once per flush. Mutable values are held as bytes, so every read returns a new
     object and no caller can change the store's state by accident. With caching enabled, only the last update of a key between two
     flushes reaches the changelog and the listener, in the order of those last updates. Otherwise every update is written immediately.
+
+    `changelog_key` converts a backend key, and `public_key` deserializes a changelog key.
     """
 
     def __init__(
@@ -44,12 +48,13 @@ class StoreCache:
         use = context.serde_use(is_key=False)
         self._encode, self._decode = serde.encoder(use), serde.decoder(use)
         self._holds_objects = serde.is_immutable
-        self._clean: dict[bytes, tuple[Any, int]] = {}
+        self._clean: dict[bytes, _Entry] = {}
         self._dirty: dict[bytes, _Update] = {}
         self._clean_bytes = self._dirty_bytes = 0
         # A scan needs the updates in the backend. From the first scan until the next flush they are written there immediately, and
         # this dict remembers what the backend held before.
         self._overwritten: dict[bytes, bytes | None] | None = None
+        self._fully_cached_suffixes: tuple[bytes, ...] = ()
         self._listener: FlushListener | None = None
         self._sends_old = False
         self.put: Callable[[bytes, Any, int], None] = self._put_cached if context.is_cached else self._put_through
@@ -72,13 +77,17 @@ class StoreCache:
         stored = self._backend.get(key)
         return None if stored is None else stored[8:]
 
-    def _load(self, key: bytes) -> tuple[Any, int]:
+    def _load(self, key: bytes) -> _Entry:
+        if key.endswith(self._fully_cached_suffixes):
+            return _ABSENT
         stored = self._backend.get(key)
-        entry: tuple[Any, int] = _ABSENT
-        if stored is not None:
-            entry = self.decoded(stored) if self._holds_objects else (stored[8:], _TIMESTAMP.unpack_from(stored)[0])
+        if stored is None:
+            entry: _Entry = None, -1, _ENTRY_BYTES + len(key)
+        else:
+            held = self._decode(stored[8:]) if self._holds_objects else stored[8:]
+            entry = held, _TIMESTAMP.unpack_from(stored)[0], _ENTRY_BYTES + len(key) + len(stored)
         self._clean[key] = entry
-        self._clean_bytes += _ENTRY_BYTES + len(key) + len(stored or b"")
+        self._clean_bytes += entry[2]
         return entry
 
     def decoded(self, stored: bytes) -> tuple[Any, int]:
@@ -90,11 +99,9 @@ class StoreCache:
         self._context.log(self._changelog_key(key), data, self._task.timestamp if data is None else timestamp)
         previous = self._clean.get(key)
         if previous is not None:
-            self._clean[key] = (value if self._holds_objects else data), timestamp
-            if not self._holds_objects:
-                self._clean_bytes += len(data or b"") - len(previous[0] or b"")
-            elif data is not None and len(data) > _ENTRY_BYTES:
-                self._clean_bytes += len(data)
+            size = _ENTRY_BYTES + len(key) + len(data or b"")
+            self._clean[key] = (value if self._holds_objects else data), timestamp, size
+            self._clean_bytes += size - previous[2]
 
     def _put_cached(self, key: bytes, value: Any, timestamp: int) -> None:
         task, dirty = self._task, self._dirty
@@ -104,18 +111,15 @@ class StoreCache:
             held = value if self._holds_objects else self._encode(value)
         previous = dirty.pop(key, None)
         if previous is None:
-            self._count_first_update(key, held)
+            # Serializing an object here measures it, and reports a value of the wrong type while its record is still in process.
+            data = self._encode(held) if self._holds_objects and held is not None else held
+            retained = task.record and task.record.value
+            self._dirty_bytes += _ENTRY_BYTES + len(key) + len(data or b"") + len(retained or b"")
         elif not self._holds_objects:
             self._dirty_bytes += len(held or b"") - len(previous[0] or b"")
         dirty[key] = held, timestamp, task.record, task.headers
         if self._overwritten is not None:
             self._write_early(key, self._overwritten)
-
-    def _count_first_update(self, key: bytes, held: Any) -> None:
-        # Serializing an object here measures it, and reports a value of the wrong type while its record is still in process.
-        record = self._task.record
-        retained = 0 if record is None else len(record.value or b"")
-        self._dirty_bytes += _ENTRY_BYTES + len(key) + len(self._serialized(held) or b"") + retained
 
     def _serialized(self, held: Any) -> bytes | None:
         data: bytes | None = self._encode(held) if self._holds_objects and held is not None else held
@@ -143,47 +147,56 @@ class StoreCache:
         self._dirty, self._dirty_bytes = {}, 0
         # The whole flush reaches the backend before any listener runs, because a downstream operator may read or write this store.
         flushed = self._write_updates(dirty, overwritten)
-        task, listener = self._task, self._listener
+        task, listener, public_key, decode = self._task, self._listener, self._public_key, self._decode
         if listener is not None:
-            saved = task.save()
-            for key, old in flushed:
-                held, task.timestamp, task.record, task.headers = dirty[key]
-                new = held if held is None or self._holds_objects else self._decode(held)
-                listener(self._public_key(key), (new, self._decode(old[8:]) if old is not None and self._sends_old else None, True))
+            saved, holds_bytes, sends_old = task.save(), not self._holds_objects, self._sends_old
+            for changelog_key, update, old in flushed:
+                new, task.timestamp, task.record, task.headers = update
+                if holds_bytes and new is not None:
+                    new = decode(new)
+                listener(public_key(changelog_key), (new, decode(old[8:]) if sends_old and old is not None else None, True))
             task.load(saved)
         return True
 
-    def _write_updates(self, dirty: dict[bytes, _Update], overwritten: dict[bytes, bytes | None]) -> list[tuple[bytes, bytes | None]]:
-        """Write to the backend and the changelog. Returns the keys to forward, with their previous stored values where needed."""
-        clean, log, changelog_key, has_listener = self._clean, self._context.log, self._changelog_key, self._listener is not None
+    def _write_updates(self, dirty: dict[bytes, _Update], overwritten: dict[bytes, bytes | None]) -> list[tuple[bytes, _Update, bytes | None]]:
+        """Write to the backend and the changelog. Returns the updates to forward, with the previous stored values where needed."""
+        context, clean, to_changelog_key, pack = self._context, self._clean, self._changelog_key, _TIMESTAMP.pack
+        has_listener, sends_old, topic, partition = self._listener is not None, self._sends_old, context.topic, self._task.partition
         writes: list[tuple[bytes, bytes | None]] = []
-        flushed: list[tuple[bytes, bytes | None]] = []
-        for key, (held, timestamp, record, _) in dirty.items():
+        flushed: list[tuple[bytes, _Update, bytes | None]] = []
+        changelog: list[OutputRecord] = self._task.output if context.is_logged else []
+        for (key, update), data in zip(dirty.items(), self._serialized_updates(dirty), strict=True):
+            timestamp, old, size = update[1], None, _ENTRY_BYTES + len(key) + len(data or b"")
+            if has_listener and (data is None or sends_old):
+                old = overwritten[key] if key in overwritten else self._backend.get(key)
+            self._clean_bytes += size - clean.pop(key, _ABSENT)[2]
+            clean[key] = update[0], timestamp, size
+            # A key that was created and deleted between two flushes leaves no trace.
+            if data is not None or old is not None or not has_listener:
+                changelog_key = to_changelog_key(key)
+                writes.append((key, None if data is None else pack(timestamp) + data))
+                changelog.append((topic, partition, changelog_key, data, timestamp, (), None))
+                flushed.append((changelog_key, update, old))
+        self._backend.write(writes)
+        return flushed
+
+    def _serialized_updates(self, dirty: dict[bytes, _Update]) -> list[bytes | None]:
+        if not self._holds_objects:
+            return [update[0] for update in dirty.values()]
+        encode = self._encode
+        results: list[bytes | None] = []
+        for held, _, record, _ in dirty.values():
             try:
-                data = self._serialized(held)
-            except (FatalError, RecordError):
-                raise
+                results.append(None if held is None else encode(held))
             except Exception as error:
                 source = "a punctuator" if record is None else f"offset {record.offset} of {record.topic}-{record.partition}"
                 raise StoreError(f"cannot serialize the value that {source} produced for {self._context.topic}: {error}") from error
-            old = None
-            if has_listener and (data is None or self._sends_old):
-                old = overwritten[key] if key in overwritten else self._backend.get(key)
-            previous = clean.pop(key, None)
-            if previous is None:
-                self._clean_bytes += _ENTRY_BYTES + len(key) + len(data or b"")
-            elif not self._holds_objects:
-                self._clean_bytes += len(data or b"") - len(previous[0] or b"")
-            elif data is not None and (previous[0] is None or len(data) > _ENTRY_BYTES):
-                self._clean_bytes += len(data)
-            clean[key] = held, timestamp
-            # A key that was created and deleted between two flushes leaves no trace.
-            if data is not None or old is not None or not has_listener:
-                writes.append((key, stored_form(data, timestamp)))
-                log(changelog_key(key), data, timestamp)
-                flushed.append((key, old))
-        self._backend.write(writes)
-        return flushed
+        return results
+
+    def assume_absent(self, suffix: bytes) -> None:
+        """Declare that the backend has no key with this suffix, as for a new window. Until an eviction, misses then skip the backend."""
+        if self._context.is_cached:
+            self._fully_cached_suffixes = (*self._fully_cached_suffixes[-3:], suffix)
 
     def size_bytes(self) -> int:
         return self._clean_bytes + self._dirty_bytes
@@ -192,16 +205,16 @@ class StoreCache:
         """Flush if updates take most of the space, and forget the older half of the other entries."""
         if self._dirty_bytes > self._clean_bytes:
             self.flush()
+        self._fully_cached_suffixes = ()
         self._keep(dict(islice(self._clean.items(), (len(self._clean) + 1) // 2, None)))
 
     def forget_before(self, first_key: bytes) -> None:
         """Forget what was read below a key, after that range was deleted from the backend."""
         self._keep({key: entry for key, entry in self._clean.items() if key >= first_key})
 
-    def _keep(self, entries: dict[bytes, tuple[Any, int]]) -> None:
-        self._clean = entries
-        self._clean_bytes = sum(_ENTRY_BYTES + len(key) + len(self._serialized(entry[0]) or b"") for key, entry in entries.items())
+    def _keep(self, entries: dict[bytes, _Entry]) -> None:
+        self._clean, self._clean_bytes = entries, sum(entry[2] for entry in entries.values())
 
     def invalidate(self) -> None:
         """Forget what was read, after the backend was changed directly."""
-        self._clean, self._clean_bytes = {}, 0
+        self._clean, self._clean_bytes, self._fully_cached_suffixes = {}, 0, ()

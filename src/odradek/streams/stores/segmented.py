@@ -51,7 +51,7 @@ class SegmentedStore(StateStore, Generic[K, V]):
         self.segment_ms = max(spec.retention_ms // 2, _SEGMENT_MS_MIN)
         use = context.serde_use(is_key=True)
         self.encode_key, self._decode_key = spec.key_serde.encoder(use), spec.key_serde.decoder(use)
-        self.cache = StoreCache(context, spec.value_serde, self._changelog_key, self.windowed_key)
+        self.cache = StoreCache(context, spec.value_serde, self._changelog_key, self._public_key)
         saved = context.backend.get(_STREAM_TIME_KEY)
         # The highest time of any entry. Retention is measured from it.
         self.observed_time: int = -1 if saved is None else TIME.unpack(saved)[0]
@@ -73,11 +73,14 @@ class SegmentedStore(StateStore, Generic[K, V]):
         return backend_key[8 : -self.suffix_bytes - 2].replace(b"\0\xff", b"\0"), backend_key[-self.suffix_bytes :]
 
     def _changelog_key(self, backend_key: bytes) -> bytes:
-        return b"".join(self.split(backend_key))
+        return backend_key[8 : -self.suffix_bytes - 2].replace(b"\0\xff", b"\0") + backend_key[-self.suffix_bytes :]
+
+    def _public_key(self, changelog_key: bytes) -> Windowed[K]:
+        start, end = self._bounds(changelog_key[-self.suffix_bytes :])
+        return tuple.__new__(Windowed, (self._decode_key(changelog_key[: -self.suffix_bytes]), start, end))
 
     def windowed_key(self, backend_key: bytes) -> Windowed[K]:
-        key, suffix = self.split(backend_key)
-        return Windowed(self._decode_key(key), *self._bounds(suffix))
+        return self._public_key(self._changelog_key(backend_key))
 
     def _earliest_live_time(self) -> int:
         return max(self.observed_time - self._retention_ms + 1, 0)
