@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 from functools import lru_cache
 from typing import Any
 
-from odradek.client.producer.core.partitioner import murmur2
+from odradek.client.producer.core.partitioner import partition_of_key
 from odradek.streams.errors import SerializationError
 from odradek.streams.processors.node import NodeContext, Process
 from odradek.streams.serdes.serde import SerdeUse
@@ -62,7 +62,7 @@ def _partitioner(spec: SinkNode, node: NodeContext, topic: str) -> Callable[[Any
     suffix_bytes = spec.key_serde.window_suffix_bytes if node.topic_name(str(spec.topic)) == str(spec.topic) else 0
 
     def by_inner_key(key: Any, value: Any, key_bytes: bytes | None) -> Iterable[int | None]:
-        return (None if key_bytes is None else (murmur2(key_bytes[:-suffix_bytes]) & 0x7FFFFFFF) % partition_count(topic),)
+        return (None if key_bytes is None else partition_of_key(key_bytes[:-suffix_bytes], partition_count(topic)),)
 
     if custom is None:
         return by_inner_key if suffix_bytes else None

@@ -17,6 +17,8 @@ from odradek.streams.stores.store import FlushListener, StoreContext
 _TIMESTAMP = struct.Struct(">q")
 # The memory of an entry apart from its key and value: the dict slot, the tuple and the object headers.
 _ENTRY_BYTES = 200
+# Objects can grow with each update, so they are measured again after this many updates per key.
+_UPDATES_PER_MEASUREMENT = 6
 
 # The held value, its timestamp, and the entry's size.
 _Entry: TypeAlias = tuple[Any, int, int]
@@ -33,7 +35,7 @@ def stored_form(value: bytes | None, timestamp: int) -> bytes | None:
 class StoreCache:
     """Maps backend keys to timestamped values.
 
-    Immutable values are held as objects and serialized once per flush. Mutable values are held as bytes, so every read returns a new
+    Immutable values are held as objects and serialized only to measure or flush them. Mutable values are held as bytes, so every read returns a new
     object and no caller can change the store's state by accident. With caching enabled, only the last update of a key between two
     flushes reaches the changelog and the listener, in the order of those last updates. Otherwise every update is written immediately.
 
@@ -50,7 +52,7 @@ class StoreCache:
         self._holds_objects = serde.is_immutable
         self._clean: dict[bytes, _Entry] = {}
         self._dirty: dict[bytes, _Update] = {}
-        self._clean_bytes = self._dirty_bytes = 0
+        self._clean_bytes = self._dirty_bytes = self._unmeasured_updates = 0
         # A scan needs the updates in the backend. From the first scan until the next flush they are written there immediately, and
         # this dict remembers what the backend held before.
         self._overwritten: dict[bytes, bytes | None] | None = None
@@ -115,7 +117,9 @@ class StoreCache:
             data = self._encode(held) if self._holds_objects and held is not None else held
             retained = task.record and task.record.value
             self._dirty_bytes += _ENTRY_BYTES + len(key) + len(data or b"") + len(retained or b"")
-        elif not self._holds_objects:
+        elif self._holds_objects:
+            self._unmeasured_updates += 1
+        else:
             self._dirty_bytes += len(held or b"") - len(previous[0] or b"")
         dirty[key] = held, timestamp, task.record, task.headers
         if self._overwritten is not None:
@@ -144,7 +148,7 @@ class StoreCache:
         self._overwritten = None
         if not dirty:
             return False
-        self._dirty, self._dirty_bytes = {}, 0
+        self._dirty, self._dirty_bytes, self._unmeasured_updates = {}, 0, 0
         # The whole flush reaches the backend before any listener runs, because a downstream operator may read or write this store.
         flushed = self._write_updates(dirty, overwritten)
         task, listener, public_key, decode = self._task, self._listener, self._public_key, self._decode
@@ -199,6 +203,11 @@ class StoreCache:
             self._fully_cached_suffixes = (*self._fully_cached_suffixes[-3:], suffix)
 
     def size_bytes(self) -> int:
+        dirty = self._dirty
+        if self._unmeasured_updates > _UPDATES_PER_MEASUREMENT * len(dirty):
+            self._dirty_bytes = sum(len(data or b"") for data in self._serialized_updates(dirty))
+            self._dirty_bytes += sum(_ENTRY_BYTES + len(key) + len((record and record.value) or b"") for key, (_, _, record, _) in dirty.items())
+            self._unmeasured_updates = 0
         return self._clean_bytes + self._dirty_bytes
 
     def evict(self) -> None:
