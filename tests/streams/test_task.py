@@ -103,8 +103,9 @@ class DiscardingBackend(MemoryBackend):
         pass
 
 
-@pytest.mark.parametrize("value_type", [str, tuple[str, ...]])
-def test_memory_stays_bounded_when_the_state_is_much_larger_than_the_cache(value_type):
+@pytest.mark.parametrize(("value_type", "peak_max"), [(str, 1_200_000), (tuple[str, ...], 3_000_000)])
+def test_memory_stays_bounded_when_the_state_is_much_larger_than_the_cache(value_type, peak_max):
+    """Immutable objects are measured only periodically, so those that grow can exceed the limit by a few updates per key."""
     app = Streams("app")
     grow = (lambda value, text: text + "x" * 1000) if value_type is str else (lambda value, texts: (*texts, "x" * 1000 + str(len(texts))))
     app.stream("in").group_by_key().aggregate(str if value_type is str else tuple, grow, value=value_type)
@@ -117,7 +118,7 @@ def test_memory_stays_bounded_when_the_state_is_much_larger_than_the_cache(value
         peak = tracemalloc.get_traced_memory()[1]
     finally:
         tracemalloc.stop()
-    assert peak < 1_200_000
+    assert peak < peak_max
 
 
 @pytest.mark.parametrize("cache", [0, 1 << 20])

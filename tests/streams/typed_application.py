@@ -24,7 +24,7 @@ windowed = orders.group_by_key().windowed_by(tumbling(10, grace=0))
 assert_type(windowed.aggregate(lambda: 0, lambda order, total: total + order.price), Table[Windowed[str], int])
 
 orders.filter(lambda order: order.cost > 1)  # type: ignore[attr-defined]
-orders.map_values(lambda key, order: key + order.price)  # type: ignore[operator]
+orders.map_values(lambda key, order: key + order.price)  # type: ignore[arg-type,misc]
 orders.merge(app.stream("lines", value=str))  # type: ignore[arg-type]
 windowed.reduce(lambda first, second: first.price)  # type: ignore[arg-type,return-value]
 
