@@ -212,3 +212,18 @@ def test_invalid_topologies_are_rejected(build, message):
 
     with pytest.raises(TopologyError, match=message):
         build_topology()
+
+
+def test_only_its_own_processor_writes_to_a_global_store():
+    class Write(Processor):
+        def process(self, record):
+            self.context.store(TOTALS).put(record.key, record.value)
+
+    app, stream = numbers()
+    app.add_global_store(TOTALS, "totals", Write)
+    stream.process(Write)
+    with app.test() as driver:
+        driver.send("totals", 1, key="k")
+        with pytest.raises(TopologyError, match="read-only"):
+            driver.send("in", 2, key="k")
+        assert driver.table("totals") == {"k": 1}

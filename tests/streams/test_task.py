@@ -259,3 +259,12 @@ def test_windowed_keys_are_partitioned_by_the_inner_key():
     task.flush()
     # Java's murmur2 of "foobar" is -790332482.
     assert [row[1] for row in task.take_output() if row[0] == "out"] == [(-790332482 & 0x7FFFFFFF) % 100] * 3
+
+
+def test_an_aggregate_that_cannot_be_serialized_fails_only_its_own_record():
+    app, stream = json_stream()
+    stream.group_by_key().aggregate(int, lambda value, total: total + value["n"]).to("out")
+    task = new_task(app, on_processing_error=skip)
+    task.process("in", records(b'{"n": 1}', b'{"n": 0.5}', b'{"n": 2}'))
+    task.flush()
+    assert values(task.take_output()) == [(3).to_bytes(8)]

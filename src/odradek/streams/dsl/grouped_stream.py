@@ -85,8 +85,9 @@ class AggregatableStream(Generic[K, V, ResultKey]):
         self._grouping, self._windowing, self._graph = grouping, windowing, grouping.stream.graph
 
     def count(self, store: StoreLike = None, *, name: str | None = None) -> Table[ResultKey, int]:
-        if isinstance(store, Materialized) and store.name is None:
-            self._graph.names.store("")  # Java skips a number here.
+        windows = self._windowing.windows
+        if isinstance(store, Materialized) and store.name is None and (windows is None or windows.count_skips_a_name):
+            self._graph.names.store("")
         return self._aggregate("KSTREAM-AGGREGATE-", Aggregation.count(), materialized(store), LONG, name)
 
     def reduce(self, reducer: Callable[[V, V], V], store: StoreLike = None, *, name: str | None = None) -> Table[ResultKey, V]:

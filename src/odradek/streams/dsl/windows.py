@@ -78,6 +78,8 @@ class Windows(ABC):
     """The argument of `windowed_by`. `size_ms` is the size, the time difference or the gap."""
 
     needs_merger: ClassVar[bool] = False
+    # Whether Java's `count` with an unnamed `Materialized` uses up an extra number, as it does without windows.
+    count_skips_a_name: ClassVar[bool] = True
 
     size_ms: int
     grace_ms: int
@@ -122,6 +124,8 @@ class _UnlimitedWindows(Windows):
 
 
 class _SlidingWindows(Windows):
+    count_skips_a_name = False
+
     def retention_ms_min(self) -> int:
         return 2 * self.size_ms + self.grace_ms
 

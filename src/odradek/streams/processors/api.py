@@ -10,6 +10,7 @@ from typing import Any, Generic, TypeVar, overload
 
 from odradek.records.record import Header
 from odradek.streams.durations import TIME_MAX, Duration, to_ms
+from odradek.streams.errors import TopologyError
 from odradek.streams.processors.node import NodeContext, Process
 from odradek.streams.processors.punctuation import Schedule
 from odradek.streams.records import Record, RecordMetadata
@@ -27,6 +28,18 @@ class StoreDefinition(Generic[S]):
     """A store for processors, as returned by `key_value_store`, `window_store` and `session_store`."""
 
     spec: StoreSpec
+
+
+class _ReadOnlyStore:
+    """A global store as other processors see it. A write would change only this instance's copy."""
+
+    def __init__(self, store: object) -> None:
+        self._store = store
+
+    def __getattr__(self, name: str) -> Any:
+        if name in ("put", "put_if_absent", "delete", "remove", "write"):
+            raise TopologyError("a global store is read-only; write to its topic instead")
+        return getattr(self._store, name)
 
 
 class ProcessorContext(Generic[KOut, VOut]):
@@ -66,8 +79,10 @@ class ProcessorContext(Generic[KOut, VOut]):
     @overload
     def store(self, store: str) -> Any: ...
     def store(self, store: StoreDefinition[Any] | str) -> Any:
-        """Return a store that was passed to the operator in `stores=`, or a global store."""
-        return self._node.store(store if isinstance(store, str) else store.spec.name)
+        """Return a store that was passed to the operator in `stores=`, or a global store, which is read-only."""
+        name = store if isinstance(store, str) else store.spec.name
+        found = self._node.store(name)
+        return found if name in self._node.stores else _ReadOnlyStore(found)
 
     def schedule(
         self, interval: Duration, callback: Callable[[int], object], *, wall_clock: bool = False, start: int | None = None

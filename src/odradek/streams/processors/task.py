@@ -47,7 +47,8 @@ class Task:
         spec, topology = self.sub_topology.stores[name], self.topology
         is_cached = spec.caching and self.cache_bytes_max > 0 and not self.sub_topology.is_global
         backend = self.environment.open_backend(spec)
-        return spec.open(StoreContext(self.context, backend, topology.changelog_topic(name), topology.is_logged(name), is_cached))
+        may_skip = self.environment.on_processing_error is not fail
+        return spec.open(StoreContext(self.context, backend, topology.changelog_topic(name), topology.is_logged(name), is_cached, may_skip))
 
     def restore(self, store: str, records: Iterable[RawRecord]) -> None:
         self.stores[store].restore(records)

@@ -49,7 +49,7 @@ class StoreCache:
         self._changelog_key, self._public_key = changelog_key, public_key
         use = context.serde_use(is_key=False)
         self._encode, self._decode = serde.encoder(use), serde.decoder(use)
-        self._holds_objects = serde.is_immutable
+        self._holds_objects = serde.is_immutable and not context.serializes_each_write
         self._clean: dict[bytes, _Entry] = {}
         self._dirty: dict[bytes, _Update] = {}
         self._clean_bytes = self._dirty_bytes = self._unmeasured_updates = 0

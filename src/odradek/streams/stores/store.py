@@ -28,6 +28,8 @@ class StoreContext:
     topic: str
     is_logged: bool
     is_cached: bool
+    # True if a handler may skip failed records. A value that cannot be serialized must then fail its own record, not a later flush.
+    serializes_each_write: bool = False
 
     def serde_use(self, *, is_key: bool) -> SerdeUse:
         return SerdeUse(self.topic, is_key)
