@@ -123,7 +123,7 @@ class Totals(Processor):
             self.context.forward(key, total)
 
     def clear(self, now):
-        for key, _ in self.totals.items():
+        for key, _ in self.totals.range():
             self.totals.delete(key)
         self.reset.cancel()
 

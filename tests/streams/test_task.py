@@ -7,7 +7,19 @@ import tracemalloc
 import pytest
 
 from odradek.streams import (
-    DeserializationError, ProcessingError, Processor, SerializationError, Streams, Windowed, key_value_store, session, session_store, sliding, tumbling, until_window_closes, window_store,
+    DeserializationError,
+    ProcessingError,
+    Processor,
+    SerializationError,
+    Streams,
+    Windowed,
+    key_value_store,
+    session,
+    session_store,
+    sliding,
+    tumbling,
+    until_window_closes,
+    window_store,
 )  # fmt: skip
 from odradek.streams.errors import StoreError, skip
 from odradek.streams.processors.node import TaskEnvironment

@@ -35,9 +35,10 @@ def stored_form(value: bytes | None, timestamp: int) -> bytes | None:
 class StoreCache:
     """Maps backend keys to timestamped values.
 
-    Immutable values are held as objects and serialized only to measure or flush them. Mutable values are held as bytes, so every read returns a new
-    object and no caller can change the store's state by accident. With caching enabled, only the last update of a key between two
-    flushes reaches the changelog and the listener, in the order of those last updates. Otherwise every update is written immediately.
+    Immutable values are held as objects and serialized only to measure or flush them. Mutable values are held as bytes, so every read
+    returns a new object and no caller can change the store's state by accident. With caching enabled, only the last update of a key
+    between two flushes reaches the changelog and the listener, in the order of those last updates. Otherwise every update is written
+    immediately.
 
     `changelog_key` converts a backend key, and `public_key` deserializes a changelog key.
     """
@@ -162,7 +163,9 @@ class StoreCache:
             task.load(saved)
         return True
 
-    def _write_updates(self, dirty: dict[bytes, _Update], overwritten: dict[bytes, bytes | None]) -> list[tuple[bytes, _Update, bytes | None]]:
+    def _write_updates(
+        self, dirty: dict[bytes, _Update], overwritten: dict[bytes, bytes | None]
+    ) -> list[tuple[bytes, _Update, bytes | None]]:
         """Write to the backend and the changelog. Returns the updates to forward, with the previous stored values where needed."""
         context, clean, to_changelog_key, pack = self._context, self._clean, self._changelog_key, _TIMESTAMP.pack
         has_listener, sends_old, topic, partition = self._listener is not None, self._sends_old, context.topic, self._task.partition
@@ -206,7 +209,9 @@ class StoreCache:
         dirty = self._dirty
         if self._unmeasured_updates > _UPDATES_PER_MEASUREMENT * len(dirty):
             self._dirty_bytes = sum(len(data or b"") for data in self._serialized_updates(dirty))
-            self._dirty_bytes += sum(_ENTRY_BYTES + len(key) + len((record and record.value) or b"") for key, (_, _, record, _) in dirty.items())
+            self._dirty_bytes += sum(
+                _ENTRY_BYTES + len(key) + len((record and record.value) or b"") for key, (_, _, record, _) in dirty.items()
+            )
             self._unmeasured_updates = 0
         return self._clean_bytes + self._dirty_bytes
 
