@@ -81,7 +81,10 @@ SOURCES: Final = (
 )
 # Errors that our sources name and that no request to a coordinator gets by itself, each with the test that shows it.
 _RIGHTS: Final = ("tests/system/conformance/test_rights.py", "test_clients_are_refused_what_apache_kafka_refuses_them")
+_SHARE_STATE: Final = ("tests/broker/share_state/test_share_groups.py", "test_share_state_rpcs")
 SHOWN_ELSEWHERE: Final = {
+    "FENCED_LEADER_EPOCH": _SHARE_STATE,
+    "FENCED_STATE_EPOCH": _SHARE_STATE,
     "CLUSTER_AUTHORIZATION_FAILED": _RIGHTS,
     "GROUP_AUTHORIZATION_FAILED": _RIGHTS,
     "TOPIC_AUTHORIZATION_FAILED": _RIGHTS,

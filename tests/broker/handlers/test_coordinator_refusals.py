@@ -16,13 +16,14 @@ from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
 from odradek.base.identifiers import Uuid
 from odradek.broker.dispatch import refusal_for
+from odradek.broker.handlers import find_coordinator as find_coordinator_handler
 from odradek.controller.topic_names import GROUP_METADATA_TOPIC, TRANSACTION_STATE_TOPIC
 from odradek.coordinator.transaction.settings import TransactionSettings
 from odradek.coordinator.transaction.shard import TransactionShard
 from odradek.coordinator.transaction.state_record import TransactionRecord
 from odradek.coordinator.transaction.transaction import Transaction
 from odradek.protocol import apis
-from odradek.protocol.internal_records.metadata import FeatureLevelRecord
+from odradek.protocol.internal_records.metadata import FeatureLevelRecord, FenceBrokerRecord
 from odradek.protocol.message import Message
 from odradek.protocol.messages import (
     add_offsets_to_txn,
@@ -256,6 +257,15 @@ def fenced_end(version: int) -> ErrorCode:
     return error_of(end_txn.EndTxnRequest(transactional_id=NAME), version, transactions=FENCED)
 
 
+def error_for_fenced_coordinator() -> ErrorCode:
+    node = SmallNode()
+    node.create_topic(GROUP_METADATA_TOPIC)
+    node.replay(FenceBrokerRecord(id=node.node_id))
+    request = find_coordinator.FindCoordinatorRequest(coordinator_keys=["readers"])
+    response: Any = find_coordinator_handler.handle(node.as_node, request, node.context(request.API_KEY, 6))
+    return ErrorCode(response.coordinators[0].error_code)
+
+
 SHARE = find_coordinator.FindCoordinatorRequest(key_type=2, coordinator_keys=["readers:x:0"])
 UNKNOWN_KIND = find_coordinator.FindCoordinatorRequest(key_type=9, coordinator_keys=["readers"])
 NO_PROTOCOL = sync_group.SyncGroupRequest(group_id="readers")
@@ -273,7 +283,8 @@ CASES = [
         for code in UNAVAILABLE
         if (api, code) != ("Heartbeat", ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
     ),
-    _case("FindCoordinator", "a_share_partition", ErrorCode.INVALID_REQUEST, 6, SHARE),
+    _case("FindCoordinator", "an_invalid_share_key", ErrorCode.INVALID_REQUEST, 6, SHARE),
+    RefusalCase("FindCoordinator", "a_fenced_coordinator", ErrorCode.COORDINATOR_NOT_AVAILABLE, lambda: error_for_fenced_coordinator()),
     _case("FindCoordinator", "a_share_partition", ErrorCode.INVALID_REQUEST, 5, SHARE),
     _case("FindCoordinator", "an_unknown_kind", ErrorCode.INVALID_REQUEST, 6, UNKNOWN_KIND),
     _case("SyncGroup", "one_who_names_no_protocol", ErrorCode.INCONSISTENT_GROUP_PROTOCOL, 5, NO_PROTOCOL),

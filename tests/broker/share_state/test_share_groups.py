@@ -141,7 +141,8 @@ def test_topic_acls_apply_to_membership_and_offsets():
 
 
 def test_metrics_count_members_and_stored_partitions():
-    with NodeInProcess({name: str(value) for name, value in SETTINGS.items()}, metrics=ANYWHERE) as node:
+    settings = SETTINGS | {"share.coordinator.state.topic.replication.factor": 1, "share.coordinator.state.topic.min.isr": 1}
+    with NodeInProcess({name: str(value) for name, value in settings.items()}, metrics=ANYWHERE) as node:
         address = f"127.0.0.1:{node.port}"
         with Admin(address) as admin:
             admin.create_topics({"jobs": NewTopic(2)}).all()
