@@ -6,6 +6,7 @@ from contextlib import closing
 
 import pytest
 
+from odradek.base.error_codes import ErrorCode
 from odradek.client import (
     BrokerError,
     CommitFailed,
@@ -107,6 +108,18 @@ async def test_assignment_is_recovered_from_a_broker_that_does_not_resend_it(mem
             monkeypatch.setattr(GroupCoordinator, "ask", lose_growth)
         await assignment_with(first, 2)
     assert dropped
+
+
+@in_loop
+async def test_transient_server_error_is_retried(member, monkeypatch):
+    ask, failures = GroupCoordinator.ask, [StreamsGroupHeartbeatResponse(error_code=ErrorCode.UNKNOWN_SERVER_ERROR)] * 2
+
+    async def fail_first(*arguments):
+        return failures.pop() if failures else await ask(*arguments)
+
+    monkeypatch.setattr(GroupCoordinator, "ask", fail_first)
+    async with member() as joining:
+        await assignment_with(joining, 2)
 
 
 @in_loop

@@ -90,7 +90,8 @@ def test_kafka_share_groups(node, script):
     assert ["queue", "Stable"] in script("share", "--list --state stable").table
     assert script("share", "--describe --members --group queue").table[-1][-2:] == ["2", "orders:0,1"]
     assert script("share", "--describe --state --group queue").table[-1][-2:] == ["Stable", "1"]
-    reset = "--reset-offsets --group queue --topic orders --to-earliest"
+    assert script("share", "--describe --verbose --group queue").table[-1] == ["queue", "orders", "1", "-", "-", "-"]
+    reset = "--reset-offsets --group queue --all-topics --to-earliest"
     assert script("share", f"{reset} --execute") == CommandResult(1, "", "Share group 'queue' is not empty.\n")
     assert "is not EMPTY" in script("share", "--delete --group queue").out
 

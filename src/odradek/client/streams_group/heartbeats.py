@@ -35,6 +35,9 @@ LEAVING: Final = -1
 NO_ENDPOINTS: Final = -1
 # The interval until the coordinator has set one, and after a failure.
 RETRY_S: Final = 0.1
+# Apache Kafka 4.3 can fail a heartbeat with UNKNOWN_SERVER_ERROR for a transient reason: it cannot list endpoints while its coordinator has
+# not seen a new source topic yet. The error is fatal only after this many consecutive attempts, which take about five seconds.
+SERVER_ERRORS_MAX: Final = 50
 _FENCED: Final = frozenset({ErrorCode.UNKNOWN_MEMBER_ID, ErrorCode.FENCED_MEMBER_EPOCH})
 _NOTHING: Final = StreamsAssignment()
 _LOST: Final = StreamsAssignment(is_lost=True)
@@ -63,6 +66,7 @@ class StreamsHeartbeats:
         self._fenced_as: GroupMembership | None = None
         self._may_be_member = False
         self._may_have_missed_response = False
+        self._server_errors_count = 0
         self._polled_s = 0.0
 
     @property
@@ -127,6 +131,7 @@ class StreamsHeartbeats:
         may_have_missed, self._may_have_missed_response, self._may_be_member = self._may_have_missed_response, True, True
         response = await self._coordinator.ask(request, StreamsGroupHeartbeatResponse, self._request_timeout_s)
         code = response.error_code
+        self._server_errors_count = self._server_errors_count + 1 if code == ErrorCode.UNKNOWN_SERVER_ERROR else 0
         if code == ErrorCode.NONE:
             self._take(response)
             if not may_have_missed or response.active_tasks is not None or await self._recover_assignment():
@@ -139,7 +144,7 @@ class StreamsHeartbeats:
             self._coordinator.lost()
         elif code in _FENCED or (code == ErrorCode.GROUP_ID_NOT_FOUND and request.member_epoch != JOINING):
             self._fence(error_entry(code).name)
-        elif not error_entry(code).retriable:
+        elif not error_entry(code).retriable and not 0 < self._server_errors_count < SERVER_ERRORS_MAX:
             raise BrokerError(code, response.error_message)
         return False
 

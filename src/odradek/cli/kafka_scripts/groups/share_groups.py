@@ -93,7 +93,7 @@ def run(options: Options) -> int:
 async def _describe(admin: AdminClient, group_ids: Sequence[str], options: Options) -> None:
     groups = (await admin.share_groups.describe(group_ids)).all()
     is_verbose = options.has("verbose")
-    starts = {} if options.given(("members", "state")) else (await admin.share_groups.starts(group_ids)).all()
+    starts = {} if options.given(("members", "state")) else (await admin.share_groups.starts(group_ids, include_unstarted=True)).all()
     for group_id, group in sorted(groups.items()):
         if group_id in starts:
             _print_offsets(group_id, starts[group_id], is_verbose=is_verbose)
@@ -116,8 +116,8 @@ def _print_offsets(group_id: str, starts: Mapping[TopicPartition, ShareStart], *
             "GROUP": group_id,
             "TOPIC": partition.topic,
             "PARTITION": partition.partition,
-            "LEADER-EPOCH": start.leader_epoch,
-            "START-OFFSET": start.offset,
+            "LEADER-EPOCH": start.leader_epoch if start.offset >= 0 else None,
+            "START-OFFSET": start.offset if start.offset >= 0 else None,
             "LAG": start.lag,
         }
         for partition, start in sorted(starts.items())
@@ -171,7 +171,7 @@ async def _reset(admin: AdminClient, group_id: str, options: Options) -> int:
         if missing:
             raise BrokerError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
     else:
-        partitions = sorted((await admin.share_groups.starts([group_id])).single())
+        partitions = sorted((await admin.share_groups.starts([group_id], include_unstarted=True)).single())
     offsets = (await admin.plan_offsets(reset_target(options, group_id, [group_id]), partitions, {})).offsets
     if options.has("execute") and offsets:
         for failure in (await admin.share_groups.set_starts(group_id, offsets)).values():

@@ -122,7 +122,8 @@ class DescribeShareGroups:
 class FetchShareStarts:
     """Fetches the start offsets of share groups in their initialized partitions."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, include_unstarted: bool = False) -> None:
+        self._include_unstarted = include_unstarted
         self.lookup = CoordinatorLookup(CoordinatorKind.GROUP)
 
     def asks(self, keys: Collection[str]) -> Iterator[Ask[str]]:
@@ -143,7 +144,7 @@ class FetchShareStarts:
                 )
                 for topic in group.topics
                 for one in topic.partitions
-                if one.error_code == ErrorCode.NONE and one.start_offset >= 0
+                if one.error_code == ErrorCode.NONE and (one.start_offset >= 0 or self._include_unstarted)
             }
         return api_result
 
