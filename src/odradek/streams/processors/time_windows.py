@@ -64,6 +64,7 @@ class TimeWindowAggregate(WindowAggregate):
         context, size_ms, open_ms = node.context, self._size_ms, self._size_ms + self._grace_ms
         initializer, add = self.aggregation.initializer, self.aggregation.add_function(context)
         encode_key, get, put, grace_ms = store.encode_key, store.cache.get, store.cache.put, self._grace_ms
+        omits_key, add_value = self.aggregation.adder.omits_key, self.aggregation.adder.function
         current_start, prefix, suffix = -1, b"", b""
 
         def process(key: Any, value: Any) -> None:
@@ -84,11 +85,9 @@ class TimeWindowAggregate(WindowAggregate):
                     store.observed_time = start
                     store.cache.assume_absent(suffix)
             backend_key = prefix + encode_key(key).replace(b"\0", b"\0\xff") + suffix
-            row = get(backend_key)
-            if row is None:
-                put(backend_key, add(key, value, initializer()), timestamp)
-            else:
-                put(backend_key, add(key, value, row[0]), timestamp if timestamp > row[1] else row[1])
+            aggregate, newest = get(backend_key) or (initializer(), timestamp)
+            aggregate = add_value(value, aggregate) if omits_key else add(key, value, aggregate)
+            put(backend_key, aggregate, timestamp if timestamp > newest else newest)
             if closed is not None:
                 closed.opened(start)
                 closed.emit(time.now - grace_ms)

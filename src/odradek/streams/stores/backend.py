@@ -71,8 +71,12 @@ class MemoryBackend:
             self._entries[key] = value
 
     def write(self, entries: Iterable[tuple[bytes, bytes | None]]) -> None:
+        stored = self._entries
         for key, value in entries:
-            self.put(key, value)
+            if value is None:
+                stored.pop(key, None)
+            else:
+                stored[key] = value
 
     def scan(self, start: bytes, end: bytes | None, limit: int, reverse: bool = False) -> list[tuple[bytes, bytes]]:
         if type(self._entries) is dict:

@@ -115,9 +115,8 @@ class StoreCache:
         previous = dirty.pop(key, None)
         if previous is None:
             # Serializing an object here measures it, and reports a value of the wrong type while its record is still in process.
-            data = self._encode(held) if self._holds_objects and held is not None else held
-            retained = task.record and task.record.value
-            self._dirty_bytes += _ENTRY_BYTES + len(key) + len(data or b"") + len(retained or b"")
+            data, record = self._encode(held) if self._holds_objects and held is not None else held, task.record
+            self._dirty_bytes += _ENTRY_BYTES + len(key) + len(data or b"") + (0 if record is None else len(record.value or b""))
         elif self._holds_objects:
             self._unmeasured_updates += 1
         else:

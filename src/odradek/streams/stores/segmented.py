@@ -58,8 +58,7 @@ class SegmentedStore(StateStore, Generic[K, V]):
         self._saved_time, self._first_segment = self.observed_time, 0
 
     @abstractmethod
-    def _bounds(self, suffix: bytes) -> tuple[int, int]:
-        """The start and end of the window that a suffix describes."""
+    def _public_key(self, changelog_key: bytes) -> Windowed[K]: ...
 
     @abstractmethod
     def time_ordered(self, key: bytes, suffix: bytes) -> bytes:
@@ -74,10 +73,6 @@ class SegmentedStore(StateStore, Generic[K, V]):
 
     def _changelog_key(self, backend_key: bytes) -> bytes:
         return backend_key[8 : -self.suffix_bytes - 2].replace(b"\0\xff", b"\0") + backend_key[-self.suffix_bytes :]
-
-    def _public_key(self, changelog_key: bytes) -> Windowed[K]:
-        start, end = self._bounds(changelog_key[-self.suffix_bytes :])
-        return tuple.__new__(Windowed, (self._decode_key(changelog_key[: -self.suffix_bytes]), start, end))
 
     def windowed_key(self, backend_key: bytes) -> Windowed[K]:
         return self._public_key(self._changelog_key(backend_key))

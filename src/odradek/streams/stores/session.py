@@ -31,9 +31,9 @@ class SessionStore(SegmentedStore[K, V]):
 
     suffix_bytes = _END_AND_START.size
 
-    def _bounds(self, suffix: bytes) -> tuple[int, int]:
-        end, start = _END_AND_START.unpack(suffix)
-        return start, end
+    def _public_key(self, changelog_key: bytes) -> Windowed[K]:
+        end, start = _END_AND_START.unpack(changelog_key[-16:])
+        return Windowed(self._decode_key(changelog_key[:-16]), start, end)
 
     def time_ordered(self, key: bytes, suffix: bytes) -> bytes:
         return suffix + key

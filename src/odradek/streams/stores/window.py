@@ -41,9 +41,11 @@ class WindowStore(SegmentedStore[K, V]):
         self._size_ms, self._retains_duplicates = spec.size_ms, spec.retains_duplicates
         self._sequence = int.from_bytes(context.backend.get(_SEQUENCE_KEY) or b"")
 
-    def _bounds(self, suffix: bytes) -> tuple[int, int]:
-        start = WINDOW_SUFFIX.unpack(suffix)[0]
-        return start, min(start + self._size_ms, TIME_MAX)
+    def _public_key(self, changelog_key: bytes) -> Windowed[K]:
+        start = int.from_bytes(changelog_key[-12:-4])
+        end = start + self._size_ms
+        # This runs for each result, and `tuple.__new__` takes half the time of the named tuple's constructor.
+        return tuple.__new__(Windowed, (self._decode_key(changelog_key[:-12]), start, end if end < TIME_MAX else TIME_MAX))
 
     def time_ordered(self, key: bytes, suffix: bytes) -> bytes:
         return suffix[:8] + key + suffix[8:]
