@@ -44,6 +44,7 @@ AT_THE_START = {
     "odradek.broker.metrics.request_times",
     "odradek.broker.metrics.text",
     "odradek.broker.metrics.share_groups",
+    "odradek.broker.metrics.streams_groups",
     "odradek.broker.metrics.tiering",
     "odradek.broker.metrics.topics",
     "odradek.broker.quorum.topic_writer",

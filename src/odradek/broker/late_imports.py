@@ -34,6 +34,7 @@ OTHERS: Final = (
     "odradek.broker.metrics.pushed_metrics",
     "odradek.broker.quorum.log_end_queries",
     "odradek.broker.share.path",
+    "odradek.broker.share_state.persister",
     "odradek.broker.transactions.effects",
     "odradek.broker.transactions.markers",
     "odradek.config.client_metrics.table",
