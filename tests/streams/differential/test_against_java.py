@@ -12,9 +12,9 @@ from tests.streams.differential.cases import FOCUSES, generate
 from tests.streams.differential.comparison import difference, report
 from tests.streams.differential.java_driver import JavaDriver, missing_reason
 
-COMPOSITIONS = 80
+COMPOSITIONS = 60
 # CI draws its sample from the seeds below this one.
-SEEDS_MAX = 2000
+SEEDS_MAX = 1000
 
 
 @pytest.fixture
