@@ -16,6 +16,7 @@ from pathlib import Path
 
 import pytest
 
+from odradek.client import NoBrokersAvailable
 from tests.streams.runtime.harness import Harness, in_loop, until
 from tests.support import reference_kafka
 from tests.support.odradek_node import OdradekNode, free_port
@@ -73,9 +74,9 @@ class Deployment(Harness):
             self.processes.append(subprocess.Popen(command, stdin=subprocess.PIPE, stdout=log, stderr=log, start_new_session=True))
         return self.processes[-1]
 
-    def python(self, settings=None):
+    def python(self, settings=None, program="word_count.py"):
         given = json.dumps(self.settings(SETTINGS | (settings or {})))
-        return self._spawn([sys.executable, str(HERE / "word_count.py"), self.name, self.source, self.sink, given])
+        return self._spawn([sys.executable, str(HERE / program), self.name, self.source, self.sink, given])
 
     def java(self):
         arguments = [self.bootstrap, self.name, str(self.directory / "java"), self.source, self.sink, "0"]
@@ -109,7 +110,10 @@ class Deployment(Harness):
         async with self.admin() as admin:
 
             async def is_settled():
-                group = (await admin.describe_groups([self.name])).done.get(self.name)
+                group = None
+                # A new cluster has no coordinator yet.
+                with suppress(NoBrokersAvailable):
+                    group = (await admin.describe_groups([self.name])).done.get(self.name)
                 sizes = [len(member.assignment) for member in group.members] if group and group.state == "Stable" else []
                 await asyncio.sleep(0.1)
                 return len(sizes) == count and all(sizes) and sum(sizes) == 2 * PARTITION_COUNT
@@ -124,8 +128,8 @@ class Deployment(Harness):
 
 
 @pytest.fixture
-def deployment(node, tmp_path, request):
-    deployment = Deployment(node.bootstrap, request.node.originalname, tmp_path)
+def deployment(node, tmp_path):
+    deployment = Deployment(node.bootstrap, tmp_path.name, tmp_path)
     asyncio.run(deployment.create(PARTITION_COUNT))
     yield deployment
     for process in deployment.processes:
@@ -154,6 +158,22 @@ async def test_counts_are_exact_after_kill_9(deployment):
     await deployment.check_output()
     assert "discarding the local state" not in deployment.log(process)
     assert [path.name for path in (deployment.directory / deployment.name).iterdir()] == ["instance-1"]
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
+@pytest.mark.sampled(one_in=2)
+@in_loop
+async def test_memory_stays_bounded_with_state_much_larger_than_the_cache(deployment):
+    """The state is 100 MB and the cache 4 MB. No commit is due, so the state is also uncommitted."""
+    settings = {"processing.guarantee": "at_least_once", "statestore.cache.max.bytes": 4_000_000, "commit.interval.ms": 600_000}
+    settings |= {"max.poll.records": 100, "compression.type": "zstd", "buffer.memory": 4_000_000}
+    await deployment.write([b"x"] * 10_000, keys=map(str, range(10_000)), partitions=[0] * 10_000)
+    process = deployment.python(settings, "large_state.py")
+    await deployment.read(9_000)
+    await deployment.stop(process)
+    sizes = list(map(int, await deployment.values(9_000)))
+    assert max(sizes) - max(sizes[:1_000]) < 30_000_000
+    assert sum(path.stat().st_size for path in deployment.directory.rglob("state.sqlite")) > 90_000_000
 
 
 @pytest.mark.sampled(one_in=2)
