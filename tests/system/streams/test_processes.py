@@ -160,6 +160,18 @@ async def test_counts_are_exact_after_kill_9(deployment):
     assert [path.name for path in (deployment.directory / deployment.name).iterdir()] == ["instance-1"]
 
 
+@pytest.mark.parametrize(("command", "message"), [("raise", "ValueError: raise"), ("die", "was killed by signal 9")])
+@in_loop
+async def test_a_worker_process_that_fails_ends_the_instance(deployment, command, message):
+    process = deployment.python({"num.stream.threads": 2, "session.timeout.ms": 4_000}, "failing_worker.py")
+    await until(lambda: "3 processes, workers [1, 2]" in deployment.log(process))
+    await deployment.write([command])
+    await until(lambda: process.poll() is not None)
+    assert (process.returncode, message in deployment.log(process)) == (1, True)
+    with pytest.raises(ProcessLookupError):
+        os.killpg(process.pid, 0)
+
+
 @pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
 @pytest.mark.sampled(one_in=2)
 @in_loop
