@@ -1,4 +1,4 @@
-"""`failing_worker.py APPLICATION_ID SOURCE SINK SETTINGS_AS_JSON`: the input makes a worker raise or die. Prints what the workers report."""
+"""`failing_worker.py APPLICATION_ID SOURCE SINK SETTINGS_AS_JSON`: the input makes a worker process raise or die."""
 
 import json
 import os
