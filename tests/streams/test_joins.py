@@ -197,6 +197,7 @@ def test_a_versioned_store_answers_as_of_reads():
         assert [store.get("a", time) for time in (99, 109, 110, 119, 120, 130, None)] == [None, None, "1", "1", None, "3", "3"]
         assert store.versions("a") == [("1", 110, 120), ("3", 130, None)]
         assert list(store.items()) == [("a", "3"), ("b", "x")]
+        assert list(store.serialized_range(b"a", b"b")) == [(b"a", b"3")]
 
 
 def test_a_rejected_version_stays_out_of_the_compacted_changelog():

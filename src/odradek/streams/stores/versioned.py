@@ -105,6 +105,11 @@ class VersionedStore(StateStore, Generic[K, V]):
         for key, stored in iterate(self._backend, first, last, reverse):
             yield self._decode_key(key[1:]), self._decode(self._latest.decoded(stored)[0])
 
+    def serialized_range(self, start: bytes, end: bytes | None) -> Iterator[tuple[bytes, bytes]]:
+        """Iterate over the serialized keys and latest values with start <= key < end."""
+        for key, stored in iterate(self._backend, _LATEST + start, _HISTORY if end is None else _LATEST + end):
+            yield key[1:], self._latest.decoded(stored)[0]
+
     def items(self) -> Iterator[tuple[K, V]]:
         return self.range()
 
