@@ -116,7 +116,7 @@ def _tell_of_stranger(context: RequestContext) -> None:
         return
     _strangers.add(stranger)
     extra = {"principal": stranger[0], "host": stranger[1], "request": apis.api_of(context.api_key).name}
-    log.warning("request between nodes was refused: a node's principal has to be one of super.users", extra=extra)
+    log.warning("inter-node request was denied: a node's principal must be in super.users", extra=extra)
 
 
 def _take_out(access: Access, node: Node, need: Need, request: Message, context: RequestContext) -> list[Message]:
